@@ -5,7 +5,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message;
 use prost_types::FileDescriptorSet;
 
-const PUBLIC: &[&str] = &[
+const PUBLIC_FILES: &[&str] = &[
     "tenure/v1/token.proto",
     "tenure/v1/audit.proto",
     "tenure/v1/auth.proto",
@@ -22,7 +22,7 @@ const PUBLIC: &[&str] = &[
     "tenure/v1/errors.proto",
 ];
 /// Messages that hold keys or secret responses. They are zeroized on drop.
-const ZEROIZED: &[&str] = &[
+const ZEROIZED_MESSAGES: &[&str] = &[
     ".tenure.state.v1.Keyring",
     ".tenure.state.v1.BarrierKey",
     ".tenure.state.v1.RootKey",
@@ -45,16 +45,16 @@ const ZEROIZED: &[&str] = &[
     ".tenure.v1.UnwrapResponse",
 ];
 /// The plaintext of stored records. These messages do not implement `Debug`.
-const STATE: &str = ".tenure.state.v1";
+const STATE_PACKAGE: &str = ".tenure.state.v1";
 /// Peer messages that hold a secret. `src/redact.rs` implements their `Debug`.
-const INTERNAL_SECRET: &[&str] = &[
+const INTERNAL_SECRET_MESSAGES: &[&str] = &[
     ".tenure.internal.v1.ForwardRequest",
     ".tenure.internal.v1.ForwardResponse",
     ".tenure.internal.v1.JoinRequest",
     ".tenure.internal.v1.ChallengeProof",
 ];
 /// Public messages that hold a secret. `src/redact.rs` implements their `Debug`.
-const SECRET: &[&str] = &[
+const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.Auth",
     ".tenure.v1.TokenInfo",
     ".tenure.v1.LoginRequest",
@@ -97,7 +97,7 @@ const SECRET: &[&str] = &[
     ".tenure.v1.CreateJoinTokenResponse",
     ".tenure.v1.JoinRequest",
 ];
-const INTERNAL: &[&str] = &[
+const INTERNAL_FILES: &[&str] = &[
     "tenure/internal/v1/backup.proto",
     "tenure/internal/v1/raft.proto",
     "tenure/internal/v1/forward.proto",
@@ -109,11 +109,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
 
     // Reflection exposes only the public API.
-    let public = protox::compile(PUBLIC, ["."])?;
+    let public = protox::compile(PUBLIC_FILES, ["."])?;
     fs::write(out.join("tenure_v1.bin"), public.encode_to_vec())?;
-    fs::write(out.join("rpcs.rs"), rpcs(&public))?;
+    fs::write(out.join("rpcs.rs"), generate_rpc_impls(&public))?;
 
-    let all = protox::compile(PUBLIC.iter().chain(INTERNAL), ["."])?;
+    let all = protox::compile(PUBLIC_FILES.iter().chain(INTERNAL_FILES), ["."])?;
     let mut builder = tonic_prost_build::configure()
         .bytes(".tenure.internal.v1")
         // Snapshot chunks are forwarded without copying.
@@ -127,8 +127,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".tenure.v1.MountRequest")
         .btree_map(".tenure.v1.MountInfo")
         .btree_map(".tenure.v1.TuneMountRequest")
-        .skip_debug(SECRET.iter().chain(INTERNAL_SECRET).chain([&STATE]));
-    for message in ZEROIZED {
+        .skip_debug(
+            SECRET_MESSAGES
+                .iter()
+                .chain(INTERNAL_SECRET_MESSAGES)
+                .chain([&STATE_PACKAGE]),
+        );
+    for message in ZEROIZED_MESSAGES {
         builder = builder.type_attribute(
             message,
             "#[derive(zeroize::Zeroize, zeroize::ZeroizeOnDrop)]",
@@ -139,7 +144,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Generates an `impl Rpc` for each request, and a macro that lists all unary requests.
-fn rpcs(public: &FileDescriptorSet) -> String {
+fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
     let (mut impls, mut list) = (String::new(), String::new());
     for file in &public.file {
         for service in &file.service {

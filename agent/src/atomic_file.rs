@@ -8,7 +8,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Mode of a file while it is being written.
-const PRIVATE: u32 = 0o600;
+const TEMPORARY_FILE_MODE: u32 = 0o600;
 
 /// Checks that a file can be created next to `path`.
 pub(crate) fn check(path: &Path) -> io::Result<()> {
@@ -45,7 +45,7 @@ fn create_temporary(path: &Path) -> io::Result<(PathBuf, File)> {
     let file = OpenOptions::new()
         .write(true)
         .create_new(true)
-        .mode(PRIVATE)
+        .mode(TEMPORARY_FILE_MODE)
         .open(&temporary)?;
     Ok((temporary, file))
 }

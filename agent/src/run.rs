@@ -134,7 +134,7 @@ async fn run_logged(
     banner::print(&config);
     let (publish_client, clients) = watch::channel(client);
     let (publish_session, sessions) = watch::channel(None);
-    let (issue, issued) = watch::channel(None);
+    let (publish_sink_token, sink_tokens) = watch::channel(None);
     let stop = CancellationToken::new();
     let exit_after_auth = config.exit_after_auth;
     let mut tasks = Tasks {
@@ -160,7 +160,7 @@ async fn run_logged(
     // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners
     // are ready by the time a token is visible.
     if let Some(auto_auth) = &config.auto_auth {
-        let sinks = SinkServer::new(&auto_auth.sinks, issued).map_err(RunError::Sink)?;
+        let sinks = SinkServer::new(&auto_auth.sinks, sink_tokens).map_err(RunError::Sink)?;
         tasks
             .writing
             .spawn(run_until_stopped(stop.clone(), async move {
@@ -172,7 +172,7 @@ async fn run_logged(
             sinks: auto_auth.sinks.clone(),
             clients,
             sessions: publish_session.clone(),
-            issued: issue,
+            sink_tokens: publish_sink_token,
         };
         tasks
             .serving
@@ -184,7 +184,7 @@ async fn run_logged(
             }));
     }
 
-    let runs_program = config.template.exec.is_some();
+    let has_exec = config.template.exec.is_some();
     let (publish_templates, templates) = watch::channel(config.template.clone());
     // Start the renderer even without templates, because SIGHUP may add some.
     if !config.template.is_empty() || config.auto_auth.is_some() && !exit_after_auth {
@@ -230,7 +230,7 @@ async fn run_logged(
         }
         while tasks.serving.join_next().await.is_some() {}
     };
-    let exec_stop_ms = if runs_program { EXEC_STOP_MS_MAX } else { 0 };
+    let exec_stop_ms = if has_exec { EXEC_STOP_MS_MAX } else { 0 };
     let limit = Duration::from_millis(SHUTDOWN_MS_MAX + exec_stop_ms);
     if tokio::time::timeout(limit, finished).await.is_err() {
         tracing::warn!(target: "tenure_agent::agent", "an agent task did not stop in time; exiting anyway");

@@ -14,7 +14,7 @@ use tonic::Code;
 #[path = "../../client/tests/fake/mod.rs"]
 mod fake;
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn terms() -> LeaseTerms {
     LeaseTerms {
@@ -24,14 +24,14 @@ fn terms() -> LeaseTerms {
     }
 }
 
-async fn until(what: &str, condition: impl Fn() -> bool) {
+async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let waiting = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     assert!(
-        timeout(SOON, waiting).await.is_ok(),
+        timeout(WAIT_TIMEOUT, waiting).await.is_ok(),
         "timed out waiting until {what}"
     );
 }
@@ -60,7 +60,7 @@ async fn next_termination(lifetimes: &Lifetimes) -> (Renewable, String) {
             }
         }
     };
-    timeout(SOON, reading).await.unwrap()
+    timeout(WAIT_TIMEOUT, reading).await.unwrap()
 }
 
 /// Adding a token restarts the watch from its last revision. If those events were compacted, it
@@ -72,7 +72,7 @@ async fn no_events_are_missed_when_watches_restart() {
     let fake = server.fake.clone();
     {
         let mut state = fake.state();
-        state.holds_watches = true;
+        state.keeps_watches_open = true;
         for token in ["hvs.a", "hvs.b"] {
             state.tokens.insert(token.into(), v1::TokenInfo::default());
         }
@@ -102,16 +102,16 @@ async fn no_events_are_missed_when_watches_restart() {
     let renewed = |id: &str| {
         let state = fake.state();
         state
-            .renewed
+            .renewed_lease_ids
             .iter()
             .filter(|renewed| *renewed == id)
             .count()
     };
-    until("both leases are renewed", || {
+    wait_until("both leases are renewed", || {
         renewed("one") == 1 && renewed("two") == 1
     })
     .await;
-    assert_eq!(fake.state().watched_from, [None]);
+    assert_eq!(fake.state().watch_start_revisions, [None]);
 
     track("hvs.b", "b");
     lifetimes.track_lease("b", "three", terms()).unwrap();
@@ -128,13 +128,13 @@ async fn no_events_are_missed_when_watches_restart() {
     let expected = [("one", "REVOKED"), ("three", "INVALID_TOKEN")];
     let expected = expected.map(|(id, reason)| (Renewable::Lease(id.into()), reason.to_owned()));
     assert_eq!(others, expected);
-    until("the lease is rechecked after the gap", || {
+    wait_until("the lease is rechecked after the gap", || {
         renewed("two") == 2
     })
     .await;
     {
         let state = fake.state();
-        assert_eq!(state.watched_from[..3], [None, Some(8), None]);
+        assert_eq!(state.watch_start_revisions[..3], [None, Some(8), None]);
         assert_eq!(state.watched_tokens[2], ["hvs.a", "hvs.b"]);
     }
     assert!(lifetimes.track_lease("b", "four", terms()).is_err());
@@ -149,7 +149,7 @@ async fn watches_move_to_the_newest_client() {
     let (old, new) = (Fake::new().serve().await, Fake::new().serve().await);
     for server in [&old, &new] {
         let mut state = server.fake.state();
-        state.holds_watches = true;
+        state.keeps_watches_open = true;
         (state.tokens).insert("hvs.a".into(), v1::TokenInfo::default());
         state.watches.push_back(vec![Ok(progress(7))]);
     }
@@ -159,7 +159,7 @@ async fn watches_move_to_the_newest_client() {
     let lifetimes = Lifetimes::new(clients, sessions);
     (lifetimes.track_token(&Secret::new("hvs.a"), "a", terms())).unwrap();
     let watches = |fake: &Fake| fake.state().watched_tokens.len();
-    until("the old server has a watch", || watches(&old.fake) > 0).await;
+    wait_until("the old server has a watch", || watches(&old.fake) > 0).await;
     newest.send_replace(client(new.url()));
-    until("the new server has a watch", || watches(&new.fake) > 0).await;
+    wait_until("the new server has a watch", || watches(&new.fake) > 0).await;
 }

@@ -9,12 +9,12 @@ use std::path::Path;
 use tenure_agent::template::language::functions::{GROUPS, UNSUPPORTED};
 
 /// Set by `make docs`.
-const WRITE: &str = "TENURE_WRITE_DOCS";
-const HEAD: &str = "\n## Functions\n";
+const WRITE_DOCS_ENV: &str = "TENURE_WRITE_DOCS";
+const FUNCTIONS_HEADING: &str = "\n## Functions\n";
 
 #[test]
 fn the_page_lists_all_functions() {
-    let mut functions = String::from(HEAD);
+    let mut functions = String::from(FUNCTIONS_HEADING);
     functions.push_str(
         "\nThese functions are available in addition to those of Go's text/template. A \
          piped value is passed as the last argument.\n",
@@ -36,8 +36,8 @@ fn the_page_lists_all_functions() {
     }
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent-templates.md");
     let page = std::fs::read_to_string(&file).unwrap();
-    let (intro, current) = page.split_at(page.find(HEAD).unwrap());
-    if std::env::var_os(WRITE).is_some() {
+    let (intro, current) = page.split_at(page.find(FUNCTIONS_HEADING).unwrap());
+    if std::env::var_os(WRITE_DOCS_ENV).is_some() {
         std::fs::write(&file, format!("{intro}{functions}")).unwrap();
     } else {
         assert!(

@@ -197,12 +197,12 @@ impl TestCluster {
         self.store.commit(txn.into_ops());
     }
 
-    pub fn mount(&mut self, at: &str, backend: &Backend) {
+    pub fn mount(&mut self, mount_path: &str, backend: &Backend) {
         let root = self.root.clone();
         self.commit(|context, random| {
             let caller = identify(context, &root)?;
             let new = NewMount {
-                path: Path::parse(at).unwrap(),
+                path: Path::parse(mount_path).unwrap(),
                 kind: backend.kind,
                 backend: backend.name.to_owned(),
                 options: version(backend.version.unwrap_or(1)),
@@ -220,16 +220,16 @@ impl TestCluster {
     }
 
     /// Upgrades the kv mount at this path to version 2.
-    pub fn upgrade(&mut self, at: &str) {
-        let (root, at) = (self.root.clone(), Path::parse(at).unwrap());
+    pub fn upgrade(&mut self, mount_path: &str) {
+        let (root, mount_path) = (self.root.clone(), Path::parse(mount_path).unwrap());
         self.commit(|context, random| {
             let caller = identify(context, &root)?;
-            let permit = authorize(context, &caller, ManageMounts::Tune(at.clone()))?;
+            let permit = authorize(context, &caller, ManageMounts::Tune(mount_path.clone()))?;
             let change = mount::MountChange {
                 options: version(2),
                 ..mount::MountChange::default()
             };
-            mount::tune(&permit, &at, change, random)
+            mount::tune(&permit, &mount_path, change, random)
         })
         .unwrap();
     }
@@ -254,13 +254,17 @@ impl TestCluster {
     ) -> Result<T, RequestError> {
         let mut calls = ExternalCalls::new(Arc::clone(&self.failed_logins));
         loop {
-            let done = self.commit(|context, random| run(context, random, &calls));
+            let outcome = self.commit(|context, random| run(context, random, &calls));
             if let Some(external_call) = calls.take_pending() {
                 let result = match &external_call {
-                    ExternalCall::Compute { work, input } => {
-                        ExternalResult::Computed((work.run)(input))
-                    }
-                    ExternalCall::ComputeParts { work, inputs } => {
+                    ExternalCall::Compute {
+                        computation: work,
+                        input,
+                    } => ExternalResult::Computed((work.run)(input)),
+                    ExternalCall::ComputeParts {
+                        computation: work,
+                        inputs,
+                    } => {
                         let outputs = inputs.iter().map(|input| (work.run)(input));
                         ExternalResult::ComputedParts(outputs.collect())
                     }
@@ -286,39 +290,42 @@ impl TestCluster {
                 calls.add(external_call, result);
                 continue;
             }
-            let error = done.as_ref().err().map(|error| error.reason);
-            if let Some(claim) = calls.record_outcome(error, self.now) {
+            let error = outcome.as_ref().err().map(|error| error.reason);
+            if let Some(attempt) = calls.record_outcome(error, self.now) {
                 let failed = Arc::clone(&self.failed_logins);
                 let locked = self.commit(|context, random| {
-                    let txn = lock(context, &claim, &failed, random)?;
+                    let txn = lock(context, &attempt, &failed, random)?;
                     Ok::<_, RequestError>(Plan { txn, response: () })
                 });
                 locked.unwrap();
-                failed.forget(claim.hash);
+                failed.forget(attempt.hash);
             }
-            return done;
+            return outcome;
         }
     }
 
     /// Runs the mount's periodic task to completion.
-    pub fn run_periodic(&mut self, at: &str) {
+    pub fn run_periodic(&mut self, mount_path: &str) {
         let mounts = self.rows::<Mounts>();
         let mut mounts = mounts.iter().flat_map(|row| row.value.iter());
-        let mount = mounts.find(|mount| mount.path.as_str() == at).unwrap().id;
+        let mount = mounts
+            .find(|mount| mount.path.as_str() == mount_path)
+            .unwrap()
+            .id;
         let mut after = String::new();
         loop {
             let page = Page {
                 after: &after,
                 limit: 2,
             };
-            let done = self.execute(|context, random, calls| {
+            let outcome = self.execute(|context, random, calls| {
                 let planned = run_periodic(context, mount, page, random, calls)?;
                 Ok(Plan {
                     txn: planned.txn,
                     response: planned.reply.next_page,
                 })
             });
-            after = done.unwrap();
+            after = outcome.unwrap();
             if after.is_empty() {
                 break;
             }

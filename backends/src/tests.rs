@@ -62,8 +62,8 @@ fn path(mount_path: &str, endpoint: &Endpoint) -> String {
         part if part.starts_with('{') => "a",
         part => part,
     });
-    let below = segments.collect::<Vec<_>>().join("/");
-    format!("{mount_path}/{below}")
+    let relative_path = segments.collect::<Vec<_>>().join("/");
+    format!("{mount_path}/{relative_path}")
         .trim_end_matches('/')
         .to_owned()
 }
@@ -150,9 +150,9 @@ fn tables_are_well_formed() {
                 "{name} {path}: duplicate endpoint"
             );
             let parts: Vec<_> = path.split('/').collect();
-            let rest = parts.iter().position(|part| part.ends_with("...}"));
+            let wildcard_index = parts.iter().position(|part| part.ends_with("...}"));
             assert!(
-                rest.is_none_or(|index| index + 1 == parts.len()),
+                wildcard_index.is_none_or(|index| index + 1 == parts.len()),
                 "{name} {path}"
             );
             if !takes_data(endpoint.verb) {
@@ -379,12 +379,12 @@ fn unmounting_leaves_nothing() {
         for endpoint in backend.endpoints {
             if endpoint.verb == Verb::Write {
                 // The totp fields are mutually exclusive.
-                let usual = match backend.name {
+                let valid_data = match backend.name {
                     "totp" => json!({"key": "GEZDGNBV"}),
                     _ => data_without(endpoint, "options"),
                 };
                 // Some fields reject arbitrary strings, so also try an empty body.
-                for data in [usual, json!({})] {
+                for data in [valid_data, json!({})] {
                     send(
                         &mut cluster,
                         &root,
@@ -470,7 +470,7 @@ fn retried_write_is_authorized_like_first_attempt() {
         cluster.commit(|context, _| {
             let caller = identify(context, &token)?;
             let target = Target::find(context, &caller, path, Verb::Write, data)?;
-            let allowed = allowed(context, &caller, target.repeated_actions())?;
+            let allowed = allowed(context, &caller, target.candidate_actions())?;
             Ok::<_, RequestError>(Plan {
                 txn: Txn::default(),
                 response: allowed.contains(&true),

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, env, fmt::Write, fs, path::Path};
 use tenure_backends::{ALL, Backend, Endpoint, EndpointAuth, MountKind, Verb};
 
 /// Set by `make docs`.
-const WRITE: &str = "TENURE_WRITE_DOCS";
+const WRITE_DOCS_VARIABLE: &str = "TENURE_WRITE_DOCS";
 
 #[test]
 fn generated_pages_are_up_to_date() {
@@ -31,10 +31,10 @@ fn generated_pages_are_up_to_date() {
                  mount. Fields that are not listed are ignored with a warning that names them.\n"
             )
         });
-        section(page, backend);
+        write_section(page, backend);
     }
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/backends");
-    if env::var_os(WRITE).is_some() {
+    if env::var_os(WRITE_DOCS_VARIABLE).is_some() {
         fs::create_dir_all(&docs).unwrap();
         for (name, text) in &pages {
             fs::write(docs.join(name), text).unwrap();
@@ -55,7 +55,7 @@ fn generated_pages_are_up_to_date() {
     }
 }
 
-fn section(out: &mut String, backend: &Backend) {
+fn write_section(out: &mut String, backend: &Backend) {
     if let Some(version) = backend.version {
         writeln!(out, "\n## Version {version}").unwrap();
     }
@@ -73,13 +73,13 @@ fn section(out: &mut String, backend: &Backend) {
         writeln!(out, "|---|---|---|---|").unwrap();
         for endpoint in backend.endpoints_at(path) {
             let (name, method) = (endpoint.verb.name(), method(endpoint.verb));
-            let (needs, help) = (needs(endpoint, backend.kind), endpoint.help);
+            let (needs, help) = (required_capabilities(endpoint, backend.kind), endpoint.help);
             writeln!(out, "| {name} | {method} | {needs} | {help} |").unwrap();
         }
-        fields(out, &backend.endpoints_at(path).collect::<Vec<_>>());
+        write_field_table(out, &backend.endpoints_at(path).collect::<Vec<_>>());
         backend
             .endpoints_at(path)
-            .for_each(|endpoint| rejected_fields(out, endpoint));
+            .for_each(|endpoint| write_rejected_fields(out, endpoint));
     }
 }
 
@@ -95,7 +95,7 @@ fn method(verb: Verb) -> &'static str {
 }
 
 /// Returns the capabilities that policies must grant on the path.
-fn needs(endpoint: &Endpoint, kind: MountKind) -> String {
+fn required_capabilities(endpoint: &Endpoint, kind: MountKind) -> String {
     let operation = |exists| {
         endpoint
             .verb
@@ -103,13 +103,13 @@ fn needs(endpoint: &Endpoint, kind: MountKind) -> String {
             .required_capability()
             .as_str()
     };
-    let needs = match endpoint.exists {
+    let required_capabilities = match endpoint.exists {
         Some(_) => format!("{}, or {} if it exists", operation(false), operation(true)),
         None => operation(true).to_owned(),
     };
     match endpoint.caller {
-        EndpointAuth::Token => needs,
-        EndpointAuth::Sudo => format!("{needs}, and sudo"),
+        EndpointAuth::Token => required_capabilities,
+        EndpointAuth::Sudo => format!("{required_capabilities}, and sudo"),
         EndpointAuth::Unauthenticated => {
             assert!(kind == MountKind::Auth, "{} needs no token", endpoint.path);
             "no token".to_owned()
@@ -117,7 +117,7 @@ fn needs(endpoint: &Endpoint, kind: MountKind) -> String {
     }
 }
 
-fn fields(out: &mut String, endpoints: &[&Endpoint]) {
+fn write_field_table(out: &mut String, endpoints: &[&Endpoint]) {
     let mut rows: Vec<(String, Vec<&str>)> = Vec::new();
     for endpoint in endpoints {
         for field in endpoint.fields {
@@ -148,7 +148,7 @@ fn fields(out: &mut String, endpoints: &[&Endpoint]) {
     }
 }
 
-fn rejected_fields(out: &mut String, endpoint: &Endpoint) {
+fn write_rejected_fields(out: &mut String, endpoint: &Endpoint) {
     let fields = endpoint.unsupported.iter();
     let mut rejected = fields
         .filter_map(|field| Some((field, field.rejection?)))

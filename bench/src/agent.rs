@@ -102,11 +102,11 @@ impl Upstream {
     ///
     /// # Errors
     /// Fails if the node's metrics cannot be read.
-    pub async fn request_count(&self, for_leases: bool) -> Outcome<u64> {
+    pub async fn request_count(&self, lease_grants_only: bool) -> Outcome<u64> {
         let values: MetricValues = metrics::scrape(self.tenure.cluster.node(0)?.metrics).await?;
         let calls = values.iter().filter(|(name, _)| {
             name.starts_with("tenure_requests_total{")
-                && (!for_leases || name.contains("/leases/grant/"))
+                && (!lease_grants_only || name.contains("/leases/grant/"))
         });
         Ok(calls.map(|(_, value)| value).sum::<f64>() as u64)
     }
@@ -115,7 +115,7 @@ impl Upstream {
     ///
     /// # Errors
     /// Fails if the agent does not start or log in.
-    pub async fn agent(&self, kind: AgentKind) -> Outcome<Agent> {
+    pub async fn start_agent(&self, kind: AgentKind) -> Outcome<Agent> {
         let (program, name) = match kind {
             AgentKind::Tenure => (tenure_binary()?, "agent-tenure"),
             AgentKind::OpenBao => (self.openbao.clone(), "agent-openbao"),
@@ -190,7 +190,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the request is rejected or the response has no lease.
-    pub async fn lease(&self, http: &mut HttpClient, path: &str) -> Outcome<String> {
+    pub async fn request_lease(&self, http: &mut HttpClient, path: &str) -> Outcome<String> {
         let body = json!({ "ttl": "10h" });
         let response = http.json(Method::POST, path, "", &body).await?;
         let id = response["lease_id"].as_str().map(str::to_owned);

@@ -18,7 +18,7 @@ pub trait SystemClient: 'static {
     type Token: Clone + 'static;
 
     /// Creates a service token with a one-hour TTL and the default policy, as root.
-    fn create(&mut self) -> impl Future<Output = Outcome<Self::Token>>;
+    fn create_token(&mut self) -> impl Future<Output = Outcome<Self::Token>>;
     /// Creates a child of `parent`, or of root, with the default policy and [`CREATOR_POLICY`].
     ///
     /// [`CREATOR_POLICY`]: crate::system::CREATOR_POLICY
@@ -28,7 +28,7 @@ pub trait SystemClient: 'static {
         ttl: Duration,
     ) -> impl Future<Output = Outcome<Self::Token>>;
     /// Returns whether the node rejects the token as invalid.
-    fn rejects(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<bool>>;
+    fn rejects_token(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<bool>>;
     /// Calls lookup-self with the token.
     fn lookup_self(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<()>>;
     /// Calls renew-self with the token.
@@ -36,7 +36,7 @@ pub trait SystemClient: 'static {
     /// Revokes a token, as root.
     fn revoke(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<()>>;
     /// Grants a one-hour lease on a small payload, as root.
-    fn grant(&mut self) -> impl Future<Output = Outcome<()>>;
+    fn grant_lease(&mut self) -> impl Future<Output = Outcome<()>>;
 }
 
 /// The tokens used for lookups and renewals.
@@ -51,10 +51,10 @@ pub fn creator_count(clients: usize) -> usize {
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn create_pool<C: SystemClient>(mut calls: C) -> Outcome<Pool<C>> {
+pub async fn create_pool<C: SystemClient>(mut client: C) -> Outcome<Pool<C>> {
     let mut pool = Vec::with_capacity(POOL_TOKENS);
     for _ in 0..POOL_TOKENS {
-        let created = calls.create().await;
+        let created = client.create_token().await;
         pool.push(created.map_err(|error| format!("failed to create the token pool: {error}"))?);
     }
     Ok(Rc::new(pool))
@@ -69,13 +69,13 @@ pub async fn create_revocable_tokens<C: SystemClient>(
     window: Window,
 ) -> Outcome<Vec<C::Token>> {
     let created = Rc::default();
-    let creators = creators.into_iter().map(|calls| CreateWorker {
-        calls,
+    let creators = creators.into_iter().map(|client| CreateWorker {
+        client,
         created: Rc::clone(&created),
     });
     let window = Window {
-        warm: Duration::ZERO,
-        measured: window.warm + window.measured,
+        warm_up: Duration::ZERO,
+        measured: window.warm_up + window.measured,
     };
     measure(creators.collect(), window).await?;
     Ok(created.take())
@@ -86,61 +86,61 @@ pub async fn create_revocable_tokens<C: SystemClient>(
 /// # Errors
 /// Fails if no request completed.
 pub async fn measure_operation<C: SystemClient>(
-    calls: Vec<C>,
+    system_clients: Vec<C>,
     operation: Operation,
     pool: &Pool<C>,
     mut revocable: Vec<C::Token>,
     window: Window,
 ) -> Outcome<Sample> {
-    let clients = calls.len().max(1);
-    let share = revocable.len() / clients;
-    let workers = calls
+    let clients = system_clients.len().max(1);
+    let tokens_per_client = revocable.len() / clients;
+    let workers = system_clients
         .into_iter()
         .enumerate()
-        .map(|(number, calls)| OperationWorker {
-            calls,
+        .map(|(number, system_clients)| OperationWorker {
+            client: system_clients,
             operation,
             pool: Rc::clone(pool),
-            next: number * pool.len() / clients,
-            to_revoke: revocable.split_off(revocable.len() - share),
+            pool_index: number * pool.len() / clients,
+            to_revoke: revocable.split_off(revocable.len() - tokens_per_client),
         });
     measure(workers.collect(), window).await
 }
 
 struct OperationWorker<C: SystemClient> {
-    calls: C,
+    client: C,
     operation: Operation,
     pool: Pool<C>,
-    next: usize,
+    pool_index: usize,
     to_revoke: Vec<C::Token>,
 }
 
 impl<C: SystemClient> Worker for OperationWorker<C> {
     async fn step(&mut self) -> Result<StepResult, String> {
-        self.next = (self.next + 1) % self.pool.len();
-        let token = &self.pool[self.next];
+        self.pool_index = (self.pool_index + 1) % self.pool.len();
+        let token = &self.pool[self.pool_index];
         match self.operation {
-            Operation::Create => self.calls.create().await.map(drop),
-            Operation::LookupSelf => self.calls.lookup_self(token).await,
-            Operation::RenewSelf => self.calls.renew_self(token).await,
+            Operation::Create => self.client.create_token().await.map(drop),
+            Operation::LookupSelf => self.client.lookup_self(token).await,
+            Operation::RenewSelf => self.client.renew_self(token).await,
             Operation::Revoke => match self.to_revoke.pop() {
-                Some(token) => self.calls.revoke(&token).await,
+                Some(token) => self.client.revoke(&token).await,
                 None => return Ok(StepResult::Exhausted),
             },
-            Operation::GrantLease => self.calls.grant().await,
+            Operation::GrantLease => self.client.grant_lease().await,
         }
         .map(|()| StepResult::Served)
     }
 }
 
 struct CreateWorker<C: SystemClient> {
-    calls: C,
+    client: C,
     created: Rc<RefCell<Vec<C::Token>>>,
 }
 
 impl<C: SystemClient> Worker for CreateWorker<C> {
     async fn step(&mut self) -> Result<StepResult, String> {
-        let token = self.calls.create().await?;
+        let token = self.client.create_token().await?;
         self.created.borrow_mut().push(token);
         Ok(StepResult::Served)
     }

@@ -12,7 +12,7 @@ use hdrhistogram::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::{task::JoinSet, time::sleep_until};
 
-use crate::limits::{GENERATOR_SHARE_MAX, LATENCY_US_MAX};
+use crate::limits::{GENERATOR_CPU_FRACTION_MAX, LATENCY_US_MAX};
 
 /// Delay after a failed request, so that a broken server does not cause a busy loop.
 const FAILURE_BACKOFF: Duration = Duration::from_millis(5);
@@ -38,7 +38,7 @@ pub trait Worker: 'static {
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
     /// Warm-up time, during which requests are not counted.
-    pub warm: Duration,
+    pub warm_up: Duration,
     /// Measurement time.
     pub measured: Duration,
 }
@@ -59,13 +59,13 @@ pub struct Sample {
     /// The generator's CPU usage during the window, where 1 is a full core.
     pub generator_cpu: f64,
     /// The seconds actually measured, if the input ran out in the first half of the window.
-    pub cut_short: Option<f64>,
+    pub truncated_to_secs: Option<f64>,
 }
 
 impl Sample {
     /// Returns whether the generator, rather than the system under test, limited the rate.
     pub fn is_generator_bound(&self) -> bool {
-        self.generator_cpu > GENERATOR_SHARE_MAX
+        self.generator_cpu > GENERATOR_CPU_FRACTION_MAX
     }
 
     /// Returns the sample with the median rate.
@@ -83,7 +83,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn fail(&mut self, reason: String) {
+    fn record_failure(&mut self, reason: String) {
         self.failures += 1;
         self.first_failure.get_or_insert(reason);
     }
@@ -108,7 +108,7 @@ impl CpuSample {
     }
 
     /// Returns the fraction of a core used since `earlier`.
-    fn share_since(self, earlier: Self) -> f64 {
+    fn cpu_fraction_since(self, earlier: Self) -> f64 {
         let cpu_time = self.cpu_time.saturating_sub(earlier.cpu_time);
         let wall = self.at.saturating_duration_since(earlier.at);
         cpu_time.as_secs_f64() / wall.as_secs_f64().max(f64::MIN_POSITIVE)
@@ -127,39 +127,46 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
         first_failure: None,
     }));
     let stop = Rc::new(Cell::new(false));
-    let last = Rc::new(Cell::new(Instant::now()));
-    let from = Instant::now() + window.warm;
-    let until = from + window.measured;
+    let last_success_at = Rc::new(Cell::new(Instant::now()));
+    let window_start = Instant::now() + window.warm_up;
+    let window_end = window_start + window.measured;
     let mut clients = JoinSet::new();
     // The first worker to finish ends the CPU measurement, because the thread then only waits for
     // the last responses.
     let final_cpu_sample = Rc::new(Cell::new(None));
     let start_sample = tokio::task::spawn_local(async move {
-        sleep_until(from.into()).await;
+        sleep_until(window_start.into()).await;
         CpuSample::now()
     });
     for mut worker in workers {
-        let (tally, stop, last) = (Rc::clone(&tally), Rc::clone(&stop), Rc::clone(&last));
+        let (tally, stop, last_success_at) = (
+            Rc::clone(&tally),
+            Rc::clone(&stop),
+            Rc::clone(&last_success_at),
+        );
         let final_sample = Rc::clone(&final_cpu_sample);
         clients.spawn_local(async move {
             while !stop.get() {
                 let began = Instant::now();
-                if began >= until {
+                if began >= window_end {
                     break;
                 }
                 let result = worker.step().await;
                 let finished = Instant::now();
                 match result {
-                    Ok(StepResult::Served) if finished >= from && finished < until => {
-                        let took =
+                    Ok(StepResult::Served) if finished >= window_start && finished < window_end => {
+                        let latency_us =
                             u64::try_from((finished - began).as_micros()).unwrap_or(u64::MAX);
-                        tally.borrow_mut().latency.saturating_record(took.max(1));
-                        last.set(finished);
+                        tally
+                            .borrow_mut()
+                            .latency
+                            .saturating_record(latency_us.max(1));
+                        last_success_at.set(finished);
                     }
                     Ok(StepResult::Served) => {}
                     Ok(StepResult::Exhausted) => stop.set(true),
                     Err(reason) => {
-                        tally.borrow_mut().fail(reason);
+                        tally.borrow_mut().record_failure(reason);
                         tokio::time::sleep(FAILURE_BACKOFF).await;
                     }
                 }
@@ -173,9 +180,13 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
     let start_sample = start_sample.await.map_err(|error| error.to_string())?;
     let generator_cpu = final_cpu_sample
         .get()
-        .map_or(0.0, |end| end.share_since(start_sample));
-    let end = if stop.get() { last.get() } else { until };
-    let seconds = end.saturating_duration_since(from).as_secs_f64();
+        .map_or(0.0, |end| end.cpu_fraction_since(start_sample));
+    let end = if stop.get() {
+        last_success_at.get()
+    } else {
+        window_end
+    };
+    let seconds = end.saturating_duration_since(window_start).as_secs_f64();
     let tally = tally.borrow();
     if tally.latency.is_empty() || seconds <= 0.0 {
         let why = tally.first_failure.clone();
@@ -189,6 +200,6 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
         failures: tally.failures,
         first_failure: tally.first_failure.clone(),
         generator_cpu,
-        cut_short: (seconds < window.measured.as_secs_f64() / 2.0).then_some(seconds),
+        truncated_to_secs: (seconds < window.measured.as_secs_f64() / 2.0).then_some(seconds),
     })
 }

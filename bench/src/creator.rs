@@ -26,7 +26,7 @@ pub trait Creator: 'static {
 /// A creator of tokens.
 pub struct TokenCreator<C: SystemClient> {
     /// The client to send requests with.
-    pub calls: C,
+    pub client: C,
     /// Parents to use in round-robin order. If empty, root is the parent.
     pub parents: Rc<Vec<C::Token>>,
 }
@@ -35,11 +35,11 @@ impl<C: SystemClient> TokenCreator<C> {
     /// Returns one creator for each client.
     pub fn for_clients(clients: Vec<C>, parents: Vec<C::Token>) -> Vec<Self> {
         let parents = Rc::new(parents);
-        let one = |calls| Self {
-            calls,
+        let new_creator = |calls| Self {
+            client: calls,
             parents: Rc::clone(&parents),
         };
-        clients.into_iter().map(one).collect()
+        clients.into_iter().map(new_creator).collect()
     }
 }
 
@@ -51,11 +51,11 @@ impl<C: SystemClient> Creator for TokenCreator<C> {
             0 => None,
             parents => self.parents.get(number % parents),
         };
-        self.calls.create_child(parent, ttl).await
+        self.client.create_child(parent, ttl).await
     }
 
     async fn rejects(&mut self, token: &C::Token) -> Outcome<bool> {
-        self.calls.rejects(token).await
+        self.client.rejects_token(token).await
     }
 }
 
@@ -74,7 +74,7 @@ pub struct Created<T> {
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn fill<M: Creator>(
+pub async fn create_many<M: Creator>(
     creators: Vec<M>,
     count: usize,
     ttl: impl Fn() -> Duration + Clone + 'static,

@@ -22,9 +22,9 @@ const TMPFS: u64 = 0x0102_1994;
 ///
 /// # Errors
 /// Fails if the directory cannot be created or inspected.
-pub fn choose(named: Option<PathBuf>) -> Outcome<PathBuf> {
+pub fn choose(requested_dir: Option<PathBuf>) -> Outcome<PathBuf> {
     let target = || env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from);
-    let dir = named.unwrap_or_else(target);
+    let dir = requested_dir.unwrap_or_else(target);
     let failed = |error: std::io::Error| {
         format!(
             "failed to prepare the data directory {}: {error}",
@@ -32,16 +32,19 @@ pub fn choose(named: Option<PathBuf>) -> Outcome<PathBuf> {
         )
     };
     fs::create_dir_all(&dir).map_err(failed)?;
-    let full = fs::canonicalize(&dir).map_err(failed)?;
-    let stats = rustix::fs::statfs(&full).map_err(|error| failed(error.into()))?;
-    let kind = stats.f_type as u64 & u64::from(u32::MAX);
-    let name = FILE_SYSTEMS.iter().find(|(number, _)| *number == kind);
-    let name = name.map_or_else(|| format!("type {kind:#x}"), |(_, name)| (*name).to_owned());
-    println!("Data directory: {} ({name})", full.display());
-    if kind == TMPFS {
+    let absolute_dir = fs::canonicalize(&dir).map_err(failed)?;
+    let stats = rustix::fs::statfs(&absolute_dir).map_err(|error| failed(error.into()))?;
+    let magic = stats.f_type as u64 & u64::from(u32::MAX);
+    let name = FILE_SYSTEMS.iter().find(|(number, _)| *number == magic);
+    let name = name.map_or_else(
+        || format!("type {magic:#x}"),
+        |(_, name)| (*name).to_owned(),
+    );
+    println!("Data directory: {} ({name})", absolute_dir.display());
+    if magic == TMPFS {
         eprintln!(
             "WARNING: the data directory is on tmpfs, so the results do not include disk writes"
         );
     }
-    Ok(full)
+    Ok(absolute_dir)
 }

@@ -30,7 +30,7 @@ pub struct LookupLoad {
 
 struct LookupStats {
     latency: RefCell<Histogram<u64>>,
-    failed: RefCell<Option<String>>,
+    first_error: RefCell<Option<String>>,
 }
 
 /// Lookup latency percentiles.
@@ -57,21 +57,21 @@ impl LookupLoad {
         let latency = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3);
         let stats = Rc::new(LookupStats {
             latency: RefCell::new(latency.map_err(|error| error.to_string())?),
-            failed: RefCell::default(),
+            first_error: RefCell::default(),
         });
-        let every = Duration::from_secs(FOREGROUND_CLIENTS as u64) / rate.max(1);
+        let period = Duration::from_secs(FOREGROUND_CLIENTS as u64) / rate.max(1);
         let mut clients = JoinSet::new();
         for number in 0..FOREGROUND_CLIENTS {
             let node = number % system.nodes().max(1);
             let pool = system.pool();
-            for mut calls in system.connect(node, 1).await? {
+            for mut client in system.connect(node, 1).await? {
                 let (stats, pool) = (Rc::clone(&stats), Rc::clone(&pool));
                 // Stagger the clients.
-                let first = every * u32::try_from(number).unwrap_or(0)
+                let start_delay = period * u32::try_from(number).unwrap_or(0)
                     / u32::try_from(FOREGROUND_CLIENTS).unwrap_or(1);
                 clients.spawn_local(async move {
-                    tokio::time::sleep(first).await;
-                    let mut ticks = interval(every);
+                    tokio::time::sleep(start_delay).await;
+                    let mut ticks = interval(period);
                     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
                     let mut finished = Instant::now();
                     for token in pool
@@ -82,13 +82,13 @@ impl LookupLoad {
                         let due = ticks.tick().await.into_std();
                         // Do not count the timer's own lateness against the server.
                         let began = if finished > due { due } else { Instant::now() };
-                        if let Err(error) = calls.lookup_self(token).await {
-                            stats.failed.borrow_mut().get_or_insert(error);
+                        if let Err(error) = client.lookup_self(token).await {
+                            stats.first_error.borrow_mut().get_or_insert(error);
                         }
                         finished = Instant::now();
-                        let took = (finished - began).as_micros();
-                        let took = u64::try_from(took).unwrap_or(u64::MAX).max(1);
-                        stats.latency.borrow_mut().saturating_record(took);
+                        let latency_us = (finished - began).as_micros();
+                        let latency_us = u64::try_from(latency_us).unwrap_or(u64::MAX).max(1);
+                        stats.latency.borrow_mut().saturating_record(latency_us);
                     }
                 });
             }
@@ -103,8 +103,8 @@ impl LookupLoad {
     ///
     /// # Errors
     /// Fails if a lookup has failed.
-    pub fn take(&self) -> Outcome<Latency> {
-        if let Some(error) = self.stats.failed.borrow_mut().take() {
+    pub fn take_latency(&self) -> Outcome<Latency> {
+        if let Some(error) = self.stats.first_error.borrow_mut().take() {
             return Err(format!("a concurrent token lookup failed: {error}"));
         }
         let mut latency = self.stats.latency.borrow_mut();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The load generator has one thread. Above this fraction of a core, it is considered the
 /// bottleneck.
-pub const GENERATOR_SHARE_MAX: f64 = 0.85;
+pub const GENERATOR_CPU_FRACTION_MAX: f64 = 0.85;
 /// Largest latency that the histograms distinguish, in microseconds.
 pub const LATENCY_US_MAX: u64 = 60_000_000;
 /// Number of clients that look up tokens alongside a benchmark.

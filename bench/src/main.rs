@@ -80,17 +80,17 @@ fn main() -> ExitCode {
             Err(error) => failed(&error.to_string()),
         },
         Command::Run(run) => match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => measure(&runtime, run, arguments.dir),
+            Ok(runtime) => run_until_interrupted(&runtime, run, arguments.dir),
             Err(error) => failed(&error.to_string()),
         },
     }
 }
 
-fn measure(runtime: &Runtime, run: Run, dir: Option<PathBuf>) -> ExitCode {
+fn run_until_interrupted(runtime: &Runtime, run: Run, dir: Option<PathBuf>) -> ExitCode {
     let local = LocalSet::new();
     let result = local.block_on(runtime, async {
         tokio::select! {
-            result = perform(run, dir) => Some(result),
+            result = run_benchmark(run, dir) => Some(result),
             _ = tokio::signal::ctrl_c() => None,
         }
     });
@@ -104,7 +104,7 @@ fn measure(runtime: &Runtime, run: Run, dir: Option<PathBuf>) -> ExitCode {
     }
 }
 
-async fn perform(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
+async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
     let dir = data_dir::choose(dir)?;
     match run {
         Run::Operations(arguments) => runs::operations::run(arguments, &dir).await,

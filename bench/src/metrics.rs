@@ -30,7 +30,7 @@ pub struct WriteStats {
     /// Bytes of keys and values.
     pub bytes: f64,
     /// Transactions per log entry.
-    pub batch: f64,
+    pub transactions_per_entry: f64,
 }
 
 impl WriteStats {
@@ -50,7 +50,7 @@ impl WriteStats {
         Ok(Self {
             keys: increase("operations")? / transactions,
             bytes: increase("bytes")? / transactions,
-            batch: transactions / entries,
+            transactions_per_entry: transactions / entries,
         })
     }
 }

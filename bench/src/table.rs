@@ -53,30 +53,33 @@ const FOOTNOTES: [(&str, &str); 2] = [
     ),
 ];
 
-fn rate(sample: Option<&Sample>) -> String {
+fn format_rate(sample: Option<&Sample>) -> String {
     match sample {
         Some(sample) => format!(
             "{:.0}{} ({:.2} / {:.1}; {:.0} %){}",
             sample.rate,
-            marks(sample),
+            footnote_marks(sample),
             sample.p50_ms,
             sample.p99_ms,
             sample.generator_cpu * 100.0,
-            failures(sample)
+            format_failures(sample)
         ),
         None => "–".to_owned(),
     }
 }
 
-fn marks(sample: &Sample) -> String {
-    let set = [sample.is_generator_bound(), sample.cut_short.is_some()];
+fn footnote_marks(sample: &Sample) -> String {
+    let set = [
+        sample.is_generator_bound(),
+        sample.truncated_to_secs.is_some(),
+    ];
     let marks = set.into_iter().zip(FOOTNOTES);
     marks
         .filter_map(|(set, (mark, _))| set.then_some(mark))
         .collect()
 }
 
-fn failures(sample: &Sample) -> String {
+fn format_failures(sample: &Sample) -> String {
     match sample.failures {
         0 => String::new(),
         count => format!(
@@ -95,7 +98,7 @@ fn ratio(
     match (numerator, denominator) {
         (Some(numerator), Some(denominator)) => {
             let text = show(numerator.rate / denominator.rate);
-            match marks(numerator).is_empty() && marks(denominator).is_empty() {
+            match footnote_marks(numerator).is_empty() && footnote_marks(denominator).is_empty() {
                 true => text,
                 false => format!("({text})"),
             }
@@ -104,13 +107,13 @@ fn ratio(
     }
 }
 
-fn percent(numerator: Option<&Sample>, denominator: Option<&Sample>) -> String {
+fn format_percent(numerator: Option<&Sample>, denominator: Option<&Sample>) -> String {
     ratio(numerator, denominator, |ratio| {
         format!("{:.0} %", ratio * 100.0)
     })
 }
 
-fn times(numerator: Option<&Sample>, denominator: Option<&Sample>) -> String {
+fn format_multiple(numerator: Option<&Sample>, denominator: Option<&Sample>) -> String {
     ratio(numerator, denominator, |ratio| format!("{ratio:.1}×"))
 }
 
@@ -124,7 +127,7 @@ impl fmt::Display for Table {
             plural(self.nodes),
             self.clients,
             plural(self.clients),
-            rate(self.echo.as_ref())
+            format_rate(self.echo.as_ref())
         )?;
         writeln!(
             f,
@@ -140,7 +143,7 @@ impl fmt::Display for Table {
                 true => "–".to_owned(),
                 false => format!(
                     "{:.1}, {:.0}, {:.1}",
-                    row.written.keys, row.written.bytes, row.written.batch
+                    row.written.keys, row.written.bytes, row.written.transactions_per_entry
                 ),
             };
             writeln!(
@@ -148,13 +151,13 @@ impl fmt::Display for Table {
                 "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {written} |",
                 row.operation,
                 row.target_node,
-                rate(tenure),
-                rate(bare),
-                percent(tenure, bare),
-                rate(openbao),
-                times(tenure, openbao),
-                rate(tls),
-                percent(tls, tenure),
+                format_rate(tenure),
+                format_rate(bare),
+                format_percent(tenure, bare),
+                format_rate(openbao),
+                format_multiple(tenure, openbao),
+                format_rate(tls),
+                format_percent(tls, tenure),
             )?;
         }
         for row in self
@@ -175,7 +178,7 @@ impl fmt::Display for Table {
             let all = [&row.tenure, &row.bare, &row.openbao, &row.tls];
             all.into_iter().flatten()
         });
-        let used: Vec<String> = samples.chain(&self.echo).map(marks).collect();
+        let used: Vec<String> = samples.chain(&self.echo).map(footnote_marks).collect();
         for (mark, meaning) in FOOTNOTES {
             if used.iter().any(|marks| marks.contains(mark)) {
                 writeln!(f, "\n{mark} {meaning}.")?;
@@ -197,7 +200,7 @@ mod tests {
             failures: 0,
             first_failure: None,
             generator_cpu,
-            cut_short: None,
+            truncated_to_secs: None,
         }
     }
 

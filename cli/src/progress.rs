@@ -27,11 +27,11 @@ pub(crate) enum Unit {
     /// Nothing: the line shows only the elapsed time.
     None,
     /// Rows of a listing.
-    ListMatch,
+    Rows,
     /// Bytes of a stream of unknown size.
     Bytes,
     /// Bytes of a file that has this size.
-    BytesOf(u64),
+    BytesWithTotal(u64),
 }
 
 /// A progress line, which is erased on drop. Drop it before printing anything else.
@@ -129,10 +129,10 @@ fn render(label: &str, unit: Unit, done: u64, elapsed: Duration) -> String {
     let mib = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
     let amount = match unit {
         Unit::None => String::new(),
-        Unit::ListMatch => format!(": {done}"),
-        Unit::Bytes | Unit::BytesOf(0) => format!(": {}", mib(done)),
-        Unit::BytesOf(total) if done >= total => format!(": {}, finishing", mib(done)),
-        Unit::BytesOf(total) => {
+        Unit::Rows => format!(": {done}"),
+        Unit::Bytes | Unit::BytesWithTotal(0) => format!(": {}", mib(done)),
+        Unit::BytesWithTotal(total) if done >= total => format!(": {}, finishing", mib(done)),
+        Unit::BytesWithTotal(total) => {
             let percent = done.saturating_mul(100) / total;
             format!(": {} of {}, {percent}%", mib(done), mib(total))
         }
@@ -149,16 +149,16 @@ mod tests {
     fn each_unit_is_rendered() {
         for (unit, done, expected) in [
             (Unit::None, 0, "Work (1m5s)"),
-            (Unit::ListMatch, 1500, "Work: 1500 (1m5s)"),
+            (Unit::Rows, 1500, "Work: 1500 (1m5s)"),
             (Unit::Bytes, 3 << 19, "Work: 1.5 MiB (1m5s)"),
-            (Unit::BytesOf(0), 0, "Work: 0.0 MiB (1m5s)"),
+            (Unit::BytesWithTotal(0), 0, "Work: 0.0 MiB (1m5s)"),
             (
-                Unit::BytesOf(4 << 20),
+                Unit::BytesWithTotal(4 << 20),
                 1 << 20,
                 "Work: 1.0 MiB of 4.0 MiB, 25% (1m5s)",
             ),
             (
-                Unit::BytesOf(1 << 20),
+                Unit::BytesWithTotal(1 << 20),
                 1 << 20,
                 "Work: 1.0 MiB, finishing (1m5s)",
             ),
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn line_is_drawn_and_then_erased_on_drop() {
         let (mut screen, terminal) = io::pipe().unwrap();
-        let progress = Progress::start_on(Some(terminal), "Work", Unit::ListMatch);
+        let progress = Progress::start_on(Some(terminal), "Work", Unit::Rows);
         progress.counter().add(7);
         let mut text = String::new();
         while !text.contains("Work: 7 (") {

@@ -68,12 +68,12 @@ fn section(name: &str, command: &Command, shared: &[&Arg]) -> String {
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage: ").replace(" --", " -");
     writeln!(text, "\n```text\n{usage}\n```").unwrap();
-    let (common, own): (Vec<_>, Vec<_>) = arguments(command).partition(|arg| {
+    let (common, command_specific): (Vec<_>, Vec<_>) = arguments(command).partition(|arg| {
         let same =
             |other: &&Arg| other.get_id() == arg.get_id() && other.get_help() == arg.get_help();
         shared.iter().any(same)
     });
-    text += &argument_table(&own);
+    text += &argument_table(&command_specific);
     if !common.is_empty() {
         let others = common
             .iter()

@@ -45,7 +45,7 @@ impl Source {
     pub(crate) async fn read(&self, label: &str, console: &mut Console) -> Result<Secret, Failure> {
         let secret = match self {
             Self::Argument(secret) => {
-                warn(label, console);
+                warn_secret_in_argument(label, console);
                 Secret::new(secret.expose().trim())
             }
             Self::Stdin if io::stdin().is_terminal() => prompt(label, console).await?,
@@ -70,7 +70,7 @@ impl Source {
     ) -> Result<Zeroizing<Vec<u8>>, Failure> {
         match self {
             Self::Argument(secret) => {
-                warn(label, console);
+                warn_secret_in_argument(label, console);
                 Ok(Zeroizing::new(secret.expose().as_bytes().to_vec()))
             }
             Self::Stdin if io::stdin().is_terminal() => {
@@ -78,13 +78,13 @@ impl Source {
                 Ok(Zeroizing::new(line.expose().as_bytes().to_vec()))
             }
             Self::Stdin => {
-                let read = tokio::task::spawn_blocking(|| all_bytes(io::stdin().lock()));
+                let read = tokio::task::spawn_blocking(|| read_all_bytes(io::stdin().lock()));
                 read.await
                     .unwrap_or_else(|error| Err(io::Error::other(error)))
                     .map_err(|error| read_error(label, "standard input", &error))
             }
             Self::File(path) => File::open(path)
-                .and_then(all_bytes)
+                .and_then(read_all_bytes)
                 .map_err(|error| read_error(label, &path.display().to_string(), &error)),
         }
     }
@@ -107,7 +107,7 @@ pub(crate) async fn password(
 }
 
 /// Warns that a secret was passed as an argument.
-fn warn(label: &str, console: &mut Console) {
+fn warn_secret_in_argument(label: &str, console: &mut Console) {
     console.error(&format!(
         "WARNING! {label} was passed on the command line, where other users of this machine \
          can read it. Use - to read it from standard input, or @file."
@@ -177,7 +177,7 @@ fn read_all(reader: impl Read) -> io::Result<Secret> {
     Ok(trimmed(&text))
 }
 
-fn all_bytes(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
+fn read_all_bytes(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     reader.take(SECRET_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > SECRET_BYTES_MAX {

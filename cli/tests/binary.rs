@@ -49,7 +49,7 @@ impl Setup {
         &self.server.fake
     }
 
-    fn set(&mut self, name: &str, value: &str) {
+    fn set_env(&mut self, name: &str, value: &str) {
         self.env.insert(name.to_owned(), value.to_owned());
     }
 
@@ -90,20 +90,20 @@ impl Setup {
         let mut json_args = args.to_vec();
         json_args.push("-format=json");
         let output = self.run(&json_args).await;
-        assert_eq!(code(&output), 0, "{}", err(&output));
+        assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
         serde_json::from_slice(&output.stdout).unwrap()
     }
 }
 
-fn code(output: &Output) -> i32 {
+fn exit_code(output: &Output) -> i32 {
     output.status.code().unwrap_or(-1)
 }
 
-fn out(output: &Output) -> String {
+fn stdout_text(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).unwrap()
 }
 
-fn err(output: &Output) -> String {
+fn stderr_text(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
 }
 
@@ -141,7 +141,7 @@ async fn token_create_sends_every_flag() {
             "my-own-id\n",
         )
         .await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     let sent = setup.fake().state().last_create.clone().unwrap();
     assert_eq!(sent.id.as_deref(), Some("my-own-id"));
     assert_eq!(seconds(sent.ttl), Some(36_000));
@@ -184,7 +184,7 @@ async fn one_dash_two_dashes_equals_and_space_are_the_same() {
         let mut args = vec!["token", "create"];
         args.extend(flags);
         let output = setup.run(&args).await;
-        assert_eq!(code(&output), 0, "{flags:?}: {}", err(&output));
+        assert_eq!(exit_code(&output), 0, "{flags:?}: {}", stderr_text(&output));
         let sent = setup.fake().state().last_create.clone().unwrap();
         assert_eq!(seconds(sent.ttl), Some(36_000), "{flags:?}");
     }
@@ -196,12 +196,12 @@ async fn token_create_shows_table_json_yaml_and_a_field() {
     let create = ["token", "create", "-policy=default", "-policy=unknown"];
     let output = setup.run(&create).await;
     assert!(
-        out(&output).contains("token                hvs.fake-canary-1\n"),
+        stdout_text(&output).contains("token                hvs.fake-canary-1\n"),
         "{}",
-        out(&output)
+        stdout_text(&output)
     );
-    assert!(out(&output).contains("token_duration       768h\n"));
-    assert!(err(&output).contains("Policy \"unknown\" does not exist"));
+    assert!(stdout_text(&output).contains("token_duration       768h\n"));
+    assert!(stderr_text(&output).contains("Policy \"unknown\" does not exist"));
 
     let response = setup.json(&create).await;
     assert_eq!(response["auth"]["client_token"], "hvs.fake-canary-2");
@@ -215,18 +215,18 @@ async fn token_create_shows_table_json_yaml_and_a_field() {
         .run(&["token", "create", "-policy=default", "-format=yaml"])
         .await;
     assert!(
-        out(&output).contains("client_token: hvs.fake-canary-3\n"),
+        stdout_text(&output).contains("client_token: hvs.fake-canary-3\n"),
         "{}",
-        out(&output)
+        stdout_text(&output)
     );
 
     let output = setup
         .run(&["token", "create", "-policy=default", "-field=token"])
         .await;
-    assert_eq!(out(&output), "hvs.fake-canary-4");
+    assert_eq!(stdout_text(&output), "hvs.fake-canary-4");
     let output = setup.run(&["token", "create", "-field=nope"]).await;
-    assert_eq!(code(&output), 1);
-    assert_eq!(out(&output), "");
+    assert_eq!(exit_code(&output), 1);
+    assert_eq!(stdout_text(&output), "");
 }
 
 #[tokio::test]
@@ -249,7 +249,7 @@ async fn token_lookup_accepts_stdin_file_accessor_and_argument() {
             &format!("{token}\n"),
         )
         .await;
-    assert_eq!(out(&output), token);
+    assert_eq!(stdout_text(&output), token);
 
     let file = setup.home.path().join("child");
     std::fs::write(&file, &token).unwrap();
@@ -269,9 +269,17 @@ async fn token_lookup_accepts_stdin_file_accessor_and_argument() {
     assert_eq!(by_accessor["data"]["accessor"], "accessor-1");
 
     let output = setup.run(&["token", "lookup", "-field=id", &token]).await;
-    assert_eq!((code(&output), out(&output)), (0, token));
-    assert!(!err(&output).contains("canary"), "{}", err(&output));
-    assert!(err(&output).contains("WARNING!"), "{}", err(&output));
+    assert_eq!((exit_code(&output), stdout_text(&output)), (0, token));
+    assert!(
+        !stderr_text(&output).contains("canary"),
+        "{}",
+        stderr_text(&output)
+    );
+    assert!(
+        stderr_text(&output).contains("WARNING!"),
+        "{}",
+        stderr_text(&output)
+    );
 }
 
 #[tokio::test]
@@ -284,10 +292,10 @@ async fn token_renew_and_revoke_reach_their_targets() {
         .to_owned();
 
     let output = setup.run(&["token", "renew", "-increment=1h"]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     assert_eq!(seconds(setup.fake().state().last_increment), Some(3600));
     let output = setup.run_with_input(&["token", "renew", "-"], &token).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     assert_eq!(seconds(setup.fake().state().last_increment), None);
     let output = setup
         .run(&[
@@ -299,27 +307,41 @@ async fn token_renew_and_revoke_reach_their_targets() {
             "accessor-1",
         ])
         .await;
-    assert!(out(&output).contains("token_duration       20m\n"));
-    assert!(!out(&output).contains("canary"));
+    assert!(stdout_text(&output).contains("token_duration       20m\n"));
+    assert!(!stdout_text(&output).contains("canary"));
 
     for args in [
         &["token", "revoke", "-"][..],
         &["token", "revoke", "-mode=orphan", "-"],
     ] {
         let output = setup.run_with_input(args, &token).await;
-        assert_eq!(code(&output), 0, "{}", err(&output));
+        assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     }
     let output = setup
         .run(&["token", "revoke", "-accessor", "no-such"])
         .await;
-    assert_eq!(code(&output), 0);
-    assert!(err(&output).contains("No token found"), "{}", err(&output));
-    assert_eq!(code(&setup.run(&["token", "revoke"]).await), 1);
-    assert_eq!(code(&setup.run(&["token", "revoke", "-accessor"]).await), 1);
-    assert_eq!(code(&setup.run(&["token", "revoke", "-self"]).await), 0);
+    assert_eq!(exit_code(&output), 0);
+    assert!(
+        stderr_text(&output).contains("No token found"),
+        "{}",
+        stderr_text(&output)
+    );
+    assert_eq!(exit_code(&setup.run(&["token", "revoke"]).await), 1);
+    assert_eq!(
+        exit_code(&setup.run(&["token", "revoke", "-accessor"]).await),
+        1
+    );
+    assert_eq!(
+        exit_code(&setup.run(&["token", "revoke", "-self"]).await),
+        0
+    );
     let output = setup.run(&["token", "lookup"]).await;
-    assert_eq!(code(&output), 2);
-    assert!(err(&output).contains("INVALID_TOKEN"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 2);
+    assert!(
+        stderr_text(&output).contains("INVALID_TOKEN"),
+        "{}",
+        stderr_text(&output)
+    );
     assert_eq!(
         setup.fake().calls(),
         [
@@ -348,17 +370,20 @@ async fn orphan_creation_falls_back_to_sudo() {
     };
     setup.fake().push(denied());
     let created = setup.run(&["token", "create", "-orphan"]).await;
-    assert_eq!(code(&created), 0, "{}", err(&created));
+    assert_eq!(exit_code(&created), 0, "{}", stderr_text(&created));
     let sent = setup.fake().state().last_create.clone().unwrap();
     assert!(sent.no_parent && !sent.orphan, "{sent:?}");
 
     // A denied request for a non-orphan token is not retried. A request for an orphan fails only if
     // both the create-orphan attempt and the sudo attempt are denied.
     setup.fake().push(denied());
-    assert_eq!(code(&setup.run(&["token", "create"]).await), 2);
+    assert_eq!(exit_code(&setup.run(&["token", "create"]).await), 2);
     setup.fake().push(denied());
     setup.fake().push(denied());
-    assert_eq!(code(&setup.run(&["token", "create", "-orphan"]).await), 2);
+    assert_eq!(
+        exit_code(&setup.run(&["token", "create", "-orphan"]).await),
+        2
+    );
 }
 
 #[tokio::test]
@@ -390,10 +415,15 @@ async fn exit_codes_distinguish_usage_connection_and_server_errors() {
         (&["token", "create", "-help"], 0),
     ] {
         let output = setup.run(args).await;
-        assert_eq!(code(&output), expected, "{args:?}: {}", err(&output));
+        assert_eq!(
+            exit_code(&output),
+            expected,
+            "{args:?}: {}",
+            stderr_text(&output)
+        );
         // Requested output goes to stdout, and errors go to stderr.
-        assert_eq!(out(&output).is_empty(), expected != 0, "{args:?}");
-        assert_eq!(err(&output).is_empty(), expected == 0, "{args:?}");
+        assert_eq!(stdout_text(&output).is_empty(), expected != 0, "{args:?}");
+        assert_eq!(stderr_text(&output).is_empty(), expected == 0, "{args:?}");
     }
     assert!(setup.fake().calls().is_empty());
 
@@ -402,16 +432,20 @@ async fn exit_codes_distinguish_usage_connection_and_server_errors() {
         "DENIED",
         Some("no"),
     )));
-    assert_eq!(code(&setup.run(&["token", "create"]).await), 2);
+    assert_eq!(exit_code(&setup.run(&["token", "create"]).await), 2);
 
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let unreachable = format!("http://{}", free.local_addr().unwrap());
     drop(free);
-    setup.set("TENURE_ADDR", &unreachable);
+    setup.set_env("TENURE_ADDR", &unreachable);
     let output = setup.run(&["token", "lookup"]).await;
-    assert_eq!(code(&output), 1);
-    assert!(err(&output).contains("refused"), "{}", err(&output));
-    assert_eq!(code(&setup.run(&["status"]).await), 1);
+    assert_eq!(exit_code(&output), 1);
+    assert!(
+        stderr_text(&output).contains("refused"),
+        "{}",
+        stderr_text(&output)
+    );
+    assert_eq!(exit_code(&setup.run(&["status"]).await), 1);
 }
 
 #[tokio::test]
@@ -420,25 +454,25 @@ async fn status_exit_code_reports_the_seal_state() {
     // `status` needs no token.
     setup.env.remove("TENURE_TOKEN");
     let output = setup.run(&["status"]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     assert!(
-        out(&output).contains("Sealed                  false\n"),
+        stdout_text(&output).contains("Sealed                  false\n"),
         "{}",
-        out(&output)
+        stdout_text(&output)
     );
     setup.fake().state().sealed = true;
     let output = setup.run(&["status", "-format=json"]).await;
-    assert_eq!(code(&output), 2);
+    assert_eq!(exit_code(&output), 2);
     let status: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(status["sealed"], true);
     assert_eq!(status["t"], 3);
     setup.fake().state().sealed = false;
     setup.fake().state().initialized = false;
-    assert_eq!(code(&setup.run(&["status"]).await), 2);
+    assert_eq!(exit_code(&setup.run(&["status"]).await), 2);
     setup
         .fake()
         .push(Step::Fail(error_status(Code::Internal, "BROKEN", None)));
-    assert_eq!(code(&setup.run(&["status"]).await), 1);
+    assert_eq!(exit_code(&setup.run(&["status"]).await), 1);
 }
 
 #[tokio::test]
@@ -446,7 +480,7 @@ async fn operator_init_unseal_and_seal() {
     let setup = Setup::new().await;
     setup.fake().state().initialized = false;
     let output = setup.run(&["operator", "init", "-status"]).await;
-    assert_eq!(code(&output), 2);
+    assert_eq!(exit_code(&output), 2);
     let keys = setup
         .json(&["operator", "init", "-n=3", "-key-threshold=2"])
         .await;
@@ -454,8 +488,8 @@ async fn operator_init_unseal_and_seal() {
     assert_eq!(keys["unseal_threshold"], 2);
     assert_eq!(keys["root_token"], ROOT);
     let output = setup.run(&["operator", "init", "-status"]).await;
-    assert_eq!(code(&output), 0);
-    assert_eq!(code(&setup.run(&["operator", "init"]).await), 2);
+    assert_eq!(exit_code(&output), 0);
+    assert_eq!(exit_code(&setup.run(&["operator", "init"]).await), 2);
 
     let hex = keys["unseal_keys_hex"][0].as_str().unwrap().to_owned();
     let base64 = keys["unseal_keys_b64"][0].as_str().unwrap().to_owned();
@@ -463,38 +497,46 @@ async fn operator_init_unseal_and_seal() {
         .run_with_input(&["operator", "unseal", "-"], &format!("{hex}\n"))
         .await;
     assert!(
-        out(&output).contains("Unseal Progress         1/3\n"),
+        stdout_text(&output).contains("Unseal Progress         1/3\n"),
         "{}",
-        out(&output)
+        stdout_text(&output)
     );
     let output = setup.run(&["operator", "unseal", "-reset"]).await;
     assert!(
-        out(&output).contains("Unseal Progress         0/3\n"),
+        stdout_text(&output).contains("Unseal Progress         0/3\n"),
         "{}",
-        out(&output)
+        stdout_text(&output)
     );
     let file = setup.home.path().join("key");
     std::fs::write(&file, base64).unwrap();
     let at_file = format!("@{}", file.display());
     for _ in 0..3 {
         let output = setup.run(&["operator", "unseal", &at_file]).await;
-        assert_eq!(code(&output), 0, "{}", err(&output));
+        assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     }
-    assert_eq!(code(&setup.run(&["status"]).await), 0);
+    assert_eq!(exit_code(&setup.run(&["status"]).await), 0);
     let output = setup
         .run_with_input(&["operator", "unseal", "-"], "abcd")
         .await;
-    assert_eq!(code(&output), 2);
+    assert_eq!(exit_code(&output), 2);
     // A key passed as an argument is accepted with a warning that does not include it.
     let output = setup.run(&["operator", "unseal", &hex]).await;
-    assert_eq!(code(&output), 0);
-    assert!(err(&output).contains("WARNING!"), "{}", err(&output));
-    assert!(!err(&output).contains(&hex), "{}", err(&output));
+    assert_eq!(exit_code(&output), 0);
+    assert!(
+        stderr_text(&output).contains("WARNING!"),
+        "{}",
+        stderr_text(&output)
+    );
+    assert!(
+        !stderr_text(&output).contains(&hex),
+        "{}",
+        stderr_text(&output)
+    );
     // The CLI cannot prompt, because standard input is not a terminal.
-    assert_eq!(code(&setup.run(&["operator", "unseal"]).await), 1);
+    assert_eq!(exit_code(&setup.run(&["operator", "unseal"]).await), 1);
     assert_eq!(SHARE.to_vec(), hex::decode(hex).unwrap());
 
-    assert_eq!(code(&setup.run(&["operator", "seal"]).await), 0);
+    assert_eq!(exit_code(&setup.run(&["operator", "seal"]).await), 0);
     assert!(setup.fake().state().sealed);
 }
 
@@ -510,7 +552,7 @@ async fn operator_membership_commands() {
             "-field=join_token",
         ])
         .await;
-    assert_eq!(out(&output), "join-canary");
+    assert_eq!(stdout_text(&output), "join-canary");
     let output = setup
         .run_with_input(
             &[
@@ -524,11 +566,14 @@ async fn operator_membership_commands() {
             "join-canary\n",
         )
         .await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     let sent = setup.fake().state().last_join.clone().unwrap();
     assert_eq!(sent.join_token, "join-canary");
     assert_eq!(sent.peer_addresses, ["127.0.0.1:8201", "127.0.0.1:8211"]);
-    assert_eq!(code(&setup.run(&["operator", "raft", "join"]).await), 1);
+    assert_eq!(
+        exit_code(&setup.run(&["operator", "raft", "join"]).await),
+        1
+    );
 
     let peers = setup.json(&["operator", "raft", "list-peers"]).await;
     let servers = &peers["data"]["config"]["servers"];
@@ -537,9 +582,9 @@ async fn operator_membership_commands() {
     assert_eq!(servers[1]["sealed"], Value::Null);
     let output = setup.run(&["operator", "raft", "list-peers"]).await;
     assert!(
-        out(&output).starts_with("Node      Address           State          Voter"),
+        stdout_text(&output).starts_with("Node      Address           State          Voter"),
         "{}",
-        out(&output)
+        stdout_text(&output)
     );
     let members = setup.json(&["operator", "members"]).await;
     let node = &members["Nodes"][0];
@@ -563,7 +608,7 @@ async fn operator_membership_commands() {
         &["operator", "metrics"],
     ] {
         let output = setup.run(args).await;
-        assert_eq!(code(&output), 0, "{}", err(&output));
+        assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     }
     assert_eq!(
         setup.fake().state().removed,
@@ -575,11 +620,11 @@ async fn operator_membership_commands() {
 async fn the_token_comes_from_the_environment_then_from_the_token_files() {
     let mut setup = Setup::new().await;
     let lookup = ["token", "lookup"];
-    setup.set("VAULT_TOKEN", "wrong");
-    assert_eq!(code(&setup.run(&lookup).await), 0);
+    setup.set_env("VAULT_TOKEN", "wrong");
+    assert_eq!(exit_code(&setup.run(&lookup).await), 0);
     // An empty variable counts as unset.
-    setup.set("TENURE_TOKEN", "");
-    assert_eq!(code(&setup.run(&lookup).await), 2);
+    setup.set_env("TENURE_TOKEN", "");
+    assert_eq!(exit_code(&setup.run(&lookup).await), 2);
     setup.env.remove("VAULT_TOKEN");
     let write = |home: &Path, name: &str, token: &str, mode: u32| {
         let path = home.join(name);
@@ -588,17 +633,25 @@ async fn the_token_comes_from_the_environment_then_from_the_token_files() {
     };
     let home = setup.home.path().to_owned();
     let output = setup.run(&lookup).await;
-    assert_eq!(code(&output), 2);
-    assert!(err(&output).contains("~/.tenure-token"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 2);
+    assert!(
+        stderr_text(&output).contains("~/.tenure-token"),
+        "{}",
+        stderr_text(&output)
+    );
     write(&home, ".vault-token", &format!("{ROOT}\n"), 0o600);
     let output = setup.run(&lookup).await;
-    assert_eq!(code(&output), 0);
-    assert_eq!(err(&output), "");
+    assert_eq!(exit_code(&output), 0);
+    assert_eq!(stderr_text(&output), "");
     write(&home, ".tenure-token", ROOT, 0o644);
     write(&home, ".vault-token", "wrong", 0o600);
     let output = setup.run(&lookup).await;
-    assert_eq!(code(&output), 0);
-    assert!(err(&output).contains("chmod 600"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 0);
+    assert!(
+        stderr_text(&output).contains("chmod 600"),
+        "{}",
+        stderr_text(&output)
+    );
 }
 
 #[tokio::test]
@@ -606,27 +659,27 @@ async fn login_stores_the_token_for_later_commands() {
     let mut setup = Setup::new().await;
     let login = ["login", "-method=userpass", "username=ann", "password=-"];
     let output = setup.run_with_input(&login, "canary = 1\n").await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     let (sent, has_token) = setup.fake().state().last_login.clone().unwrap();
     assert_eq!(
         (sent.path.as_str(), has_token),
         ("userpass/login/ann", false)
     );
     assert_eq!(String::from_utf8_lossy(&sent.data), CREDENTIALS);
-    let stdout = out(&output);
+    let stdout = stdout_text(&output);
     assert!(stdout.starts_with("Success! You are now authenticated."));
     assert!(
         stdout.contains("token                hvs.fake-login-canary\n"),
         "{stdout}"
     );
     // The token in the environment still takes precedence.
-    let stderr = err(&output);
+    let stderr = stderr_text(&output);
     assert!(
         stderr.contains("takes precedence") && stderr.contains("be careful"),
         "{stderr}"
     );
     assert_eq!(
-        out(&setup.run(&["print", "token"]).await),
+        stdout_text(&setup.run(&["print", "token"]).await),
         format!("{ROOT}\n")
     );
 
@@ -647,13 +700,13 @@ async fn login_stores_the_token_for_later_commands() {
     let (sent, _) = setup.fake().state().last_login.clone().unwrap();
     assert_eq!(sent.path, "people/login/ann");
     assert!(!file.exists());
-    assert_eq!(out(&setup.run(&["print", "token"]).await), "\n");
+    assert_eq!(stdout_text(&setup.run(&["print", "token"]).await), "\n");
     let output = setup.run_with_input(&login, "wrong").await;
     assert_eq!(
-        (code(&output), file.exists()),
+        (exit_code(&output), file.exists()),
         (2, false),
         "{}",
-        err(&output)
+        stderr_text(&output)
     );
 }
 
@@ -674,7 +727,11 @@ async fn login_sends_kubernetes_and_github_credentials() {
         let output = setup.run_with_input(&args, "canary\n").await;
         let (sent, _) = setup.fake().state().last_login.clone().unwrap();
         assert_eq!((sent.path.as_str(), &*sent.data), (path, data.as_bytes()));
-        assert!(!err(&output).contains("canary"), "{}", err(&output));
+        assert!(
+            !stderr_text(&output).contains("canary"),
+            "{}",
+            stderr_text(&output)
+        );
     }
     // The token can come from the environment, as in Vault.
     let variable = "VAULT_AUTH_GITHUB_TOKEN".to_owned();
@@ -689,11 +746,14 @@ async fn login_sends_kubernetes_and_github_credentials() {
         &["login", "-method=github", "canary"],
     ] {
         let output = setup.run(invalid).await;
-        let stderr = err(&output);
-        assert!(code(&output) == 1 && !stderr.contains("canary"), "{stderr}");
+        let stderr = stderr_text(&output);
+        assert!(
+            exit_code(&output) == 1 && !stderr.contains("canary"),
+            "{stderr}"
+        );
     }
     let output = setup.run(&["auth", "help", "kubernetes"]).await;
-    assert!(out(&output).starts_with("Usage: tenure login -method=kubernetes"));
+    assert!(stdout_text(&output).starts_with("Usage: tenure login -method=kubernetes"));
 }
 
 #[tokio::test]
@@ -704,23 +764,26 @@ async fn login_accepts_an_existing_token() {
     let output = setup
         .run_with_input(&["login", "-token-only", "-"], ROOT)
         .await;
-    assert_eq!((out(&output).as_str(), file.exists()), (ROOT, false));
+    assert_eq!(
+        (stdout_text(&output).as_str(), file.exists()),
+        (ROOT, false)
+    );
     assert!(setup.fake().calls().is_empty());
     let output = setup
         .run_with_input(&["login", "-field=policies", "-"], ROOT)
         .await;
-    assert_eq!(out(&output), "[root]");
+    assert_eq!(stdout_text(&output), "[root]");
     std::fs::remove_file(&file).unwrap();
     let output = setup
         .run_with_input(&["login", "-no-print", "token=-"], ROOT)
         .await;
-    assert_eq!((code(&output), out(&output).as_str()), (0, ""));
+    assert_eq!((exit_code(&output), stdout_text(&output).as_str()), (0, ""));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), ROOT);
     let output = setup.run_with_input(&["login", "-"], "hvs.unknown").await;
-    assert_eq!(code(&output), 2);
+    assert_eq!(exit_code(&output), 2);
     // A failed login leaves the stored token unchanged.
     assert_eq!(
-        out(&setup.run(&["print", "token"]).await),
+        stdout_text(&setup.run(&["print", "token"]).await),
         format!("{ROOT}\n")
     );
     for invalid in [
@@ -733,12 +796,12 @@ async fn login_accepts_an_existing_token() {
         &["auth", "help"],
     ] {
         let output = setup.run(invalid).await;
-        let stderr = err(&output);
-        assert_eq!(code(&output), 1, "{invalid:?}: {stderr}");
+        let stderr = stderr_text(&output);
+        assert_eq!(exit_code(&output), 1, "{invalid:?}: {stderr}");
         assert!(!stderr.is_empty() && !stderr.contains("canary"), "{stderr}");
     }
     let output = setup.run(&["auth", "help", "userpass"]).await;
-    assert!(out(&output).starts_with("Usage: tenure login -method=userpass"));
+    assert!(stdout_text(&output).starts_with("Usage: tenure login -method=userpass"));
 }
 
 #[tokio::test]
@@ -755,27 +818,35 @@ async fn tls_errors_include_a_hint() {
     let pem = setup.home.path().join("ca.pem");
     std::fs::write(&pem, certified.cert.pem()).unwrap();
     let address = format!("https://127.0.0.1:{}", server.address.port());
-    setup.set("TENURE_ADDR", &address);
-    setup.set("VAULT_CACERT", &pem.display().to_string());
+    setup.set_env("TENURE_ADDR", &address);
+    setup.set_env("VAULT_CACERT", &pem.display().to_string());
     let output = setup.run(&["status"]).await;
-    assert_eq!(code(&output), 1);
+    assert_eq!(exit_code(&output), 1);
     assert!(
-        err(&output).contains("-tls-server-name"),
+        stderr_text(&output).contains("-tls-server-name"),
         "{}",
-        err(&output)
+        stderr_text(&output)
     );
     let output = setup.run(&["status", "-tls-server-name=localhost"]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
 
     let without_tls = format!("http://{}", server.address);
     let output = setup.run(&["status", "-address", &without_tls]).await;
-    assert_eq!(code(&output), 1);
-    assert!(err(&output).contains("use https://"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 1);
+    assert!(
+        stderr_text(&output).contains("use https://"),
+        "{}",
+        stderr_text(&output)
+    );
 
     let plain = format!("https://{}", setup.server.address);
     let output = setup.run(&["status", "-address", &plain]).await;
-    assert_eq!(code(&output), 1);
-    assert!(err(&output).contains("http://"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 1);
+    assert!(
+        stderr_text(&output).contains("http://"),
+        "{}",
+        stderr_text(&output)
+    );
 }
 
 #[tokio::test]
@@ -789,8 +860,12 @@ async fn errors_without_a_quorum_include_a_hint() {
             .fake()
             .push(Step::Fail(error_status(status, reason, Some("maybe"))));
         let output = setup.run(&["token", "revoke", "-self"]).await;
-        assert_eq!(code(&output), 2);
-        assert!(err(&output).contains("lost quorum"), "{}", err(&output));
+        assert_eq!(exit_code(&output), 2);
+        assert!(
+            stderr_text(&output).contains("lost quorum"),
+            "{}",
+            stderr_text(&output)
+        );
     }
 }
 
@@ -805,7 +880,7 @@ async fn several_addresses_are_tried_in_turn() {
     );
     drop(free);
     let output = setup.run(&["token", "create", "-address", &both]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
 }
 
 #[tokio::test]
@@ -819,8 +894,8 @@ async fn closed_stdout_exits_silently() {
             .await
             .unwrap()
             .unwrap();
-        assert_eq!(code(&output), 0, "{args:?}: {}", err(&output));
-        assert_eq!(err(&output), "", "{args:?}");
+        assert_eq!(exit_code(&output), 0, "{args:?}: {}", stderr_text(&output));
+        assert_eq!(stderr_text(&output), "", "{args:?}");
     }
 }
 
@@ -842,8 +917,8 @@ async fn ctrl_c_exits_with_130() {
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(code(&output), 130);
-    assert_eq!(err(&output), "");
+    assert_eq!(exit_code(&output), 130);
+    assert_eq!(stderr_text(&output), "");
 }
 
 #[tokio::test]
@@ -864,8 +939,8 @@ async fn lease_grant_lookup_renew_and_revoke() {
             "canary\n",
         )
         .await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
-    let id = out(&output);
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
+    let id = stdout_text(&output);
     let grant = setup.fake().state().last_grant.clone().unwrap();
     assert_eq!(
         (grant.path.as_str(), grant.payload.as_slice()),
@@ -881,11 +956,11 @@ async fn lease_grant_lookup_renew_and_revoke() {
     assert_eq!(lookup["data"]["id"], json!(id));
     assert_eq!(lookup["data"]["payload_base64"], "Y2FuYXJ5Cg==");
     assert_eq!(
-        out(&setup.run(&["lease", "lookup", "-payload", &id]).await),
+        stdout_text(&setup.run(&["lease", "lookup", "-payload", &id]).await),
         "canary\n"
     );
     assert_eq!(
-        out(&setup.run(&["lease", "payload", &id]).await),
+        stdout_text(&setup.run(&["lease", "payload", &id]).await),
         "canary\n"
     );
 
@@ -897,10 +972,14 @@ async fn lease_grant_lookup_renew_and_revoke() {
     assert_eq!(setup.fake().state().last_increment, None);
 
     let output = setup.run(&["lease", "revoke", &id]).await;
-    assert_eq!(out(&output), "Success! Revoked lease\n");
+    assert_eq!(stdout_text(&output), "Success! Revoked lease\n");
     let output = setup.run(&["lease", "lookup", &id]).await;
-    assert_eq!(code(&output), 2);
-    assert!(err(&output).contains("LEASE_NOT_FOUND"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 2);
+    assert!(
+        stderr_text(&output).contains("LEASE_NOT_FOUND"),
+        "{}",
+        stderr_text(&output)
+    );
 }
 
 #[tokio::test]
@@ -908,49 +987,67 @@ async fn leases_are_listed_counted_and_revoked_by_prefix() {
     let setup = Setup::new().await;
     for path in ["a/b", "a/b", "a/c", "a/b", "d"] {
         let output = setup.run(&["lease", "grant", path]).await;
-        assert_eq!(code(&output), 0, "{}", err(&output));
+        assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     }
     let listed = setup.json(&["lease", "list", "a/"]).await;
     assert_eq!(listed.as_array().unwrap().len(), 4);
     assert_eq!(listed[0]["owner_display_name"], "root");
-    let table = out(&setup.run(&["lease", "list"]).await);
+    let table = stdout_text(&setup.run(&["lease", "list"]).await);
     assert_eq!(table.lines().count(), 2 + 5, "{table}");
     let output = setup.run(&["lease", "list", "-limit=1"]).await;
-    assert_eq!(out(&output).lines().count(), 2 + 1);
-    assert!(err(&output).contains("More leases"), "{}", err(&output));
+    assert_eq!(stdout_text(&output).lines().count(), 2 + 1);
+    assert!(
+        stderr_text(&output).contains("More leases"),
+        "{}",
+        stderr_text(&output)
+    );
     let counted = setup
         .run(&["lease", "count", "-field=lease_count", "a"])
         .await;
-    assert_eq!(out(&counted), "4");
+    assert_eq!(stdout_text(&counted), "4");
 
     let output = setup.run(&["lease", "revoke", "-prefix", "a/b/"]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     assert_eq!(setup.fake().state().last_prefix.as_deref(), Some("a/b"));
     assert_eq!(
-        out(&setup.run(&["lease", "count", "-field=lease_count"]).await),
+        stdout_text(&setup.run(&["lease", "count", "-field=lease_count"]).await),
         "2"
     );
-    assert_eq!(code(&setup.run(&["lease", "list", "nowhere"]).await), 2);
+    assert_eq!(
+        exit_code(&setup.run(&["lease", "list", "nowhere"]).await),
+        2
+    );
 }
 
 #[tokio::test]
 async fn payload_argument_warns_without_echoing_it() {
     let setup = Setup::new().await;
     let output = setup.run(&["lease", "grant", "a", "canary"]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
-    assert!(err(&output).contains("WARNING!"), "{}", err(&output));
-    assert!(!err(&output).contains("canary"), "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
+    assert!(
+        stderr_text(&output).contains("WARNING!"),
+        "{}",
+        stderr_text(&output)
+    );
+    assert!(
+        !stderr_text(&output).contains("canary"),
+        "{}",
+        stderr_text(&output)
+    );
     let grant = setup.fake().state().last_grant.clone().unwrap();
     assert_eq!(grant.payload, b"canary");
     let file = setup.home.path().join("payload");
     std::fs::write(&file, [0, 159, 10]).unwrap();
     let source = format!("@{}", file.display());
     let output = setup.run(&["lease", "grant", "a", &source]).await;
-    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
     let grant = setup.fake().state().last_grant.clone().unwrap();
     assert_eq!(grant.payload, [0, 159, 10]);
     std::fs::write(&file, vec![0; (64 << 10) + 1]).unwrap();
-    assert_eq!(code(&setup.run(&["lease", "grant", "a", &source]).await), 1);
+    assert_eq!(
+        exit_code(&setup.run(&["lease", "grant", "a", &source]).await),
+        1
+    );
 }
 
 /// Returns a watch response.
@@ -985,24 +1082,27 @@ async fn watch_prints_events_and_explains_compaction() {
             Ok(watch_response(8, Some(granted.clone()))),
             Err(tonic::Status::unavailable("the node stops")),
         ]);
-        let rest = vec![
+        let resumed_stream = vec![
             Ok(watch_response(9, Some(token.clone()))),
             Err(compacted.clone()),
         ];
-        setup.fake().state().watches.push_back(rest);
+        setup.fake().state().watches.push_back(resumed_stream);
     }
     let output = setup.run(&["lease", "watch", "-since=7", "a"]).await;
     assert_eq!(
-        out(&output),
+        stdout_text(&output),
         "1970-01-01T00:00:00Z  granted  a/b  (revision 8)\n  revoked  token acc  (revision 9)\n"
     );
     // The watch resumed after the last event that it printed.
-    assert_eq!(setup.fake().state().watched_from, [Some(7), Some(9)]);
-    assert_eq!(code(&output), 2);
-    let stderr = err(&output);
+    assert_eq!(
+        setup.fake().state().watch_start_revisions,
+        [Some(7), Some(9)]
+    );
+    assert_eq!(exit_code(&output), 2);
+    let stderr = stderr_text(&output);
     assert!(stderr.contains("tenure lease list"), "{stderr}");
     let output = setup.run(&["lease", "watch", "-format=json"]).await;
-    let lines: Vec<Value> = out(&output)
+    let lines: Vec<Value> = stdout_text(&output)
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
@@ -1012,14 +1112,18 @@ async fn watch_prints_events_and_explains_compaction() {
         ["lease", "watch", "-since=0"],
         ["lease", "watch", "-format=xml"],
     ] {
-        assert_eq!(code(&setup.run(&args).await), 1, "{args:?}");
+        assert_eq!(exit_code(&setup.run(&args).await), 1, "{args:?}");
     }
     let mut unreachable = Setup::new().await;
-    unreachable.set("TENURE_ADDR", "http://127.0.0.1:1");
+    unreachable.set_env("TENURE_ADDR", "http://127.0.0.1:1");
     for args in [["lease", "watch", "a"], ["lease", "keep-alive", "a"]] {
         let output = unreachable.run(&args).await;
-        assert_eq!(code(&output), 1, "{}", err(&output));
-        assert!(err(&output).contains("refused"), "{}", err(&output));
+        assert_eq!(exit_code(&output), 1, "{}", stderr_text(&output));
+        assert!(
+            stderr_text(&output).contains("refused"),
+            "{}",
+            stderr_text(&output)
+        );
     }
 }
 
@@ -1040,12 +1144,16 @@ async fn keep_alive_reports_the_outcome_for_each_lease() {
         ],
         ..Default::default()
     };
-    setup.fake().state().renewals.push_back(Ok(response));
+    setup
+        .fake()
+        .state()
+        .keep_alive_responses
+        .push_back(Ok(response));
     let output = setup
         .run_with_input(&["lease", "keep-alive", "a/2", "-"], " a/1\n/a/3\n")
         .await;
-    assert_eq!(code(&output), 2, "{}", err(&output));
-    let mut lines: Vec<_> = out(&output).lines().map(str::to_owned).collect();
+    assert_eq!(exit_code(&output), 2, "{}", stderr_text(&output));
+    let mut lines: Vec<_> = stdout_text(&output).lines().map(str::to_owned).collect();
     lines.sort();
     let expected = [
         "gone  a/1  (LEASE_NOT_FOUND)",
@@ -1053,9 +1161,9 @@ async fn keep_alive_reports_the_outcome_for_each_lease() {
         "not renewable  a/2",
     ];
     assert_eq!(lines, expected);
-    assert_eq!(code(&setup.run(&["lease", "keep-alive"]).await), 1);
+    assert_eq!(exit_code(&setup.run(&["lease", "keep-alive"]).await), 1);
     assert_eq!(
-        code(
+        exit_code(
             &setup
                 .run_with_input(&["lease", "keep-alive", "-"], "")
                 .await

@@ -17,7 +17,9 @@ use tonic::{Streaming, transport::Channel};
 use crate::{
     call::{Client, Scope},
     error::Error,
-    limits::{ANSWER_BYTES_MAX, RESTORE_PIECE_BYTES, RESTORE_PIECES_QUEUED, SNAPSHOT_DEADLINE_MS},
+    limits::{
+        RESPONSE_BYTES_MAX, RESTORE_CHUNK_BYTES, RESTORE_CHUNKS_QUEUED, SNAPSHOT_DEADLINE_MS,
+    },
     retry::Idempotency,
 };
 
@@ -57,7 +59,7 @@ impl Client {
                 v1::SaveSnapshotRequest {},
                 |channel: Channel, request| async move {
                     BackupServiceClient::new(channel)
-                        .max_decoding_message_size(ANSWER_BYTES_MAX)
+                        .max_decoding_message_size(RESPONSE_BYTES_MAX)
                         .save_snapshot(request)
                         .await
                 },
@@ -90,7 +92,7 @@ impl Client {
                 move |channel: Channel, request| {
                     let error_slot = Arc::clone(&error_slot);
                     let request = request.map(|open| {
-                        let (parts, queue) = mpsc::channel(RESTORE_PIECES_QUEUED);
+                        let (parts, queue) = mpsc::channel(RESTORE_CHUNKS_QUEUED);
                         tokio::task::spawn_blocking(move || {
                             if let Err(error) = send_file(force, &*open, &parts) {
                                 let mut read_error =
@@ -152,7 +154,7 @@ fn send_file<R: Read>(
         return Ok(());
     }
     loop {
-        let mut chunk = vec![0; RESTORE_PIECE_BYTES];
+        let mut chunk = vec![0; RESTORE_CHUNK_BYTES];
         let length = file.read(&mut chunk)?;
         chunk.truncate(length);
         if length == 0 || !send(Part::Data(chunk.into())) {

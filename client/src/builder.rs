@@ -162,7 +162,7 @@ impl Builder {
         let nodes = self
             .addresses
             .iter()
-            .map(|address| self.node(address).map(Arc::new))
+            .map(|address| self.build_node(address).map(Arc::new))
             .collect::<Result<Vec<_>, _>>()?;
         Ok(Client::new(
             nodes,
@@ -178,7 +178,7 @@ impl Builder {
         ))
     }
 
-    fn node(&self, address: &str) -> Result<Node, Error> {
+    fn build_node(&self, address: &str) -> Result<Node, Error> {
         let invalid =
             |reason: &str| Error::config(format!("invalid address {address:?}: {reason}"));
         let uri: http::Uri = address
@@ -222,7 +222,7 @@ impl Builder {
         if tls {
             endpoint = endpoint
                 .tls_config(self.tls_config()?)
-                .map_err(|error| invalid(&with_sources(&error)))?;
+                .map_err(|error| invalid(&format_error_chain(&error)))?;
         }
         Ok(Node::new(
             address.trim_end_matches('/').to_owned(),
@@ -280,7 +280,7 @@ impl fmt::Debug for Builder {
     }
 }
 
-fn with_sources(error: &dyn std::error::Error) -> String {
+fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut message = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {

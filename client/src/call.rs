@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     error::{Error, ErrorKind, REQUEST_ID, was_never_sent},
-    limits::{ANSWER_BYTES_MAX, DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX},
+    limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX, RESPONSE_BYTES_MAX},
     node::Node,
     retry::{Idempotency, backoff, is_node_unavailable, may_retry},
     secret::Secret,
@@ -34,7 +34,7 @@ use crate::{
 
 /// A header that a listener may require (`require_request_header`), so that web pages and redirects
 /// cannot forge calls.
-const REQUEST: &str = "x-vault-request";
+const VAULT_REQUEST_HEADER: &str = "x-vault-request";
 /// A header that controls whether a node waits for an active node. With "false", the node fails
 /// immediately. With "election", it waits only while it can reach a quorum.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
@@ -125,20 +125,20 @@ impl Client {
     /// Makes a unary call on any node, retrying until it succeeds, fails permanently or times out.
     pub(crate) async fn invoke<R: Rpc>(
         &self,
-        effect: Idempotency,
+        idempotency: Idempotency,
         request: R,
     ) -> Result<R::Answer, Error> {
-        let response = self.send(Scope::Cluster, effect, R::METHOD, encode(&request));
+        let response = self.send(Scope::Cluster, idempotency, R::METHOD, encode(&request));
         decode(response.await?)
     }
 
     /// Makes a unary call on the first address only.
     pub(crate) async fn invoke_first_node<R: Rpc>(
         &self,
-        effect: Idempotency,
+        idempotency: Idempotency,
         request: R,
     ) -> Result<R::Answer, Error> {
-        let response = self.send(Scope::FirstNode, effect, R::METHOD, encode(&request));
+        let response = self.send(Scope::FirstNode, idempotency, R::METHOD, encode(&request));
         decode(response.await?)
     }
 
@@ -147,19 +147,19 @@ impl Client {
     pub(crate) fn send(
         &self,
         scope: Scope,
-        effect: Idempotency,
+        idempotency: Idempotency,
         method: &'static str,
         message: Bytes,
     ) -> ResponseFuture<'_> {
         let call = move |channel, request| unary(channel, method, request);
-        Box::pin(self.call(scope, effect, message, call))
+        Box::pin(self.call(scope, idempotency, message, call))
     }
 
     /// Runs `send` with failover and retries, until it succeeds, fails permanently or times out.
     pub(crate) async fn call<Q, A, F, R>(
         &self,
         scope: Scope,
-        effect: Idempotency,
+        idempotency: Idempotency,
         message: Q,
         send: F,
     ) -> Result<A, Error>
@@ -169,9 +169,9 @@ impl Client {
         R: Future<Output = Result<Response<A>, Status>>,
     {
         let start = Instant::now();
-        let end = start + self.settings.deadline;
+        let expires_at = start + self.settings.deadline;
         let window = self.settings.retry_window.unwrap_or(self.settings.deadline);
-        let last_start = (start + window).min(end);
+        let retry_cutoff = (start + window).min(expires_at);
         let (first, count) = match scope {
             Scope::Cluster => (self.preferred.load(Ordering::Relaxed), self.nodes.len()),
             Scope::FirstNode => (0, 1),
@@ -184,18 +184,18 @@ impl Client {
             let Some(node) = self.nodes.get(index) else {
                 return Err(Error::config("no server address is configured"));
             };
-            let remaining = end.saturating_duration_since(Instant::now());
+            let remaining = expires_at.saturating_duration_since(Instant::now());
             // An earlier error is more informative than a timeout.
             if remaining.is_zero() {
                 let timed_out = || Error::deadline(self.settings.deadline, &node.address);
                 return Err(last_failure.unwrap_or_else(timed_out));
             }
-            let limit = match effect {
+            let attempt_timeout = match idempotency {
                 Idempotency::Repeatable => remaining.min(self.settings.read_attempt),
                 Idempotency::Once => remaining,
             };
-            let request = self.request(message.clone(), limit)?;
-            let error = match timeout(limit, send(node.channel(), request)).await {
+            let request = self.request(message.clone(), attempt_timeout)?;
+            let error = match timeout(attempt_timeout, send(node.channel(), request)).await {
                 Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
                         self.preferred.store(index, Ordering::Relaxed);
@@ -214,12 +214,12 @@ impl Client {
                     continue;
                 }
                 Ok(Err(status)) => Error::from_status(&status, &node.address),
-                Err(_) => Error::deadline(limit, &node.address),
+                Err(_) => Error::deadline(attempt_timeout, &node.address),
             };
             if scope == Scope::Cluster && may_retry(Idempotency::Repeatable, &error) {
-                self.avoid(&error);
+                self.fail_over_after(&error);
             }
-            if !may_retry(effect, &error) {
+            if !may_retry(idempotency, &error) {
                 return Err(error);
             }
             attempt += 1;
@@ -227,7 +227,7 @@ impl Client {
             if attempt % count == 0 {
                 let round = u32::try_from(attempt / count - 1).unwrap_or(u32::MAX);
                 let next = Instant::now() + backoff(round);
-                if next >= last_start {
+                if next >= retry_cutoff {
                     return Err(error);
                 }
                 sleep_until(next).await;
@@ -244,7 +244,7 @@ impl Client {
     /// Moves to the next address if `error` occurred at the preferred one. The check ensures that
     /// several tasks that fail on the same node advance the index only once, instead of rotating
     /// back to that node.
-    pub(crate) fn avoid(&self, error: &Error) {
+    pub(crate) fn fail_over_after(&self, error: &Error) {
         self.redial_after(error);
         let next = |index: usize| {
             let address = self.nodes.get(index)?.address.as_str();
@@ -277,7 +277,7 @@ impl Client {
 
     /// Opens a stream at the preferred node, and returns it with that node's address. Only the
     /// opening has a deadline.
-    pub(crate) async fn open<A, F, R>(&self, open: F) -> Result<(A, String), Error>
+    pub(crate) async fn open_stream<A, F, R>(&self, open: F) -> Result<(A, String), Error>
     where
         F: FnOnce(Channel, StreamMetadata) -> R,
         R: Future<Output = Result<Response<A>, Status>>,
@@ -286,14 +286,14 @@ impl Client {
         let Some(node) = self.nodes.get(index) else {
             return Err(Error::config("no server address is configured"));
         };
-        let limit = self.settings.read_attempt.min(self.settings.deadline);
+        let attempt_timeout = self.settings.read_attempt.min(self.settings.deadline);
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.settings.token.clone(), metadata);
-        match timeout(limit, open(node.channel(), stream_metadata)).await {
+        match timeout(attempt_timeout, open(node.channel(), stream_metadata)).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
             Ok(Err(status)) => Err(Error::from_status(&status, &node.address)),
-            Err(_) => Err(Error::deadline(limit, &node.address)),
+            Err(_) => Err(Error::deadline(attempt_timeout, &node.address)),
         }
     }
 
@@ -320,7 +320,7 @@ impl Client {
     /// A client that keeps retrying at a single address asks the node to wait only for the duration
     /// of an election.
     fn add_common_metadata(&self, metadata: &mut MetadataMap) {
-        metadata.insert(REQUEST, MetadataValue::from_static("true"));
+        metadata.insert(VAULT_REQUEST_HEADER, MetadataValue::from_static("true"));
         let window = self.settings.retry_window;
         if self.nodes.len() > 1 {
             metadata.insert(WAIT_FOR_READY, MetadataValue::from_static("false"));
@@ -329,9 +329,13 @@ impl Client {
         }
     }
 
-    fn request<Q>(&self, message: Q, limit: Duration) -> Result<tonic::Request<Q>, Error> {
+    fn request<Q>(
+        &self,
+        message: Q,
+        attempt_timeout: Duration,
+    ) -> Result<tonic::Request<Q>, Error> {
         let mut request = tonic::Request::new(message);
-        request.set_timeout(limit);
+        request.set_timeout(attempt_timeout);
         self.add_common_metadata(request.metadata_mut());
         if let Some(token) = &self.settings.token {
             request
@@ -364,7 +368,7 @@ async fn unary(
     method: &'static str,
     request: tonic::Request<Bytes>,
 ) -> Result<Response<Bytes>, Status> {
-    let mut grpc = Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+    let mut grpc = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
     let ready = grpc.ready().await;
     ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
     let path = PathAndQuery::from_static(method);
@@ -423,10 +427,10 @@ mod tests {
         let addresses = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
         let client = Client::builder().addresses(addresses).build().unwrap();
         let timeout = |index: usize| Error::deadline(Duration::ZERO, &client.nodes[index].address);
-        client.avoid(&timeout(0));
-        client.avoid(&timeout(0));
+        client.fail_over_after(&timeout(0));
+        client.fail_over_after(&timeout(0));
         assert_eq!(client.preferred.load(Ordering::Relaxed), 1);
-        client.avoid(&timeout(1));
+        client.fail_over_after(&timeout(1));
         assert_eq!(client.preferred.load(Ordering::Relaxed), 0);
     }
 }

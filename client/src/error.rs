@@ -260,28 +260,28 @@ fn had_no_effect(code: Code) -> bool {
 /// Classifies a transport error. Returns `None` if the status came from the server.
 fn transport_failure(status: &Status) -> Option<(ErrorKind, Code, Applied)> {
     let mut source = status.source();
-    let mut local = None;
+    let mut classification = None;
     while let Some(error) = source {
-        if error.is::<ConnectError>() || never_sent(error) {
+        if error.is::<ConnectError>() || is_unsent_request_error(error) {
             return Some((ErrorKind::Connect, Code::Unavailable, Applied::No));
         }
         if error.is::<TimeoutExpired>() {
             return Some((ErrorKind::Deadline, Code::DeadlineExceeded, Applied::Maybe));
         }
-        local = Some((ErrorKind::Transport, Code::Unavailable, Applied::Maybe));
+        classification = Some((ErrorKind::Transport, Code::Unavailable, Applied::Maybe));
         source = error.source();
     }
-    local
+    classification
 }
 
 /// Returns whether a call failed only because its connection was closing, before the server could
 /// start it.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
-    causes(status).any(never_sent)
+    causes(status).any(is_unsent_request_error)
 }
 
 /// Returns whether a call was turned away by the server's GOAWAY.
-pub(crate) fn met_go_away(status: &Status) -> bool {
+pub(crate) fn was_rejected_by_go_away(status: &Status) -> bool {
     causes(status).any(is_go_away)
 }
 
@@ -291,7 +291,7 @@ fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
 
 /// Returns whether hyper cancelled the request because the connection closed before it was sent, or
 /// the server did not accept its stream.
-fn never_sent(error: &(dyn StdError + 'static)) -> bool {
+fn is_unsent_request_error(error: &(dyn StdError + 'static)) -> bool {
     let hyper = error.downcast_ref::<hyper::Error>();
     hyper.is_some_and(hyper::Error::is_canceled) || is_go_away(error)
 }

@@ -15,7 +15,7 @@ use crate::{
     call::Client,
     error::Error,
     leases::service,
-    limits::{KEEP_ALIVE_ANSWER_MS, KEEP_ALIVE_LEASES_MAX},
+    limits::{KEEP_ALIVE_LEASES_MAX, KEEP_ALIVE_RESPONSE_MS},
     retry::{Idempotency, backoff, may_retry},
 };
 
@@ -27,7 +27,7 @@ pub(crate) const TOO_MANY_STREAMS: &str = "TOO_MANY_STREAMS";
 /// A stream for bulk lease renewal. See [`Client::keep_alive`].
 pub struct KeepAlive {
     client: Client,
-    open: Option<OpenStream>,
+    stream: Option<OpenStream>,
     /// Whether to keep retrying when a node has reached its stream limit.
     retry_when_full: bool,
 }
@@ -43,7 +43,7 @@ impl Client {
     pub fn keep_alive(&self) -> KeepAlive {
         KeepAlive {
             client: self.clone(),
-            open: None,
+            stream: None,
             retry_when_full: true,
         }
     }
@@ -92,14 +92,14 @@ impl KeepAlive {
             };
             let remaining = end.saturating_duration_since(Instant::now());
             // Leases that did not fit are sent again in the next message.
-            let tried = self
+            let attempted = self
                 .exchange(&message, remaining)
                 .await?
                 .results
                 .into_iter();
-            let before = results.len();
-            results.extend(tried.take_while(|result| result.reason != NOT_TRIED));
-            if results.len() == before {
+            let previous_len = results.len();
+            results.extend(attempted.take_while(|result| result.reason != NOT_TRIED));
+            if results.len() == previous_len {
                 return Err(Error::protocol(
                     "the server attempted none of the renewals in a message",
                 ));
@@ -119,10 +119,10 @@ impl KeepAlive {
         message: &v1::KeepAliveRequest,
         deadline: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
-        let last_start = Instant::now() + deadline;
+        let retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
         loop {
-            let remaining = last_start.saturating_duration_since(Instant::now());
+            let remaining = retry_cutoff.saturating_duration_since(Instant::now());
             let error = match self.send_message(message.clone(), remaining).await {
                 Ok(response) if is_complete(message, &response) => return Ok(response),
                 Ok(_) => {
@@ -132,15 +132,15 @@ impl KeepAlive {
                 }
                 Err(error) => error,
             };
-            self.open = None;
+            self.stream = None;
             let gives_up = !self.retry_when_full && error.reason() == Some(TOO_MANY_STREAMS);
             if gives_up || !may_retry(Idempotency::Repeatable, &error) {
                 return Err(error);
             }
-            self.client.avoid(&error);
+            self.client.fail_over_after(&error);
             let next = Instant::now() + backoff(failures);
             failures += 1;
-            if next >= last_start {
+            if next >= retry_cutoff {
                 return Err(error);
             }
             sleep_until(next).await;
@@ -154,24 +154,24 @@ impl KeepAlive {
     ) -> Result<v1::KeepAliveResponse, Error> {
         // Put the stream back only after its response arrives, so that the response to a cancelled
         // call is never mistaken for the next one.
-        let mut open = match self.open.take() {
-            Some(open) => open,
+        let mut stream = match self.stream.take() {
+            Some(stream) => stream,
             None => self.reopen(remaining).await?,
         };
-        let wait = Duration::from_millis(KEEP_ALIVE_ANSWER_MS).min(remaining);
+        let wait = Duration::from_millis(KEEP_ALIVE_RESPONSE_MS).min(remaining);
         // If the stream has closed, reading the response reports why.
-        let _ = open.sender.send(message).await;
-        match timeout(wait, open.responses.message()).await {
+        let _ = stream.sender.send(message).await;
+        match timeout(wait, stream.responses.message()).await {
             Ok(Ok(Some(response))) => {
-                self.open = Some(open);
+                self.stream = Some(stream);
                 Ok(response)
             }
             Ok(Ok(None)) => {
                 let closed = Status::new(Code::Unavailable, "the server closed the stream");
-                Err(Error::from_status(&closed, &open.address))
+                Err(Error::from_status(&closed, &stream.address))
             }
-            Ok(Err(status)) => Err(Error::from_status(&status, &open.address)),
-            Err(_) => Err(Error::deadline(wait, &open.address)),
+            Ok(Err(status)) => Err(Error::from_status(&status, &stream.address)),
+            Err(_) => Err(Error::deadline(wait, &stream.address)),
         }
     }
 
@@ -180,7 +180,7 @@ impl KeepAlive {
         let (responses, address) = self
             .client
             .with_deadline(remaining)
-            .open(|channel, stream_metadata| {
+            .open_stream(|channel, stream_metadata| {
                 let request = stream_metadata.request(ReceiverStream::new(messages));
                 async move { service(channel).keep_alive(request?).await }
             })

@@ -5,8 +5,8 @@ use tenure_proto::v1::{self, RekeyTarget};
 use crate::{call::Client, error::Error, retry::Idempotency};
 
 /// Unwraps a response's status, which is required.
-fn require_status<T>(part: Option<T>) -> Result<T, Error> {
-    part.ok_or_else(|| Error::protocol("the server's response has no status"))
+fn require_status<T>(status: Option<T>) -> Result<T, Error> {
+    status.ok_or_else(|| Error::protocol("the server's response has no status"))
 }
 
 impl Client {

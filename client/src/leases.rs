@@ -6,12 +6,12 @@ use tenure_proto::v1::{self, lease_service_client::LeaseServiceClient};
 use tonic::transport::Channel;
 
 use crate::{
-    call::Client, error::Error, limits::ANSWER_BYTES_MAX, retry::Idempotency,
+    call::Client, error::Error, limits::RESPONSE_BYTES_MAX, retry::Idempotency,
     tokens::try_proto_duration,
 };
 
 pub(crate) fn service(channel: Channel) -> LeaseServiceClient<Channel> {
-    LeaseServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    LeaseServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
@@ -21,8 +21,8 @@ impl Client {
         &self,
         request: v1::GrantLeaseRequest,
     ) -> Result<v1::GrantLeaseResponse, Error> {
-        let effect = Idempotency::for_request_id(&request.request_id);
-        self.invoke(effect, request).await
+        let idempotency = Idempotency::for_request_id(&request.request_id);
+        self.invoke(idempotency, request).await
     }
 
     /// Returns a lease. The payload is included if the lease belongs to the client's token.

@@ -21,9 +21,9 @@ pub const REDIAL_AGE_MS_MIN: u64 = 100;
 pub const RESENDS_MAX: usize = 2;
 /// The time without a message after which a watch reconnects. The server reports progress every 5
 /// seconds.
-pub const WATCH_SILENT_MS: u64 = 20_000;
+pub const WATCH_IDLE_TIMEOUT_MS: u64 = 20_000;
 /// The time after which a `KeepAlive` message without a response is resent.
-pub const KEEP_ALIVE_ANSWER_MS: u64 = 12_000;
+pub const KEEP_ALIVE_RESPONSE_MS: u64 = 12_000;
 /// The server's limit on leases per `KeepAlive` message.
 pub const KEEP_ALIVE_LEASES_MAX: usize = 256;
 /// The maximum of `google.protobuf.Duration`.
@@ -31,29 +31,29 @@ pub const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 /// The maximum number of leases in one renewer, and of unread events before it rejects new leases.
 pub const RENEWER_LEASES_MAX: usize = 100_000;
 /// The time before expiry that a renewal leaves for a failover, if the TTL is long enough.
-pub const RENEWAL_ROOM_MS: u64 = 5_000;
+pub const RENEWAL_FAILOVER_MARGIN_MS: u64 = 5_000;
 /// The minimum timeout of one renewal attempt.
-pub const RENEWAL_TRY_MS_MIN: u64 = 1_000;
+pub const RENEWAL_ATTEMPT_MS_MIN: u64 = 1_000;
 /// The maximum timeout of one renewal attempt.
-pub const RENEWAL_TRY_MS_MAX: u64 = 10_000;
+pub const RENEWAL_ATTEMPT_MS_MAX: u64 = 10_000;
 /// The backoff after the first failed renewal.
 pub const RENEWAL_RETRY_FIRST_MS: u64 = 100;
 /// The maximum backoff after a failed renewal, when expiry is far off.
 pub const RENEWAL_RETRY_MS_MAX: u64 = 30_000;
 /// The maximum backoff after a failed renewal, when expiry is near.
-pub const RENEWAL_RETRY_SOON_MS: u64 = 250;
+pub const RENEWAL_RETRY_NEAR_EXPIRY_MS: u64 = 250;
 /// A token or lease that is capped by its max TTL is not renewed again once it has this little time
 /// left.
-pub const RENEWAL_END_MS: u64 = 2_000;
+pub const RENEWAL_CUTOFF_MS: u64 = 2_000;
 /// The deadline for saving or restoring a snapshot.
 pub const SNAPSHOT_DEADLINE_MS: u64 = 6 * 3_600_000;
 /// The chunk size of a snapshot upload.
-pub const RESTORE_PIECE_BYTES: usize = 256 << 10;
+pub const RESTORE_CHUNK_BYTES: usize = 256 << 10;
 /// The number of snapshot chunks that are read ahead.
-pub const RESTORE_PIECES_QUEUED: usize = 2;
+pub const RESTORE_CHUNKS_QUEUED: usize = 2;
 /// The time that a repeatable relayed request waits for one node.
 pub const RELAY_ATTEMPT_MS: u64 = 10_000;
 /// The maximum buffered size of a relayed response. The rest of a larger one is streamed.
 pub const RELAY_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a response.
-pub const ANSWER_BYTES_MAX: usize = 16 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 16 << 20;

@@ -12,8 +12,8 @@ impl Client {
     /// Mounts a secrets engine or an auth method. An attempt that may have been applied is retried
     /// only if the request has a `request_id`.
     pub async fn mount(&self, request: v1::MountRequest) -> Result<v1::MountInfo, Error> {
-        let effect = Idempotency::for_request_id(&request.request_id);
-        let response = self.invoke(effect, request).await?;
+        let idempotency = Idempotency::for_request_id(&request.request_id);
+        let response = self.invoke(idempotency, request).await?;
         require_mount(response.mount)
     }
 

@@ -21,7 +21,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
     call::{Client, Scope},
-    error::{APPLIED, DOMAIN, Error, met_go_away},
+    error::{APPLIED, DOMAIN, Error, was_rejected_by_go_away},
     limits::{RELAY_ATTEMPT_MS, RELAY_BYTES_MAX, SNAPSHOT_DEADLINE_MS},
     retry::Idempotency,
 };
@@ -65,7 +65,7 @@ impl Relayed {
     /// Converts this into an HTTP response.
     pub fn into_response(self) -> Response<Body> {
         let body = match (self.rest, self.trailers) {
-            (Some(rest), _) => Body::new(Chained {
+            (Some(rest), _) => Body::new(ChainedBody {
                 first: Some(self.body),
                 rest,
             }),
@@ -97,7 +97,7 @@ impl Client {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<Relayed, Error> {
-        let effect = match repeatable {
+        let idempotency = match repeatable {
             true => Idempotency::Repeatable,
             false => Idempotency::Once,
         };
@@ -105,23 +105,23 @@ impl Client {
         let last_error_response = Mutex::new(None);
         let send = |channel: Channel, call: tonic::Request<()>| {
             let body = Body::new(Full::new(request.body().clone()));
-            let outgoing = outgoing(request, call.into_parts().0, body);
+            let outgoing = build_outgoing_request(request, call.into_parts().0, body);
             let last_error_response = &last_error_response;
             async move {
-                drop(take(last_error_response));
-                let relayed = read_response(exchange(channel, outgoing).await?).await?;
+                drop(take_from_slot(last_error_response));
+                let relayed = read_response(send_request(channel, outgoing).await?).await?;
                 match error_status(&relayed) {
                     None => Ok(tonic::Response::new(relayed)),
                     Some(status) => {
-                        put(last_error_response, relayed);
+                        store_in_slot(last_error_response, relayed);
                         Err(status)
                     }
                 }
             }
         };
         let client = self.for_relay(deadline);
-        let relayed = client.call(Scope::Cluster, effect, (), send).await;
-        relayed.or_else(|error| take(&last_error_response).ok_or(error))
+        let relayed = client.call(Scope::Cluster, idempotency, (), send).await;
+        relayed.or_else(|error| take_from_slot(&last_error_response).ok_or(error))
     }
 
     /// Relays a request whose body or response is streamed, without buffering either. It fails over
@@ -145,18 +145,18 @@ impl Client {
                         "cannot retry the request because part of its body was already sent",
                     ));
                 };
-                drop(take(last_error_response));
-                let mut outgoing = outgoing(head, call.into_parts().0, body);
+                drop(take_from_slot(last_error_response));
+                let mut outgoing = build_outgoing_request(head, call.into_parts().0, body);
                 // A stream is limited by its own client's timeout, not by the attempt's.
                 outgoing.headers_mut().remove(GRPC_TIMEOUT);
                 if let Some(client_timeout) = client_timeout {
                     outgoing.headers_mut().insert(GRPC_TIMEOUT, client_timeout);
                 }
-                let response = exchange(channel, outgoing).await?;
+                let response = send_request(channel, outgoing).await?;
                 match error_status_from_head(response.status(), response.headers()) {
                     None => Ok(tonic::Response::new(response)),
                     Some(status) => {
-                        put(last_error_response, response);
+                        store_in_slot(last_error_response, response);
                         Err(status)
                     }
                 }
@@ -168,9 +168,9 @@ impl Client {
             .await;
         if let Err(error) = &result {
             // The next attempt goes to another node.
-            self.avoid(error);
+            self.fail_over_after(error);
         }
-        result.or_else(|error| take(&last_error_response).ok_or(error))
+        result.or_else(|error| take_from_slot(&last_error_response).ok_or(error))
     }
 
     fn for_relay(&self, deadline: Duration) -> Self {
@@ -184,16 +184,20 @@ impl Client {
     }
 }
 
-fn take<T>(slot: &Mutex<Option<T>>) -> Option<T> {
+fn take_from_slot<T>(slot: &Mutex<Option<T>>) -> Option<T> {
     slot.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
-fn put<T>(slot: &Mutex<Option<T>>, value: T) {
+fn store_in_slot<T>(slot: &Mutex<Option<T>>, value: T) {
     *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
 }
 
 /// Builds the outgoing request, adding the client's common metadata.
-fn outgoing<B>(request: &Request<B>, metadata: MetadataMap, body: Body) -> Request<Body> {
+fn build_outgoing_request<B>(
+    request: &Request<B>,
+    metadata: MetadataMap,
+    body: Body,
+) -> Request<Body> {
     let mut outgoing = Request::new(body);
     *outgoing.method_mut() = request.method().clone();
     *outgoing.uri_mut() = request.uri().clone();
@@ -209,14 +213,14 @@ fn outgoing<B>(request: &Request<B>, metadata: MetadataMap, body: Body) -> Reque
 
 /// Removes the hop-by-hop headers, which a proxy must not forward.
 pub fn remove_connection_headers(headers: &mut HeaderMap) {
-    let named: Vec<HeaderName> = headers
+    let listed_in_connection: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)
         .iter()
         .filter_map(|names| names.to_str().ok())
         .flat_map(|names| names.split(','))
         .filter_map(|name| name.trim().parse().ok())
         .collect();
-    for name in named {
+    for name in listed_in_connection {
         headers.remove(name);
     }
     for name in HOP_BY_HOP_HEADERS {
@@ -230,10 +234,13 @@ pub fn remove_connection_headers(headers: &mut HeaderMap) {
     }
 }
 
-async fn exchange(mut channel: Channel, request: Request<Body>) -> Result<Response<Body>, Status> {
-    let failed = |error: tonic::transport::Error| Status::from_error(Box::new(error));
+async fn send_request(
+    mut channel: Channel,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let to_status = |error: tonic::transport::Error| Status::from_error(Box::new(error));
     let ready = poll_fn(|cx| Service::<Request<Body>>::poll_ready(&mut channel, cx));
-    ready.await.map_err(failed)?;
+    ready.await.map_err(to_status)?;
     let needs_body = matches!(
         *request.method(),
         Method::POST | Method::PUT | Method::PATCH
@@ -241,10 +248,10 @@ async fn exchange(mut channel: Channel, request: Request<Body>) -> Result<Respon
     channel
         .call(request)
         .await
-        .map_err(|error| match failed(error) {
+        .map_err(|error| match to_status(error) {
             // A request without a body may already have been started, because its headers may have
             // been sent before the GOAWAY. It must therefore not be reported as never sent.
-            status if !needs_body && met_go_away(&status) => {
+            status if !needs_body && was_rejected_by_go_away(&status) => {
                 Status::unavailable("the connection was closed while the request was being sent")
             }
             status => status,
@@ -358,7 +365,7 @@ impl http_body::Body for AttemptBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.body.is_none() {
-            self.body = take(&self.shared_body.body);
+            self.body = take_from_slot(&self.shared_body.body);
         }
         match &mut self.body {
             Some(body) => Pin::new(body).poll_frame(cx),
@@ -368,12 +375,12 @@ impl http_body::Body for AttemptBody {
 }
 
 /// A body that consists of a buffered first part and a streamed rest.
-struct Chained {
+struct ChainedBody {
     first: Option<Bytes>,
     rest: Body,
 }
 
-impl http_body::Body for Chained {
+impl http_body::Body for ChainedBody {
     type Data = Bytes;
     type Error = Status;
 

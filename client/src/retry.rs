@@ -33,11 +33,11 @@ impl Idempotency {
 }
 
 /// Returns whether a call may be retried after this error.
-pub(crate) fn may_retry(effect: Idempotency, error: &Error) -> bool {
-    let safe = effect == Idempotency::Repeatable || error.applied() == Applied::No;
+pub(crate) fn may_retry(idempotency: Idempotency, error: &Error) -> bool {
+    let safe = idempotency == Idempotency::Repeatable || error.applied() == Applied::No;
     match error.kind() {
         ErrorKind::Connect => true,
-        ErrorKind::Transport | ErrorKind::Deadline => effect == Idempotency::Repeatable,
+        ErrorKind::Transport | ErrorKind::Deadline => idempotency == Idempotency::Repeatable,
         // Retrying does not help against a quota.
         ErrorKind::Server if matches!(error.reason(), Some("QUOTA_EXCEEDED" | "RATE_LIMITED")) => {
             false
@@ -46,7 +46,7 @@ pub(crate) fn may_retry(effect: Idempotency, error: &Error) -> bool {
             // `Aborted` means that the call conflicted with concurrent writes.
             Code::Unavailable | Code::ResourceExhausted | Code::Aborted => safe,
             // The node ran out of time for this attempt.
-            Code::DeadlineExceeded => effect == Idempotency::Repeatable,
+            Code::DeadlineExceeded => idempotency == Idempotency::Repeatable,
             _ => false,
         },
         ErrorKind::Config | ErrorKind::Protocol | ErrorKind::Wrapped => false,
@@ -63,16 +63,19 @@ pub(crate) fn is_node_unavailable(error: &Error) -> bool {
         "NO_ACTIVE_NODE",
         "HTTP",
     ];
-    error.code() == Code::Unavailable && error.reason().is_some_and(|one| reasons.contains(&one))
+    error.code() == Code::Unavailable
+        && error
+            .reason()
+            .is_some_and(|reason| reasons.contains(&reason))
 }
 
 /// Returns the backoff after the zero-based `round` over all addresses. It doubles each round, and
 /// half of it is random, so that clients that failed together do not retry together.
 pub(crate) fn backoff(round: u32) -> Duration {
-    let full = BACKOFF_FIRST_MS
+    let max_backoff_ms = BACKOFF_FIRST_MS
         .saturating_mul(1 << round.min(16))
         .min(BACKOFF_MAX_MS);
-    Duration::from_millis(full / 2 + random_u64() % (full / 2 + 1))
+    Duration::from_millis(max_backoff_ms / 2 + random_u64() % (max_backoff_ms / 2 + 1))
 }
 
 /// Returns a random number from a fresh `RandomState`, which is good enough for jitter.
@@ -135,8 +138,11 @@ mod tests {
     fn backoff_grows_and_is_bounded() {
         for round in 0..80 {
             let wait = backoff(round).as_millis() as u64;
-            let full = (BACKOFF_FIRST_MS << round.min(16)).min(BACKOFF_MAX_MS);
-            assert!(wait >= full / 2 && wait <= full, "round {round}: {wait} ms");
+            let max_backoff_ms = (BACKOFF_FIRST_MS << round.min(16)).min(BACKOFF_MAX_MS);
+            assert!(
+                wait >= max_backoff_ms / 2 && wait <= max_backoff_ms,
+                "round {round}: {wait} ms"
+            );
         }
     }
 }

@@ -25,14 +25,14 @@ impl Client {
     /// Writes a path. An attempt that may have been applied is retried only if the request has a
     /// `request_id`.
     pub async fn write(&self, request: v1::WriteRequest) -> Result<v1::WriteResponse, Error> {
-        let effect = Idempotency::for_request_id(&request.request_id);
-        self.invoke(effect, request).await
+        let idempotency = Idempotency::for_request_id(&request.request_id);
+        self.invoke(idempotency, request).await
     }
 
     /// Applies a JSON merge patch to a path. It is retried like [`Client::write`].
     pub async fn patch(&self, request: v1::PatchRequest) -> Result<v1::PatchResponse, Error> {
-        let effect = Idempotency::for_request_id(&request.request_id);
-        self.invoke(effect, request).await
+        let idempotency = Idempotency::for_request_id(&request.request_id);
+        self.invoke(idempotency, request).await
     }
 
     /// Returns a page of the names under a path, unsorted.

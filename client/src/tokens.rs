@@ -24,8 +24,8 @@ impl Client {
     /// Creates a token. An attempt that may have been applied is retried only if the request has a
     /// `request_id`.
     pub async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::Auth, Error> {
-        let effect = Idempotency::for_request_id(&request.request_id);
-        let response = self.invoke(effect, request).await?;
+        let idempotency = Idempotency::for_request_id(&request.request_id);
+        let response = self.invoke(idempotency, request).await?;
         require_auth(response.auth)
     }
 

@@ -11,7 +11,7 @@ use crate::{
     call::Client,
     error::Error,
     leases::service,
-    limits::WATCH_SILENT_MS,
+    limits::WATCH_IDLE_TIMEOUT_MS,
     retry::{Idempotency, backoff, may_retry},
 };
 
@@ -22,7 +22,7 @@ pub struct Watch {
     /// The revision up to which all events have been delivered. `None` before the first message, if
     /// the request has no start revision.
     revision: Option<u64>,
-    open: Option<OpenStream>,
+    stream: Option<OpenStream>,
 }
 
 struct OpenStream {
@@ -39,7 +39,7 @@ impl Client {
                 .start_revision
                 .and_then(|start| start.checked_sub(1)),
             request,
-            open: None,
+            stream: None,
         }
     }
 }
@@ -54,25 +54,25 @@ impl Watch {
     /// a timeout or a rate limit ([`Error::is_transient`]), call this method again to continue.
     /// Wait briefly after a rate limit.
     pub async fn next(&mut self) -> Result<v1::WatchResponse, Error> {
-        let last_start = Instant::now() + self.client.deadline();
+        let retry_cutoff = Instant::now() + self.client.deadline();
         let mut failures = 0;
         loop {
-            let error = match self.step().await {
+            let error = match self.receive_message().await {
                 Ok(message) => {
                     self.revision = Some(message.revision);
                     return Ok(message);
                 }
                 Err(error) => error,
             };
-            self.open = None;
+            self.stream = None;
             if !may_retry(Idempotency::Repeatable, &error) {
                 return Err(error);
             }
-            self.client.avoid(&error);
+            self.client.fail_over_after(&error);
             // A node closes all its streams at once, so even the first retry has jitter.
             let next = Instant::now() + backoff(failures);
             failures += 1;
-            if next >= last_start {
+            if next >= retry_cutoff {
                 return Err(error);
             }
             sleep_until(next).await;
@@ -85,23 +85,23 @@ impl Watch {
         self.revision
     }
 
-    async fn step(&mut self) -> Result<v1::WatchResponse, Error> {
-        let silence_limit = Duration::from_millis(WATCH_SILENT_MS);
-        if self.open.is_none() {
-            self.open = Some(self.reopen().await?);
+    async fn receive_message(&mut self) -> Result<v1::WatchResponse, Error> {
+        let idle_timeout = Duration::from_millis(WATCH_IDLE_TIMEOUT_MS);
+        if self.stream.is_none() {
+            self.stream = Some(self.reopen().await?);
         }
-        let Some(open) = &mut self.open else {
+        let Some(stream) = &mut self.stream else {
             return Err(Error::protocol("the watch has no open stream"));
         };
-        match timeout(silence_limit, open.messages.message()).await {
+        match timeout(idle_timeout, stream.messages.message()).await {
             Ok(Ok(Some(message))) => Ok(message),
             // The server always closes with a status, so a clean close means that the node is gone.
             Ok(Ok(None)) => {
                 let closed = Status::new(Code::Unavailable, "the server closed the stream");
-                Err(Error::from_status(&closed, &open.address))
+                Err(Error::from_status(&closed, &stream.address))
             }
-            Ok(Err(status)) => Err(Error::from_status(&status, &open.address)),
-            Err(_) => Err(Error::deadline(silence_limit, &open.address)),
+            Ok(Err(status)) => Err(Error::from_status(&status, &stream.address)),
+            Err(_) => Err(Error::deadline(idle_timeout, &stream.address)),
         }
     }
 
@@ -115,7 +115,7 @@ impl Watch {
         };
         let (messages, address) = self
             .client
-            .open(|channel, stream_metadata| {
+            .open_stream(|channel, stream_metadata| {
                 let request = stream_metadata.request(request.clone());
                 async move { service(channel).watch(request?).await }
             })

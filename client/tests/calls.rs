@@ -86,8 +86,8 @@ async fn login_sends_no_token_and_returns_a_client_with_the_new_one() {
     let (sent, has_token) = server.fake.state().last_login.clone().unwrap();
     assert_eq!((sent.path.as_str(), has_token), (path, false));
     assert_eq!(login.auth.warnings, ["be careful"]);
-    let own = login.client.lookup_self().await.unwrap();
-    assert_eq!(own.accessor, login.auth.accessor);
+    let self_info = login.client.lookup_self().await.unwrap();
+    assert_eq!(self_info.accessor, login.auth.accessor);
     assert!(!format!("{login:?}").contains("canary"));
     let error = client.login(path, b"{}").await.unwrap_err();
     assert_eq!(error.code(), Code::InvalidArgument);
@@ -378,10 +378,13 @@ async fn health_check_needs_no_token() {
 
 #[tokio::test]
 async fn tls_is_verified_against_the_given_certificate() {
-    let ours = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let server_cert = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let server = Fake::new()
-        .serve_tls(&ours.cert.pem(), &ours.signing_key.serialize_pem())
+        .serve_tls(
+            &server_cert.cert.pem(),
+            &server_cert.signing_key.serialize_pem(),
+        )
         .await;
     let url = format!("https://127.0.0.1:{}", server.address.port());
     let builder = || {
@@ -392,7 +395,7 @@ async fn tls_is_verified_against_the_given_certificate() {
     };
 
     let trusting = builder()
-        .ca_pem(ours.cert.pem())
+        .ca_pem(server_cert.cert.pem())
         .tls_server_name("localhost");
     trusting.build().unwrap().lookup_self().await.unwrap();
 
@@ -402,7 +405,7 @@ async fn tls_is_verified_against_the_given_certificate() {
     let error = wrong_ca.build().unwrap().lookup_self().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect, "{error}");
 
-    let wrong_name = builder().ca_pem(ours.cert.pem());
+    let wrong_name = builder().ca_pem(server_cert.cert.pem());
     let error = wrong_name.build().unwrap().lookup_self().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect, "{error}");
     assert_eq!(server.fake.calls(), ["lookup_self"]);

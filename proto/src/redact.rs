@@ -5,7 +5,7 @@ use std::fmt;
 use crate::{internal, v1};
 
 /// Implements `Debug` from `Name: (secret fields) (other fields)`, printing the fields in that
-/// order. Each message must be listed in `SECRET` or `INTERNAL_SECRET` in `build.rs`.
+/// order. Each message must be listed in `SECRET` or `INTERNAL_SECRET_MESSAGES` in `build.rs`.
 macro_rules! redacted_debug {
     ($package:ident; $($name:ident: ($($secret:ident),*) ($($shown:ident),*);)*) => {$(
         impl fmt::Debug for $package::$name {

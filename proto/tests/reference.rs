@@ -12,7 +12,7 @@ use prost_types::{
 };
 
 /// The environment variable that `make docs` sets, to make the test write the pages.
-const WRITE: &str = "TENURE_WRITE_DOCS";
+const WRITE_DOCS_VAR: &str = "TENURE_WRITE_DOCS";
 const PACKAGE: &str = ".tenure.v1.";
 
 /// A file's comments, keyed by the descriptor path of the element that they document.
@@ -36,12 +36,12 @@ fn api_reference_matches_proto_files() {
     assert_eq!(files.len(), names.len());
 
     let type_pages = pages_by_type(&files);
-    let mut pages = BTreeMap::from([("README.md".to_owned(), index(&files))]);
+    let mut pages = BTreeMap::from([("README.md".to_owned(), render_index(&files))]);
     for file in &files {
-        pages.insert(format!("{}.md", stem(file)), page(file, &type_pages));
+        pages.insert(format!("{}.md", stem(file)), render_page(file, &type_pages));
     }
     let docs = root.join("../docs/api");
-    if env::var_os(WRITE).is_some() {
+    if env::var_os(WRITE_DOCS_VAR).is_some() {
         fs::create_dir_all(&docs).unwrap();
         for (name, text) in &pages {
             fs::write(docs.join(name), text).unwrap();
@@ -95,8 +95,8 @@ fn comments(file: &FileDescriptorProto) -> Comments {
 fn file_overview(file: &FileDescriptorProto) -> String {
     let locations = file.source_code_info.iter().flat_map(|info| &info.location);
     // 12 is the field number of `syntax` in `FileDescriptorProto`.
-    let above = locations.filter(|location| location.path == [12]);
-    let text: String = above
+    let syntax_locations = locations.filter(|location| location.path == [12]);
+    let text: String = syntax_locations
         .flat_map(|location| location.leading_comments.as_deref())
         .collect();
     let (mut out, mut in_block) = (String::new(), false);
@@ -112,7 +112,7 @@ fn file_overview(file: &FileDescriptorProto) -> String {
     out.trim().to_owned()
 }
 
-fn index(files: &[&FileDescriptorProto]) -> String {
+fn render_index(files: &[&FileDescriptorProto]) -> String {
     let mut out = String::from(
         "# API reference\n\nPackage `tenure.v1`, generated from `proto/tenure/v1` by `make \
          docs`.\n\n| Page | Services | Description |\n|---|---|---|\n",
@@ -132,7 +132,7 @@ fn index(files: &[&FileDescriptorProto]) -> String {
     out
 }
 
-fn page(file: &FileDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
+fn render_page(file: &FileDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
     let comments = comments(file);
     let mut out = format!("# {}\n\n{}\n", file.name(), file_overview(file));
     // Comment paths use the field numbers in `FileDescriptorProto`: 6 is `service`, 4 is
@@ -170,9 +170,9 @@ fn render_service(
     heading(out, service.name(), comment(comments, path));
     out.push_str("| Method | Request | Response | Description |\n|---|---|---|---|\n");
     for (index, method) in (0..).zip(&service.method) {
-        let stream = |yes, name| {
+        let message_type = |is_streaming, name| {
             let link = type_link(name, type_pages);
-            if yes {
+            if is_streaming {
                 format!("stream of {link}")
             } else {
                 link
@@ -180,9 +180,9 @@ fn render_service(
         };
         let row = [
             format!("`{}`", method.name()),
-            stream(method.client_streaming(), method.input_type()),
-            stream(method.server_streaming(), method.output_type()),
-            cell(comment(comments, &[path, &[2, index]].concat())),
+            message_type(method.client_streaming(), method.input_type()),
+            message_type(method.server_streaming(), method.output_type()),
+            escape_cell(comment(comments, &[path, &[2, index]].concat())),
         ];
         writeln!(out, "| {} |", row.join(" | ")).unwrap();
     }
@@ -196,7 +196,7 @@ fn render_message(
     comments: &Comments,
     type_pages: &BTreeMap<String, String>,
 ) {
-    let entry = |message: &DescriptorProto| {
+    let is_map_entry = |message: &DescriptorProto| {
         message
             .options
             .as_ref()
@@ -211,12 +211,15 @@ fn render_message(
     }
     for (index, field) in (0..).zip(&message.field) {
         let map = (message.nested_type.iter()).find(|nested| {
-            entry(nested) && field.type_name().ends_with(&format!(".{}", nested.name()))
+            is_map_entry(nested) && field.type_name().ends_with(&format!(".{}", nested.name()))
         });
         let kind = match map {
             Some(map) => {
-                let entry_type =
-                    |index: usize| map.field.get(index).map(|field| scalar(field, type_pages));
+                let entry_type = |index: usize| {
+                    map.field
+                        .get(index)
+                        .map(|field| element_type(field, type_pages))
+                };
                 format!(
                     "map of {} to {}",
                     entry_type(0).unwrap(),
@@ -225,7 +228,7 @@ fn render_message(
             }
             None => field_type(field, message, type_pages),
         };
-        let description = cell(comment(comments, &[path, &[2, index]].concat()));
+        let description = escape_cell(comment(comments, &[path, &[2, index]].concat()));
         writeln!(
             out,
             "| `{}` = {} | {kind} | {description} |",
@@ -235,7 +238,7 @@ fn render_message(
         .unwrap();
     }
     for (index, nested) in (0..).zip(&message.nested_type) {
-        if !entry(nested) {
+        if !is_map_entry(nested) {
             let (name_prefix, path) = (format!("{name}."), [path, &[3, index]].concat());
             render_message(out, nested, &name_prefix, &path, comments, type_pages);
         }
@@ -249,7 +252,7 @@ fn render_enum(out: &mut String, item: &EnumDescriptorProto, path: &[i32], comme
     heading(out, item.name(), comment(comments, path));
     out.push_str("| Value | Description |\n|---|---|\n");
     for (index, value) in (0..).zip(&item.value) {
-        let description = cell(comment(comments, &[path, &[2, index]].concat()));
+        let description = escape_cell(comment(comments, &[path, &[2, index]].concat()));
         writeln!(
             out,
             "| `{}` = {} | {description} |",
@@ -266,22 +269,22 @@ fn field_type(
     message: &DescriptorProto,
     type_pages: &BTreeMap<String, String>,
 ) -> String {
-    let scalar = scalar(field, type_pages);
+    let element = element_type(field, type_pages);
     if field.label() == Label::Repeated {
-        return format!("repeated {scalar}");
+        return format!("repeated {element}");
     }
     if field.proto3_optional() {
-        return format!("optional {scalar}");
+        return format!("optional {element}");
     }
     let group =
         (field.oneof_index).and_then(|index| message.oneof_decl.get(usize::try_from(index).ok()?));
     match group {
-        Some(group) => format!("{scalar}, one of `{}`", group.name()),
-        None => scalar,
+        Some(group) => format!("{element}, one of `{}`", group.name()),
+        None => element,
     }
 }
 
-fn scalar(field: &FieldDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
+fn element_type(field: &FieldDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
     match field.r#type() {
         Type::Message | Type::Enum => type_link(field.type_name(), type_pages),
         simple => simple
@@ -291,9 +294,9 @@ fn scalar(field: &FieldDescriptorProto, type_pages: &BTreeMap<String, String>) -
     }
 }
 
-fn type_link(full: &str, type_pages: &BTreeMap<String, String>) -> String {
-    let Some(name) = full.strip_prefix(PACKAGE) else {
-        return format!("`{}`", full.trim_start_matches('.'));
+fn type_link(full_name: &str, type_pages: &BTreeMap<String, String>) -> String {
+    let Some(name) = full_name.strip_prefix(PACKAGE) else {
+        return format!("`{}`", full_name.trim_start_matches('.'));
     };
     let outer = name.split('.').next().unwrap_or(name);
     match type_pages.get(outer) {
@@ -306,6 +309,6 @@ fn type_link(full: &str, type_pages: &BTreeMap<String, String>) -> String {
 }
 
 /// Escapes text for a Markdown table cell.
-fn cell(text: &str) -> String {
+fn escape_cell(text: &str) -> String {
     text.replace('|', "\\|")
 }

@@ -19,8 +19,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::task::propose;
-use self::task::{Batch, Task};
-pub(crate) use self::task::{after_gap, encode};
+use self::task::{Batch, SequencerTask};
+pub(crate) use self::task::{encode, first_restored_revision};
 use crate::{
     clock::ClusterClock,
     limits::TRANSACTION_BYTES_MAX,
@@ -66,7 +66,7 @@ pub enum SubmitError {
 
 /// The final step of a restore: staged backup chunks replace all application records, before the
 /// transaction's own writes are applied.
-pub(crate) struct SwapIn {
+pub(crate) struct ActivateRestore {
     pub message: wire::SwapIn,
     /// Revision of the backed-up state. The transaction's revision will exceed it.
     pub revision: Revision,
@@ -106,13 +106,13 @@ pub struct ProposedCounts {
 }
 
 impl ProposedCounts {
-    fn count(&mut self, batch: &Batch) {
-        let number = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
+    fn add_batch(&mut self, batch: &Batch) {
+        let to_u64 = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         let operations = batch.transactions.iter().map(|txn| txn.operations.len());
         self.entries += 1;
-        self.transactions += number(batch.transactions.len());
-        self.operations += number(operations.sum());
-        self.bytes += number(batch.bytes);
+        self.transactions += to_u64(batch.transactions.len());
+        self.operations += to_u64(operations.sum());
+        self.bytes += to_u64(batch.bytes);
     }
 }
 
@@ -129,7 +129,7 @@ struct Proposal {
     txn: Txn,
     /// If set, the proposal gets its own entry and stops the sequencer, because transactions
     /// planned on the old state must not be applied to the restored one.
-    swap_in: Option<SwapIn>,
+    restore: Option<ActivateRestore>,
     deadline: Instant,
     reply: Reply,
 }
@@ -139,7 +139,7 @@ struct Proposal {
 pub struct Sequencer {
     queue: mpsc::Sender<Proposal>,
     stop: CancellationToken,
-    quiet: CancellationToken,
+    quiesced: CancellationToken,
     done: CancellationToken,
 }
 
@@ -157,10 +157,10 @@ impl Sequencer {
         let sequencer = Self {
             queue,
             stop: CancellationToken::new(),
-            quiet: CancellationToken::new(),
+            quiesced: CancellationToken::new(),
             done: CancellationToken::new(),
         };
-        let task = Task {
+        let task = SequencerTask {
             raft,
             leader,
             clock,
@@ -170,10 +170,10 @@ impl Sequencer {
             in_flight: FuturesUnordered::new(),
         };
         let (stop, done) = (sequencer.stop.clone(), sequencer.done.clone());
-        let quiet = sequencer.quiet.clone().drop_guard();
+        let quiesced = sequencer.quiesced.clone().drop_guard();
         tokio::spawn(async move {
             let _finished = done.drop_guard();
-            task.run(proposals, stop, quiet).await;
+            task.run(proposals, stop, quiesced).await;
         });
         sequencer
     }
@@ -194,7 +194,7 @@ impl Sequencer {
     pub(crate) async fn submit_with(
         &self,
         txn: Txn,
-        swap_in: Option<SwapIn>,
+        restore: Option<ActivateRestore>,
         deadline: Instant,
     ) -> Result<Revision, Rejection> {
         let bytes = txn.size_bytes();
@@ -204,7 +204,7 @@ impl Sequencer {
         let (reply, response) = oneshot::channel();
         let proposal = Proposal {
             txn,
-            swap_in,
+            restore,
             deadline,
             reply,
         };
@@ -237,7 +237,7 @@ impl Sequencer {
     /// Resolves once proposing has stopped and every proposal is in Raft's queue. Until then, no
     /// other sequencer may start in the same term, or both would assign the same revision.
     pub async fn quiesced(&self) {
-        self.quiet.cancelled().await;
+        self.quiesced.cancelled().await;
     }
 
     /// Returns whether the sequencer has stopped, through `stop` or because a proposal failed.

@@ -25,17 +25,17 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 
 /// Differences up to this size are slewed. Beyond it, cluster time may jump forward.
-pub const NEAR_MS: u64 = 1_000;
+pub const SLEW_MAX_MS: u64 = 1_000;
 /// Differences up to this size are ignored as measurement noise.
 pub const TOLERANCE_MS: u64 = 20;
 /// A node transfers leadership if its wall clock differs from the median by more than this.
-pub const SKEW_YIELD_MS: u64 = 10_000;
+pub const SKEW_STEP_DOWN_MS: u64 = 10_000;
 /// How long the median must stay far ahead before cluster time jumps to it.
-pub const STEP_AFTER_MS: u64 = 30_000;
+pub const JUMP_AFTER_MS: u64 = 30_000;
 /// Clock rates, in thousandths of real time.
-const FAST: u64 = 1_050;
-const SLOW: u64 = 950;
-const NORMAL: u64 = 1_000;
+const RATE_FAST: u64 = 1_050;
+const RATE_SLOW: u64 = 950;
+const RATE_NORMAL: u64 = 1_000;
 
 /// A source of local time.
 pub trait WallClock: Send + Sync + 'static {
@@ -44,7 +44,7 @@ pub trait WallClock: Send + Sync + 'static {
 
     /// Returns a monotonic time that includes suspend (`CLOCK_BOOTTIME`).
     fn boottime(&self) -> Duration {
-        clock(ClockId::Boottime)
+        read_clock(ClockId::Boottime)
     }
 }
 
@@ -62,11 +62,11 @@ impl WallClock for SystemClock {
 
 /// Returns the machine's total suspend time (`CLOCK_BOOTTIME` minus `CLOCK_MONOTONIC`). If it grows
 /// during a lease read, the leader lease may have expired unnoticed.
-pub fn suspended() -> Duration {
-    clock(ClockId::Boottime).saturating_sub(clock(ClockId::Monotonic))
+pub fn total_suspend_time() -> Duration {
+    read_clock(ClockId::Boottime).saturating_sub(read_clock(ClockId::Monotonic))
 }
 
-fn clock(id: ClockId) -> Duration {
+fn read_clock(id: ClockId) -> Duration {
     let time = clock_gettime(id);
     Duration::new(
         u64::try_from(time.tv_sec).unwrap_or(0),
@@ -82,11 +82,11 @@ fn millis(duration: Duration) -> u64 {
 /// it is a lower bound, advanced by the times in log entries and ReadIndex responses.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
-    state: Mutex<Anchor>,
+    state: Mutex<ClockState>,
 }
 
 /// Cluster time was `base_ms` at boot time `base_boot`, and advances from there at `rate`.
-struct Anchor {
+struct ClockState {
     base_ms: u64,
     base_boot: Duration,
     rate: u64,
@@ -96,7 +96,7 @@ struct Anchor {
     /// Last observed local wall clock minus the median.
     skew_ms: i64,
     /// Boot time since which the median has been more than [`SLEW_MAX_MS`] ahead of cluster time.
-    far_since: Option<Duration>,
+    far_ahead_since: Option<Duration>,
     continuity: Continuity,
 }
 
@@ -112,15 +112,15 @@ enum Continuity {
     Running,
 }
 
-impl Anchor {
-    fn at(&self, boot: Duration) -> u64 {
+impl ClockState {
+    fn time_at(&self, boot: Duration) -> u64 {
         let elapsed = millis(boot.saturating_sub(self.base_boot));
         self.base_ms
-            .saturating_add(elapsed.saturating_mul(self.rate) / NORMAL)
+            .saturating_add(elapsed.saturating_mul(self.rate) / RATE_NORMAL)
     }
 
     fn rebase(&mut self, boot: Duration) -> u64 {
-        self.base_ms = self.at(boot);
+        self.base_ms = self.time_at(boot);
         self.base_boot = boot;
         self.base_ms
     }
@@ -132,26 +132,26 @@ impl ClusterClock {
         let base_boot = wall.boottime();
         Self {
             wall,
-            state: Mutex::new(Anchor {
+            state: Mutex::new(ClockState {
                 base_ms: applied_ms,
                 base_boot,
-                rate: NORMAL,
+                rate: RATE_NORMAL,
                 ahead_ms: 0,
                 skew_ms: 0,
-                far_since: None,
+                far_ahead_since: None,
                 continuity: Continuity::Unknown,
             }),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Anchor> {
+    fn lock(&self) -> MutexGuard<'_, ClockState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns cluster time in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         let boot = self.wall.boottime();
-        self.lock().at(boot)
+        self.lock().time_at(boot)
     }
 
     /// Returns this node's wall clock time in milliseconds since the Unix epoch.
@@ -165,18 +165,18 @@ impl ClusterClock {
     }
 
     /// Advances the clock to at least `time_ms`, taken from an entry or the active node.
-    pub fn anchor(&self, time_ms: u64) {
+    pub fn advance_to(&self, time_ms: u64) {
         let boot = self.wall.boottime();
         let mut anchor = self.lock();
-        if anchor.at(boot) < time_ms {
+        if anchor.time_at(boot) < time_ms {
             anchor.base_ms = time_ms;
             anchor.base_boot = boot;
         }
     }
 
     /// Adopts the current time reported by the active node, and marks cluster time as known.
-    pub fn follow(&self, time_ms: u64) {
-        self.anchor(time_ms);
+    pub fn sync_with_leader(&self, time_ms: u64) {
+        self.advance_to(time_ms);
         self.lock().continuity = Continuity::Running;
     }
 
@@ -189,7 +189,7 @@ impl ClusterClock {
     /// Notes that this node became leader. If it has seen no other leader since it started, the
     /// whole cluster may have been down, so cluster time resumes `ahead_ms` (as recorded in the
     /// state) ahead of the wall clocks.
-    pub fn lead(&self, ahead_ms: i64) {
+    pub fn on_become_leader(&self, ahead_ms: i64) {
         let mut anchor = self.lock();
         if anchor.continuity == Continuity::Unknown {
             anchor.continuity = Continuity::Resuming(ahead_ms);
@@ -199,12 +199,12 @@ impl ClusterClock {
     /// Corrects the clock from `wall_times`, the known wall clock readings of the voters (including
     /// this node, if it votes). `voters` is the total number of voters. Does nothing unless a
     /// majority of the readings is known.
-    pub fn observe(&self, known: &[u64], voters: usize) {
-        let median = majority_reached(known, voters);
+    pub fn observe_wall_clocks(&self, wall_times: &[u64], voters: usize) {
+        let median = majority_time(wall_times, voters);
         let (wall, boot) = (self.wall.wall_ms(), self.wall.boottime());
         let mut anchor = self.lock();
         let Some(median) = median else {
-            anchor.far_since = None;
+            anchor.far_ahead_since = None;
             return;
         };
         let mut now = anchor.rebase(boot);
@@ -216,21 +216,24 @@ impl ClusterClock {
             now = now.max(median.saturating_add_signed(ahead_ms));
             anchor.continuity = Continuity::Running;
         }
-        anchor.rate = NORMAL;
+        anchor.rate = RATE_NORMAL;
         // A newly started process gets the time from the active node instead of jumping.
         let running = anchor.continuity == Continuity::Running;
-        let is_far = running && median > now.saturating_add(NEAR_MS);
-        let far_since = anchor.far_since.filter(|_| is_far).unwrap_or(boot);
-        anchor.far_since = is_far.then_some(far_since);
-        if is_far {
-            if millis(boot.saturating_sub(far_since)) >= STEP_AFTER_MS {
+        let is_far_ahead = running && median > now.saturating_add(SLEW_MAX_MS);
+        let far_ahead_since = anchor
+            .far_ahead_since
+            .filter(|_| is_far_ahead)
+            .unwrap_or(boot);
+        anchor.far_ahead_since = is_far_ahead.then_some(far_ahead_since);
+        if is_far_ahead {
+            if millis(boot.saturating_sub(far_ahead_since)) >= JUMP_AFTER_MS {
                 now = median;
-                anchor.far_since = None;
+                anchor.far_ahead_since = None;
             }
         } else if median > now + TOLERANCE_MS {
-            anchor.rate = FAST;
+            anchor.rate = RATE_FAST;
         } else if now > median.saturating_add(TOLERANCE_MS) {
-            anchor.rate = SLOW;
+            anchor.rate = RATE_SLOW;
         }
         anchor.base_ms = now;
         if running {
@@ -251,9 +254,9 @@ impl ClusterClock {
 
     /// Returns the offset to record in entries: [`Self::ahead_ms`], or 0 if it is within
     /// [`SLEW_MAX_MS`].
-    pub fn far_ahead_ms(&self) -> i64 {
+    pub fn recorded_offset_ms(&self) -> i64 {
         let ahead_ms = self.ahead_ms();
-        match ahead_ms.unsigned_abs() > NEAR_MS {
+        match ahead_ms.unsigned_abs() > SLEW_MAX_MS {
             true => ahead_ms,
             false => 0,
         }
@@ -267,7 +270,7 @@ fn difference(a: u64, b: u64) -> i64 {
 
 /// Returns the latest time that a majority of all voters has reached. This is the median if the
 /// voter count is odd and all clocks are known. Unknown clocks count as behind.
-fn majority_reached(known: &[u64], voters: usize) -> Option<u64> {
+fn majority_time(known: &[u64], voters: usize) -> Option<u64> {
     let mut sorted = known.to_vec();
     sorted.sort_unstable_by(|a, b| b.cmp(a));
     sorted.get(voters / 2).copied()
@@ -297,20 +300,20 @@ mod tests {
     }
 
     const DAY: u64 = 86_400_000;
-    const T: u64 = 1_800_000_000_000;
+    const START_MS: u64 = 1_800_000_000_000;
 
     /// Returns a clock whose cluster time is known.
-    fn clock() -> (Arc<FakeClock>, ClusterClock) {
-        let (fake, clock) = started();
-        clock.follow(T);
+    fn synced_clock() -> (Arc<FakeClock>, ClusterClock) {
+        let (fake, clock) = unsynced_clock();
+        clock.sync_with_leader(START_MS);
         (fake, clock)
     }
 
     /// Returns the clock of a newly started process.
-    fn started() -> (Arc<FakeClock>, ClusterClock) {
+    fn unsynced_clock() -> (Arc<FakeClock>, ClusterClock) {
         let fake = Arc::new(FakeClock::default());
-        fake.wall.store(T, Ordering::Relaxed);
-        let clock = ClusterClock::new(Arc::new(Arc::clone(&fake)), T);
+        fake.wall.store(START_MS, Ordering::Relaxed);
+        let clock = ClusterClock::new(Arc::new(Arc::clone(&fake)), START_MS);
         (fake, clock)
     }
 
@@ -320,42 +323,42 @@ mod tests {
         for step in 0..ms.div_ceil(500) {
             let passed = 500.min(ms - step * 500);
             let boot = fake.boot.fetch_add(passed, Ordering::Relaxed) + passed;
-            clock.observe(&[(T + boot).saturating_add_signed(ahead_ms); 3], 3);
+            clock.observe_wall_clocks(&[(START_MS + boot).saturating_add_signed(ahead_ms); 3], 3);
         }
     }
 
     #[test]
     fn one_skewed_clock_has_no_effect() {
-        let (fake, clock) = clock();
-        clock.observe(&[T + DAY, T, T], 3);
-        assert_eq!(clock.now_ms(), T);
+        let (fake, clock) = synced_clock();
+        clock.observe_wall_clocks(&[START_MS + DAY, START_MS, START_MS], 3);
+        assert_eq!(clock.now_ms(), START_MS);
         // The active node's own clock is wrong, and one voter is down.
-        fake.wall.store(T + DAY, Ordering::Relaxed);
-        clock.observe(&[T + DAY, T], 3);
-        assert_eq!(clock.now_ms(), T);
+        fake.wall.store(START_MS + DAY, Ordering::Relaxed);
+        clock.observe_wall_clocks(&[START_MS + DAY, START_MS], 3);
+        assert_eq!(clock.now_ms(), START_MS);
         assert_eq!(clock.skew_ms(), DAY as i64);
     }
 
     #[test]
     fn jumps_when_majority_stays_far_ahead() {
         const HOUR: i64 = 3_600_000;
-        let (fake, clock) = clock();
+        let (fake, clock) = synced_clock();
         // Wrong for two seconds, then for just under the threshold: no jump.
-        for wrong_ms in [2_000, STEP_AFTER_MS - 1_000] {
+        for wrong_ms in [2_000, JUMP_AFTER_MS - 1_000] {
             advance(&fake, &clock, wrong_ms, HOUR);
             advance(&fake, &clock, 1_000, 0);
-            let now = T + fake.boot.load(Ordering::Relaxed);
+            let now = START_MS + fake.boot.load(Ordering::Relaxed);
             assert!(clock.now_ms().abs_diff(now) <= TOLERANCE_MS);
         }
-        advance(&fake, &clock, STEP_AFTER_MS + 1_000, HOUR);
-        let wall = T + fake.boot.load(Ordering::Relaxed) + HOUR as u64;
+        advance(&fake, &clock, JUMP_AFTER_MS + 1_000, HOUR);
+        let wall = START_MS + fake.boot.load(Ordering::Relaxed) + HOUR as u64;
         assert!(clock.now_ms().abs_diff(wall) <= TOLERANCE_MS);
     }
 
     #[test]
     fn slows_down_when_ahead_of_wall_clocks() {
         for ahead in [500, 5_000, 3_600_000, DAY as i64, 3_650 * DAY as i64] {
-            let (fake, clock) = clock();
+            let (fake, clock) = synced_clock();
             advance(&fake, &clock, 1, -ahead);
             let from = clock.now_ms();
             advance(&fake, &clock, 5_000, -ahead);
@@ -368,31 +371,31 @@ mod tests {
     #[test]
     fn full_outage_is_counted() {
         for ahead in [0, 3_600_000, -3_600_000] {
-            let (fake, clock) = started();
+            let (fake, clock) = unsynced_clock();
             // Ten minutes after the last entry. The wall clocks still have the same offset.
-            let wall = (T + 600_000).saturating_add_signed(-ahead);
+            let wall = (START_MS + 600_000).saturating_add_signed(-ahead);
             fake.boot.store(7, Ordering::Relaxed);
-            clock.observe(&[wall; 3], 3);
-            assert_eq!(clock.now_ms(), T + 7, "another node may lead");
+            clock.observe_wall_clocks(&[wall; 3], 3);
+            assert_eq!(clock.now_ms(), START_MS + 7, "another node may lead");
             assert_eq!(
                 clock.ahead_ms(),
                 0,
                 "downtime must not count as a clock offset"
             );
-            clock.lead(ahead);
-            assert_eq!(clock.now_ms(), T + 7, "no majority is known yet");
+            clock.on_become_leader(ahead);
+            assert_eq!(clock.now_ms(), START_MS + 7, "no majority is known yet");
             assert!(!clock.is_known());
-            clock.observe(&[wall; 3], 3);
-            assert_eq!(clock.now_ms(), T + 600_000);
+            clock.observe_wall_clocks(&[wall; 3], 3);
+            assert_eq!(clock.now_ms(), START_MS + 600_000);
             assert!(clock.is_known());
-            assert_eq!(clock.far_ahead_ms(), ahead);
+            assert_eq!(clock.recorded_offset_ms(), ahead);
         }
         // A node that has seen a leader since it started keeps that leader's time.
-        let (_, clock) = started();
-        clock.follow(T + 5);
-        clock.lead(0);
-        clock.observe(&[T + 600_000; 3], 3);
-        assert_eq!(clock.now_ms(), T + 5);
+        let (_, clock) = unsynced_clock();
+        clock.sync_with_leader(START_MS + 5);
+        clock.on_become_leader(0);
+        clock.observe_wall_clocks(&[START_MS + 600_000; 3], 3);
+        assert_eq!(clock.now_ms(), START_MS + 5);
     }
 
     /// Each case lists, in minutes: cluster time's offset from the wall clocks, the forward
@@ -427,36 +430,39 @@ mod tests {
             (-60, -60, 10, 0),
             (-60, -60, 120, 60),
         ];
-        for (ahead, set, off, counted) in cases {
+        for (ahead, adjustment, downtime, expected_advance) in cases {
             // One node; and three, of which one has a wrong clock.
             for voters in [1, 3] {
-                let (_, clock) = started();
-                clock.lead(ahead * MINUTE);
-                let wall = T.saturating_add_signed((off + set - ahead) * MINUTE);
-                clock.observe(&[wall, wall, wall + DAY][..voters], voters);
-                let passed = difference(clock.now_ms(), T) / MINUTE;
-                assert_eq!(passed, counted, "{ahead} {set} {off}, {voters} voters");
+                let (_, clock) = unsynced_clock();
+                clock.on_become_leader(ahead * MINUTE);
+                let wall = START_MS.saturating_add_signed((downtime + adjustment - ahead) * MINUTE);
+                clock.observe_wall_clocks(&[wall, wall, wall + DAY][..voters], voters);
+                let passed = difference(clock.now_ms(), START_MS) / MINUTE;
+                assert_eq!(
+                    passed, expected_advance,
+                    "{ahead} {adjustment} {downtime}, {voters} voters"
+                );
             }
         }
     }
 
     #[test]
     fn no_correction_without_majority() {
-        let (fake, clock) = clock();
-        clock.observe(&[T + DAY], 3);
+        let (fake, clock) = synced_clock();
+        clock.observe_wall_clocks(&[START_MS + DAY], 3);
         fake.boot.store(500, Ordering::Relaxed);
-        assert_eq!(clock.now_ms(), T + 500);
+        assert_eq!(clock.now_ms(), START_MS + 500);
     }
 
     #[test]
     fn small_differences_are_slewed() {
-        let (fake, clock) = clock();
-        clock.observe(&[T + 500; 3], 3);
+        let (fake, clock) = synced_clock();
+        clock.observe_wall_clocks(&[START_MS + 500; 3], 3);
         fake.boot.store(1_000, Ordering::Relaxed);
-        assert_eq!(clock.now_ms(), T + 1_050);
-        clock.observe(&[T + 1_000; 3], 3);
+        assert_eq!(clock.now_ms(), START_MS + 1_050);
+        clock.observe_wall_clocks(&[START_MS + 1_000; 3], 3);
         fake.boot.store(2_000, Ordering::Relaxed);
-        assert_eq!(clock.now_ms(), T + 1_050 + 950);
+        assert_eq!(clock.now_ms(), START_MS + 1_050 + 950);
     }
 
     proptest! {
@@ -466,19 +472,19 @@ mod tests {
         fn cluster_time_tracks_elapsed_time(
             steps in prop::collection::vec((0u64..3_000, prop::collection::vec(0u64..2 * DAY, 0..5)), 1..40),
         ) {
-            let (fake, clock) = clock();
+            let (fake, clock) = synced_clock();
             let mut far_ms = 0;
-            for (pass, offsets) in steps {
+            for (elapsed_ms, offsets) in steps {
                 let before = clock.now_ms();
-                fake.boot.fetch_add(pass, Ordering::Relaxed);
+                fake.boot.fetch_add(elapsed_ms, Ordering::Relaxed);
                 let now = clock.now_ms();
-                prop_assert!(now >= before + pass * SLOW / NORMAL - 1);
-                prop_assert!(now <= before + pass * FAST / NORMAL + 1);
-                let known: Vec<u64> = offsets.iter().map(|o| T - DAY + o).collect();
-                let is_far = majority_reached(&known, 5).is_some_and(|at| at > now + NEAR_MS);
-                clock.observe(&known, 5);
-                far_ms = if is_far { far_ms + pass } else { 0 };
-                if far_ms < STEP_AFTER_MS {
+                prop_assert!(now >= before + elapsed_ms * RATE_SLOW / RATE_NORMAL - 1);
+                prop_assert!(now <= before + elapsed_ms * RATE_FAST / RATE_NORMAL + 1);
+                let known: Vec<u64> = offsets.iter().map(|o| START_MS - DAY + o).collect();
+                let is_far_ahead = majority_time(&known, 5).is_some_and(|at| at > now + SLEW_MAX_MS);
+                clock.observe_wall_clocks(&known, 5);
+                far_ms = if is_far_ahead { far_ms + elapsed_ms } else { 0 };
+                if far_ms < JUMP_AFTER_MS {
                     prop_assert_eq!(clock.now_ms(), now);
                 } else {
                     prop_assert!(clock.now_ms() >= now);

@@ -12,9 +12,9 @@ use std::{
 /// The mode of new directories: accessible only to the owner.
 const DIR_MODE: u32 = 0o700;
 /// The permission bits of the group and of other users.
-const OTHERS: u32 = 0o077;
+const GROUP_AND_OTHER_BITS: u32 = 0o077;
 /// The world-writable bit.
-const ANYONE_WRITES: u32 = 0o002;
+const WORLD_WRITABLE: u32 = 0o002;
 /// The sticky bit: only a file's owner may remove or replace it.
 const STICKY: u32 = 0o1000;
 /// The mode of new files.
@@ -44,7 +44,7 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         let mode = fs::metadata(path)?.permissions().mode();
-        if mode & OTHERS != 0
+        if mode & GROUP_AND_OTHER_BITS != 0
             && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(DIR_MODE))
         {
             if anyone_may_replace(mode) {
@@ -75,7 +75,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
 
 /// Returns whether any local user can replace the files in a directory with this mode.
 fn anyone_may_replace(mode: u32) -> bool {
-    mode & ANYONE_WRITES != 0 && mode & STICKY == 0
+    mode & WORLD_WRITABLE != 0 && mode & STICKY == 0
 }
 
 /// Creates a private file for reading and writing. Fails if it exists.
@@ -105,7 +105,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let staged = path.with_extension("new");
     // A crash may have left a staged file.
-    remove_file_if_there(&staged)?;
+    remove_file_if_exists(&staged)?;
     let mut file = create_private_file(&staged)?;
     file.write_all(content)?;
     file.sync_all()?;
@@ -114,7 +114,7 @@ pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Removes a file, if it exists.
-pub fn remove_file_if_there(path: &Path) -> io::Result<()> {
+pub fn remove_file_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -122,7 +122,7 @@ pub fn remove_file_if_there(path: &Path) -> io::Result<()> {
 }
 
 /// Removes a directory and its contents, if it exists.
-pub fn remove_dir_if_there(path: &Path) -> io::Result<()> {
+pub fn remove_dir_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -132,14 +132,14 @@ pub fn remove_dir_if_there(path: &Path) -> io::Result<()> {
 /// Runs cleanup on a new thread, because closing a database or unlinking gigabytes would block the
 /// task that dropped the last handle. After a failure, the next start removes the leftover files.
 pub fn clean_up_in_background(
-    work: impl FnOnce() -> io::Result<()> + Send + 'static,
+    cleanup: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> Option<JoinHandle<()>> {
     let report = |error: io::Error| {
         tracing::warn!(%error, "failed to remove obsolete files; the next start removes them");
     };
     let spawned = std::thread::Builder::new()
         .name("raft-clean-up".into())
-        .spawn(move || work().unwrap_or_else(report));
+        .spawn(move || cleanup().unwrap_or_else(report));
     spawned.map_err(report).ok()
 }
 

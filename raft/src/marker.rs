@@ -50,7 +50,7 @@ impl Marker {
     pub fn create(path: &Path) -> io::Result<Self> {
         // Write to a temporary name, so that a crash cannot leave a marker without a valid slot.
         let staged = path.with_extension("new");
-        files::remove_file_if_there(&staged)?;
+        files::remove_file_if_exists(&staged)?;
         let file = files::create_private_file(&staged)?;
         file.write_all_at(&vec![0; 2 * SLOT_STRIDE_BYTES as usize], 0)?;
         file.write_all_at(&encode(1, &Mark::default()), SLOT_STRIDE_BYTES)?;
@@ -152,9 +152,9 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
 /// Decodes a slot. Returns `None` if it is unwritten or torn, and an error if it is intact but has
 /// a newer format.
 fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
-    let number = |at: usize| {
+    let read_u64 = |offset: usize| {
         let mut part = [0; 8];
-        part.copy_from_slice(&bytes[at..at + 8]);
+        part.copy_from_slice(&bytes[offset..offset + 8]);
         u64::from_be_bytes(part)
     };
     let (body, checksum) = bytes.split_at(SLOT_BYTES - 4);
@@ -172,12 +172,12 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
         ));
     }
     let flags = bytes[48];
-    let last = (flags & HAS_LAST != 0).then(|| LogId::new(number(24).into(), number(16)));
+    let last = (flags & HAS_LAST != 0).then(|| LogId::new(read_u64(24).into(), read_u64(16)));
     let vote = (flags & HAS_VOTE != 0).then(|| match flags & VOTE_COMMITTED != 0 {
-        true => Vote::new_committed(number(32), number(40)),
-        false => Vote::new(number(32), number(40)),
+        true => Vote::new_committed(read_u64(32), read_u64(40)),
+        false => Vote::new(read_u64(32), read_u64(40)),
     });
-    Ok(Some((number(8), Mark { last, vote })))
+    Ok(Some((read_u64(8), Mark { last, vote })))
 }
 
 #[cfg(test)]

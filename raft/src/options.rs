@@ -54,9 +54,9 @@ impl Timing {
 
     /// Returns how old a quorum's acknowledgement may be for a lease read, given the shortest
     /// leader lease that any other voter grants.
-    pub fn read_lease(&self, shortest_promise: Duration) -> Duration {
+    pub fn read_lease(&self, min_voter_lease: Duration) -> Duration {
         self.safe_lease()
-            .min(with_margin(shortest_promise))
+            .min(with_margin(min_voter_lease))
             .min(READ_LEASE_MAX)
     }
 
@@ -66,7 +66,7 @@ impl Timing {
     }
 
     /// A sealed node stands for election only after this long without a leader.
-    pub fn last_resort(&self) -> Duration {
+    pub fn sealed_campaign_delay(&self) -> Duration {
         self.stall_limit() * 6 / 5
     }
 

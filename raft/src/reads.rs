@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    clock::{ClusterClock, suspended},
+    clock::{ClusterClock, total_suspend_time},
     options::{Timing, lease_read, quorum_read},
     peers::Peers,
     state::{State, StateError, StateMachine},
@@ -74,9 +74,9 @@ type Waiter = oneshot::Sender<Result<ReadPoint, ReadError>>;
 
 /// A queue of reads that share confirmation rounds.
 #[derive(Clone)]
-struct Rounds(mpsc::UnboundedSender<Waiter>);
+struct ReadBatcher(mpsc::UnboundedSender<Waiter>);
 
-impl Rounds {
+impl ReadBatcher {
     /// Spawns a task that calls `round` once for all reads queued before the round starts. The
     /// queue is bounded indirectly: each request has one waiter, and the listeners limit requests.
     fn start<F, Fut>(round: F) -> Self
@@ -87,16 +87,16 @@ impl Rounds {
         let (queue, mut waiting) = mpsc::unbounded_channel::<Waiter>();
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
-                let mut sharing = vec![first];
+                let mut batch = vec![first];
                 while let Ok(next) = waiting.try_recv() {
-                    sharing.push(next);
+                    batch.push(next);
                 }
-                sharing.retain(|waiter| !waiter.is_closed());
-                if sharing.is_empty() {
+                batch.retain(|waiter| !waiter.is_closed());
+                if batch.is_empty() {
                     continue;
                 }
                 let result = round().await;
-                for waiter in sharing {
+                for waiter in batch {
                     let _ = waiter.send(result.clone());
                 }
             }
@@ -120,8 +120,8 @@ impl Rounds {
 pub struct Reads {
     state: State,
     clock: Arc<ClusterClock>,
-    lease: Rounds,
-    quorum: Rounds,
+    lease: ReadBatcher,
+    quorum: ReadBatcher,
 }
 
 impl Reads {
@@ -133,7 +133,7 @@ impl Reads {
         peers: Peers,
         timing: Timing,
     ) -> Self {
-        let rounds = |consistency| {
+        let start_batcher = |consistency| {
             let confirm = ReadConfirmer {
                 raft: raft.clone(),
                 clock: Arc::clone(&clock),
@@ -142,12 +142,15 @@ impl Reads {
                 consistency,
                 suspend: Arc::default(),
             };
-            Rounds::start(move || {
+            ReadBatcher::start(move || {
                 let confirm = confirm.clone();
                 async move { confirm.read_point().await }
             })
         };
-        let (lease, quorum) = (rounds(Consistency::Lease), rounds(Consistency::Quorum));
+        let (lease, quorum) = (
+            start_batcher(Consistency::Lease),
+            start_batcher(Consistency::Quorum),
+        );
         Self {
             state,
             clock,
@@ -165,15 +168,15 @@ impl Reads {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(View, u64), ReadError> {
-        let rounds = match consistency {
+        let batcher = match consistency {
             Consistency::Lease => &self.lease,
             Consistency::Quorum => &self.quorum,
         };
-        let point = rounds.wait(deadline).await?;
+        let point = batcher.wait(deadline).await?;
         if consistency == Consistency::Lease && !self.clock.is_known() {
             return Err(ReadError::NoLeader);
         }
-        self.clock.anchor(point.time_ms);
+        self.clock.advance_to(point.time_ms);
         if self.state.applied().index < point.index {
             let mut applied = self.state.watch_applied();
             timeout_at(deadline, applied.wait_for(|now| now.index >= point.index))
@@ -213,10 +216,10 @@ pub struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
 impl SuspendWatch {
     /// Returns whether the machine may have been suspended within the last `lease`.
     fn suspended_within(&self, lease: Duration) -> bool {
-        let (total, now) = (suspended(), Instant::now());
+        let (total, now) = (total_suspend_time(), Instant::now());
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &mut *seen {
-            Some((before, _)) if total <= *before + SUSPEND_NOISE => {}
+            Some((before, _)) if total <= *before + SUSPEND_TOLERANCE => {}
             // The first call has no baseline, so it assumes a suspend.
             other => *other = Some((total, now)),
         }
@@ -226,14 +229,14 @@ impl SuspendWatch {
 
 /// Suspend time is the difference between two clocks that are read one after the other, so an
 /// increase of up to this much is measurement error.
-const SUSPEND_NOISE: Duration = Duration::from_millis(5);
+const SUSPEND_TOLERANCE: Duration = Duration::from_millis(5);
 
 impl ReadConfirmer {
     async fn read_point(&self) -> Result<ReadPoint, ReadError> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
             None => Err(ReadError::NoLeader),
-            Some(id) if id == *self.raft.node_id() => self.as_leader().await,
+            Some(id) if id == *self.raft.node_id() => self.confirm_as_leader().await,
             Some(id) => self.request_read_index(id).await,
         }
     }
@@ -245,7 +248,7 @@ impl ReadConfirmer {
             .raft_client(leader)
             .map_err(|_| ReadError::NoLeader)?;
         let mut metrics = self.raft.server_metrics();
-        let replaced = async {
+        let leader_changed = async {
             while metrics.borrow_and_update().current_leader == Some(leader) {
                 if metrics.changed().await.is_err() {
                     return;
@@ -254,15 +257,15 @@ impl ReadConfirmer {
         };
         let result = tokio::select! {
             biased;
-            result = tokio::time::timeout(self.wait(), client.read_index(request)) => result,
+            result = tokio::time::timeout(self.confirm_timeout(), client.read_index(request)) => result,
             // A leader that hangs must not delay the reads that its successor can confirm.
-            () = replaced => return Err(ReadError::NoLeader),
+            () = leader_changed => return Err(ReadError::NoLeader),
         };
         match result {
             Ok(Ok(response)) => {
                 let response = response.into_inner();
                 if let Some(time_ms) = response.time_ms {
-                    self.clock.follow(time_ms);
+                    self.clock.sync_with_leader(time_ms);
                 }
                 Ok(ReadPoint {
                     index: response.index,
@@ -273,7 +276,7 @@ impl ReadConfirmer {
         }
     }
 
-    fn wait(&self) -> Duration {
+    fn confirm_timeout(&self) -> Duration {
         self.timing.lease()
     }
 
@@ -281,11 +284,13 @@ impl ReadConfirmer {
     ///
     /// # Errors
     /// Fails if it is not the leader or cannot reach a quorum.
-    pub async fn as_leader(&self) -> Result<ReadPoint, ReadError> {
+    pub async fn confirm_as_leader(&self) -> Result<ReadPoint, ReadError> {
         if self.consistency == Consistency::Lease
             && let Some(lease) = self.read_lease()
         {
-            let point = self.confirm(lease_read(lease, self.wait())).await?;
+            let point = self
+                .confirm(lease_read(lease, self.confirm_timeout()))
+                .await?;
             // Check the lease again: a voter may have reported a shorter lease in the very
             // acknowledgement that confirmed this read.
             if self.read_lease() >= Some(lease)
@@ -294,7 +299,7 @@ impl ReadConfirmer {
                 return Ok(point);
             }
         }
-        self.confirm(quorum_read(self.wait())).await
+        self.confirm(quorum_read(self.confirm_timeout())).await
     }
 
     /// Returns how long a quorum acknowledgement is valid for lease reads, or `None` if a voter has
@@ -304,8 +309,8 @@ impl ReadConfirmer {
         let stored = metrics.borrow_watched().membership_config.clone();
         let voters = stored.membership().voter_ids();
         let others = voters.filter(|id| id != self.raft.node_id());
-        let promise = self.peers.progress().shortest_promise(others)?;
-        Some(self.timing.read_lease(promise))
+        let min_voter_lease = self.peers.progress().min_voter_lease(others)?;
+        Some(self.timing.read_lease(min_voter_lease))
     }
 
     async fn confirm(
@@ -313,8 +318,10 @@ impl ReadConfirmer {
         option: openraft::raft::linearizable_read::LinearizerOption,
     ) -> Result<ReadPoint, ReadError> {
         // openraft's own timeout does not fire while its core waits for the disk.
-        let confirmed =
-            tokio::time::timeout(self.wait() * 2, self.raft.get_read_linearizer(option));
+        let confirmed = tokio::time::timeout(
+            self.confirm_timeout() * 2,
+            self.raft.get_read_linearizer(option),
+        );
         let Ok(Ok(linearizer)) = confirmed.await else {
             return Err(ReadError::NoLeader);
         };

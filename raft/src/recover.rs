@@ -27,7 +27,7 @@ use crate::{
     identity::{IdentityError, NodeIdentity},
     limits::FORMAT,
     log::{LogError, LogStore},
-    node::FIRST_MEMBERS_FILE,
+    node::INITIAL_MEMBERS_FILE,
     state::{AppliedInfo, NoObserver, State, StateError, StateMachine},
     txn::Op,
     types::{Command, Entry, LogId, Member, Membership, NodeId, Revision, TypeConfig, Vote},
@@ -80,12 +80,12 @@ fn is_locked(text: &str) -> bool {
 }
 
 /// A stopped node opened for recovery. Its server cannot start while this value exists.
-pub struct Survivor {
+pub struct SurvivingNode {
     data_dir: PathBuf,
     identity: NodeIdentity,
     log: LogStore,
     vote: Option<Vote>,
-    last: LogId,
+    last_log_id: LogId,
     last_write_ms: Option<u64>,
     time_ahead_ms: i64,
     /// The highest revision in its state or log.
@@ -93,7 +93,7 @@ pub struct Survivor {
     members: BTreeMap<NodeId, Member>,
 }
 
-impl Survivor {
+impl SurvivingNode {
     /// Opens a stopped node's data directory without modifying it.
     ///
     /// # Errors
@@ -134,7 +134,7 @@ impl Survivor {
             revision: applied.revision,
             identity,
             log,
-            last,
+            last_log_id: last,
             members,
         })
     }
@@ -146,13 +146,13 @@ impl Survivor {
 
     /// Returns the index of the last log entry.
     pub fn last_index(&self) -> u64 {
-        self.last.index()
+        self.last_log_id.index()
     }
 
     /// Returns the term of the last log entry. The most up-to-date survivor has the highest term,
     /// then the highest index.
     pub fn last_term(&self) -> u64 {
-        self.last.committed_leader_id().term
+        self.last_log_id.committed_leader_id().term
     }
 
     /// Returns the cluster time of this node's last write in milliseconds since the Unix epoch, or
@@ -163,10 +163,10 @@ impl Survivor {
 
     /// Returns the other members, which recovery removes.
     pub fn others(&self) -> impl Iterator<Item = &Member> {
-        let own = self.identity.node_id;
+        let own_id = self.identity.node_id;
         self.members
             .iter()
-            .filter_map(move |(id, member)| (*id != own).then_some(member))
+            .filter_map(move |(id, member)| (*id != own_id).then_some(member))
     }
 
     /// Durably makes this node the only member.
@@ -176,19 +176,22 @@ impl Survivor {
     ///
     /// # Errors
     /// Fails on a disk error. The recovery can be retried.
-    pub async fn make_sole_member(mut self, marks: Vec<Op>) -> Result<(), RecoverError> {
-        let own = self.identity.node_id;
-        let voted = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
-        let term = self.last_term().max(voted) + 1;
-        let own_member = self.members.remove(&own).ok_or(RecoverError::NotMember)?;
-        let nodes = BTreeMap::from([(own, own_member)]);
-        let membership = Membership::new(vec![BTreeSet::from([own])], nodes);
-        let first_revision = batch::after_gap(self.revision);
+    pub async fn make_sole_member(mut self, writes: Vec<Op>) -> Result<(), RecoverError> {
+        let own_id = self.identity.node_id;
+        let voted_term = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
+        let term = self.last_term().max(voted_term) + 1;
+        let own_member = self
+            .members
+            .remove(&own_id)
+            .ok_or(RecoverError::NotMember)?;
+        let nodes = BTreeMap::from([(own_id, own_member)]);
+        let membership = Membership::new(vec![BTreeSet::from([own_id])], nodes);
+        let first_revision = batch::first_restored_revision(self.revision);
         let command = wire::Command {
             format: FORMAT,
             first_revision: first_revision
                 .ok_or_else(|| io::Error::other("failed to generate random bytes"))?,
-            transactions: vec![batch::encode(marks)],
+            transactions: vec![batch::encode(writes)],
             time_ms: self.last_write_ms.unwrap_or(0),
             time_ahead_ms: self.time_ahead_ms,
             swap_in: None,
@@ -197,7 +200,7 @@ impl Survivor {
             EntryPayload::Normal(Command(command.encode_to_vec().into())),
             EntryPayload::Membership(membership.map_err(io::Error::other)?),
         ];
-        let entries = (self.last.index() + 1..)
+        let entries = (self.last_log_id.index() + 1..)
             .zip(payloads)
             .map(|(index, payload)| Entry {
                 log_id: LogId::new(term.into(), index),
@@ -205,13 +208,13 @@ impl Survivor {
             });
         let entries: Vec<Entry> = entries.collect();
         // Vote for this node, so that no other candidate gets its vote in this term.
-        self.log.save_vote(&Vote::new(term, own)).await?;
+        self.log.save_vote(&Vote::new(term, own_id)).await?;
         self.log
             .blocking_append(entries)
             .await
             .map_err(io::Error::other)?;
         // Remove the member list saved at join time, so that those members are no longer trusted.
-        files::remove_file_if_there(&self.data_dir.join(FIRST_MEMBERS_FILE))?;
+        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))?;
         self.log.close();
         Ok(())
     }

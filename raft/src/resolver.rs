@@ -27,9 +27,9 @@ pub struct Resolver {
     floor: Revision,
     last_write: BTreeMap<Bytes, Revision>,
     /// Range deletes, oldest first.
-    ranges: VecDeque<(Revision, Bytes, Bytes)>,
+    range_deletes: VecDeque<(Revision, Bytes, Bytes)>,
     /// Point writes, oldest first, for eviction.
-    order: VecDeque<(Revision, Bytes)>,
+    point_writes: VecDeque<(Revision, Bytes)>,
     window_max: usize,
 }
 
@@ -43,33 +43,42 @@ impl Resolver {
         Self {
             floor: applied,
             last_write: BTreeMap::new(),
-            ranges: VecDeque::new(),
-            order: VecDeque::new(),
+            range_deletes: VecDeque::new(),
+            point_writes: VecDeque::new(),
             window_max,
         }
     }
 
     /// Returns the revision of the newest change to `reads` after `revision`, or `None` if there is
     /// no conflict. A state at the returned revision includes the change.
-    pub fn changed(&self, revision: Revision, reads: &ReadSet) -> Option<Revision> {
+    pub fn newest_conflict(&self, revision: Revision, reads: &ReadSet) -> Option<Revision> {
         if reads.keys.is_empty() && reads.ranges.is_empty() {
             return None;
         }
-        let keys = reads.keys.iter().map(|key| self.key_changed(key));
+        let keys = reads.keys.iter().map(|key| self.last_write_to_key(key));
         let ranges = reads.ranges.iter();
-        let ranges = ranges.map(|(start, end)| self.range_changed(revision, start, end));
-        let cleared = self.cleared(revision, reads);
+        let ranges = ranges.map(|(start, end)| self.last_write_in_range(revision, start, end));
+        let newest_range_delete = self.newest_range_delete(revision, reads);
         // Evicted writes may have touched any key.
         let evicted = Some(self.floor);
-        let newest = keys.chain(ranges).flatten().chain(cleared).chain(evicted);
+        let newest = keys
+            .chain(ranges)
+            .flatten()
+            .chain(newest_range_delete)
+            .chain(evicted);
         newest.max().filter(|newest| *newest > revision)
     }
 
-    fn key_changed(&self, key: &Bytes) -> Option<Revision> {
+    fn last_write_to_key(&self, key: &Bytes) -> Option<Revision> {
         self.last_write.get(key).copied()
     }
 
-    fn range_changed(&self, revision: Revision, start: &Bytes, end: &Bytes) -> Option<Revision> {
+    fn last_write_in_range(
+        &self,
+        revision: Revision,
+        start: &Bytes,
+        end: &Bytes,
+    ) -> Option<Revision> {
         if start >= end {
             return None;
         }
@@ -79,20 +88,20 @@ impl Resolver {
     }
 
     /// Returns the newest range delete after `revision` that overlaps `reads`.
-    fn cleared(&self, revision: Revision, reads: &ReadSet) -> Option<Revision> {
+    fn newest_range_delete(&self, revision: Revision, reads: &ReadSet) -> Option<Revision> {
         let mut deletes = self.ranges_after(revision);
-        let touching = deletes.find(|(_, from, to)| {
+        let overlapping = deletes.find(|(_, from, to)| {
             reads.keys.iter().any(|key| from <= key && key < to)
                 || reads
                     .ranges
                     .iter()
                     .any(|(start, end)| start < end && from < to && from < end && start < to)
         });
-        touching.map(|(at, _, _)| *at)
+        overlapping.map(|(at, _, _)| *at)
     }
 
     fn ranges_after(&self, revision: Revision) -> impl Iterator<Item = &(Revision, Bytes, Bytes)> {
-        self.ranges
+        self.range_deletes
             .iter()
             .rev()
             .take_while(move |(at, _, _)| *at > revision)
@@ -104,10 +113,10 @@ impl Resolver {
             match op {
                 Op::Put { key, .. } | Op::Delete(key) => {
                     self.last_write.insert(key.clone(), revision);
-                    self.order.push_back((revision, key.clone()));
+                    self.point_writes.push_back((revision, key.clone()));
                 }
                 Op::DeleteRange(start, end) => {
-                    self.ranges
+                    self.range_deletes
                         .push_back((revision, start.clone(), end.clone()));
                 }
             }
@@ -116,16 +125,16 @@ impl Resolver {
     }
 
     fn evict(&mut self) {
-        while self.order.len() > self.window_max {
-            if let Some((revision, key)) = self.order.pop_front() {
+        while self.point_writes.len() > self.window_max {
+            if let Some((revision, key)) = self.point_writes.pop_front() {
                 if self.last_write.get(&key) == Some(&revision) {
                     self.last_write.remove(&key);
                 }
                 self.floor = self.floor.max(revision);
             }
         }
-        while self.ranges.len() > self.window_max {
-            if let Some((revision, _, _)) = self.ranges.pop_front() {
+        while self.range_deletes.len() > self.window_max {
+            if let Some((revision, _, _)) = self.range_deletes.pop_front() {
                 self.floor = self.floor.max(revision);
             }
         }
@@ -151,7 +160,7 @@ mod tests {
     }
 
     fn is_unchanged(resolver: &Resolver, revision: Revision, reads: &ReadSet) -> bool {
-        resolver.changed(revision, reads).is_none()
+        resolver.newest_conflict(revision, reads).is_none()
     }
 
     fn reads(keys: &[u8], ranges: &[(u8, u8)]) -> ReadSet {
@@ -171,8 +180,11 @@ mod tests {
         assert!(!is_unchanged(&resolver, 10, &reads(&[], &[(0, 2)])));
         assert!(is_unchanged(&resolver, 10, &reads(&[], &[(2, 9)])));
         resolver.record(12, &[put(5)]);
-        assert_eq!(resolver.changed(10, &reads(&[1, 5], &[])), Some(12));
-        assert_eq!(resolver.changed(10, &reads(&[5], &[(0, 2)])), Some(12));
+        assert_eq!(resolver.newest_conflict(10, &reads(&[1, 5], &[])), Some(12));
+        assert_eq!(
+            resolver.newest_conflict(10, &reads(&[5], &[(0, 2)])),
+            Some(12)
+        );
     }
 
     #[test]
@@ -226,7 +238,7 @@ mod tests {
                     }
                 }
             }
-            let found = resolver.changed(at, &reads(&keys, &ranges));
+            let found = resolver.newest_conflict(at, &reads(&keys, &ranges));
             prop_assert!(found.is_none_or(|found| at < found && found <= writes.len() as u64));
             prop_assert!(found >= newest, "found {:?}, but the newest change is {:?}", found, newest);
             if resolver.floor == 0 {

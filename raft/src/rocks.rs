@@ -26,7 +26,7 @@ const TOMBSTONES_MAX: usize = 2_048;
 
 /// Returns the options for the log database.
 pub fn log_options() -> Result<Options, rocksdb::Error> {
-    let mut options = common()?;
+    let mut options = common_options()?;
     // `append` writes to the WAL buffer. The sync thread flushes and fsyncs it once for all queued
     // appends.
     options.set_manual_wal_flush(true);
@@ -45,7 +45,7 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     options.set_level_zero_stop_writes_trigger(128);
     // The log's space is reclaimed by dropping files below the purge point.
     options.set_target_file_size_base(LOG_MEMTABLE_BYTES as u64);
-    let mut table = table(&Cache::new_lru_cache(LOG_CACHE_BYTES));
+    let mut table = table_options(&Cache::new_lru_cache(LOG_CACHE_BYTES));
     // No bloom filter: entries are read in order, and lookups rarely miss.
     table.set_block_size(32 << 10);
     options.set_block_based_table_factory(&table);
@@ -55,7 +55,7 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
 /// Returns the options for the state database. All generations share `cache`, so that a snapshot
 /// install does not double the memory.
 pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
-    let mut options = common()?;
+    let mut options = common_options()?;
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
     options.add_compact_on_deletion_collector_factory(TOMBSTONES_MAX, TOMBSTONES_MAX / 2, 0.0);
     // One active memtable and two being flushed.
@@ -67,7 +67,7 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_target_file_size_base(64 * MIB as u64);
     options.set_max_bytes_for_level_base(256 * MIB as u64);
-    let mut table = table(cache);
+    let mut table = table_options(cache);
     table.set_block_size(8 << 10);
     // Most reads are point lookups, often of absent keys (tombstones, idempotency records).
     table.set_bloom_filter(10.0, false);
@@ -82,12 +82,12 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
 
 /// Returns the options for inspecting a snapshot directory, read-only.
 pub fn inspect_options() -> Result<Options, rocksdb::Error> {
-    let mut options = common()?;
+    let mut options = common_options()?;
     options.create_if_missing(false);
     // Few open files and a small cache keep this cheap for a snapshot of any size.
     options.set_max_open_files(16);
     options.set_max_file_opening_threads(1);
-    let mut table = table(&Cache::new_lru_cache(INSPECT_CACHE_BYTES));
+    let mut table = table_options(&Cache::new_lru_cache(INSPECT_CACHE_BYTES));
     table.set_bloom_filter(10.0, false);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
@@ -133,7 +133,7 @@ pub fn flush_in_background() -> FlushOptions {
     flush
 }
 
-fn common() -> Result<Options, rocksdb::Error> {
+fn common_options() -> Result<Options, rocksdb::Error> {
     // The crate has no setters for these options. Parse them first: the copy that parsing returns would
     // not keep a logger or cache alive.
     let mut options = Options::default().get_options_from_string(format!(
@@ -170,7 +170,7 @@ fn common() -> Result<Options, rocksdb::Error> {
     Ok(options)
 }
 
-fn table(cache: &Cache) -> BlockBasedOptions {
+fn table_options(cache: &Cache) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     // Count indexes and filters against the cache size.

@@ -15,7 +15,7 @@ pub struct Txn {
     /// The writes, in order.
     pub ops: Vec<Op>,
     /// Records written after `ops`, under keys that contain the transaction's own revision.
-    pub at_revision: Vec<AtRevision>,
+    pub at_revision: Vec<RevisionKeyedPut>,
     /// Raises the cluster version in the same entry. A lower version changes nothing.
     pub raise_cluster_version: Option<u32>,
 }
@@ -23,14 +23,14 @@ pub struct Txn {
 /// A new record whose key ends with its transaction's big-endian revision. The sequencer turns it
 /// into a plain put when it assigns the revision, so log entries hold only complete keys.
 #[derive(Clone)]
-pub struct AtRevision {
+pub struct RevisionKeyedPut {
     /// The key without the revision.
     pub prefix: Bytes,
     /// The value.
     pub value: Bytes,
 }
 
-impl AtRevision {
+impl RevisionKeyedPut {
     /// Returns the put for a transaction at `revision`.
     pub fn put(self, revision: Revision) -> Op {
         Op::Put {
@@ -100,7 +100,7 @@ impl Op {
 impl Txn {
     /// Returns the total size of the written keys and values.
     pub fn size_bytes(&self) -> usize {
-        let at_revision = self.at_revision.iter().map(AtRevision::size_bytes);
+        let at_revision = self.at_revision.iter().map(RevisionKeyedPut::size_bytes);
         self.ops.iter().map(Op::size_bytes).chain(at_revision).sum()
     }
 }

@@ -97,8 +97,8 @@ impl View {
 
     /// Returns the record at `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
-        self.check()?;
-        self.count(1);
+        self.check_not_replaced()?;
+        self.count_rows_read(1);
         match self.0.snapshot.get_pinned(key)? {
             Some(value) => Ok(Some(decode_record(&value)?)),
             None => Ok(None),
@@ -107,8 +107,8 @@ impl View {
 
     /// Returns the revision that last wrote a key, without copying its value.
     pub fn mod_revision(&self, key: &[u8]) -> Result<Option<Revision>, ViewError> {
-        self.check()?;
-        self.count(1);
+        self.check_not_replaced()?;
+        self.count_rows_read(1);
         let Some(stored) = self.0.snapshot.get_pinned(key)? else {
             return Ok(None);
         };
@@ -136,7 +136,7 @@ impl View {
         limit: usize,
         bytes_max: usize,
     ) -> Result<Scan, ViewError> {
-        self.check()?;
+        self.check_not_replaced()?;
         let mut scan = Scan::default();
         if start >= end {
             return Ok(scan);
@@ -157,7 +157,7 @@ impl View {
             rows.next();
         }
         rows.status()?;
-        self.count(scan.rows.len());
+        self.count_rows_read(scan.rows.len());
         Ok(scan)
     }
 
@@ -169,8 +169,8 @@ impl View {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<Bytes>, ViewError> {
-        self.check()?;
-        let mut options = uncached();
+        self.check_not_replaced()?;
+        let mut options = uncached_read_options();
         options.set_iterate_upper_bound(end);
         let mut rows = self.0.snapshot.raw_iterator_opt(options);
         rows.seek(start);
@@ -185,7 +185,7 @@ impl View {
 
     /// Returns whether a record exists. Like [`Self::scan_keys`], it does not add to the rows read.
     pub fn contains_key(&self, key: &[u8]) -> Result<bool, ViewError> {
-        self.check()?;
+        self.check_not_replaced()?;
         Ok(self.0.snapshot.get_pinned(key)?.is_some())
     }
 
@@ -197,27 +197,31 @@ impl View {
         end: &[u8],
         mut visit: impl FnMut(Bytes, Record) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut options = uncached();
+        let mut options = uncached_read_options();
         options.set_iterate_upper_bound(end);
         options.set_readahead_size(BACKUP_READ_AHEAD_BYTES);
         let mut rows = self.0.snapshot.raw_iterator_opt(options);
         rows.seek(start);
         while let Some((key, value)) = rows.item() {
-            self.check()?;
-            self.count(1);
+            self.check_not_replaced()?;
+            self.count_rows_read(1);
             let record = decode_record(value).map_err(ViewError::from)?;
             visit(Bytes::copy_from_slice(key), record)?;
             rows.next();
         }
         rows.status().map_err(ViewError::from)?;
-        Ok(self.check()?)
+        Ok(self.check_not_replaced()?)
     }
 
     /// Like [`Self::get`], but does not fill the cache.
     pub(crate) fn get_uncached(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
-        self.check()?;
-        self.count(1);
-        match self.0.snapshot.get_pinned_opt(key, uncached())? {
+        self.check_not_replaced()?;
+        self.count_rows_read(1);
+        match self
+            .0
+            .snapshot
+            .get_pinned_opt(key, uncached_read_options())?
+        {
             Some(value) => Ok(Some(decode_record(&value)?)),
             None => Ok(None),
         }
@@ -225,15 +229,15 @@ impl View {
 
     /// Returns the raw bytes of a key whose value has no record header.
     pub(crate) fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
-        self.check()?;
+        self.check_not_replaced()?;
         Ok(self.0.snapshot.get(key)?)
     }
 
-    fn count(&self, rows: usize) {
+    fn count_rows_read(&self, rows: usize) {
         self.0.generation.rows_read().add(rows);
     }
 
-    fn check(&self) -> Result<(), ViewError> {
+    fn check_not_replaced(&self) -> Result<(), ViewError> {
         match self.is_replaced() {
             true => Err(ViewError::GenerationReplaced),
             false => Ok(()),
@@ -241,7 +245,7 @@ impl View {
     }
 }
 
-fn uncached() -> ReadOptions {
+fn uncached_read_options() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options

@@ -26,26 +26,30 @@ const RESTORE: [u8; 16] = [9; 16];
 /// Fills the state and stages its backup. The measuring process applies the final entry.
 async fn fill(dir: &Path) {
     let (state, mut machine) = open(dir);
-    let (mut noise, mut index) = (0x9e37_79b9_7f4a_7c15, 0);
+    let (mut rng_state, mut index) = (0x9e37_79b9_7f4a_7c15, 0);
     for _ in 0..STATE_BYTES / ENTRY_BYTES {
         index += 1;
-        apply(&mut machine, entry(index, rows(index, &mut noise), None)).await;
+        apply(
+            &mut machine,
+            entry(index, rows(index, &mut rng_state), None),
+        )
+        .await;
     }
     let mut frames = backup::save(state.view().expect("view"), CLUSTER, ());
-    let (mut decoder, mut rest, mut chunks) = (Decoder::default(), Vec::new(), 0_u64);
+    let (mut decoder, mut unstaged, mut chunks) = (Decoder::default(), Vec::new(), 0_u64);
     let mut sha256 = Bytes::new();
     loop {
         let frame = frames.next().await.transpose().expect("frame");
         let ended = frame.is_none();
-        rest.extend_from_slice(&frame.clone().unwrap_or_default());
+        unstaged.extend_from_slice(&frame.clone().unwrap_or_default());
         decoder.push(&frame.unwrap_or_default());
         while let Some(part) = decoder.next_frame().expect("part") {
             if let BackupFrame::End(summary) = part {
                 sha256 = Bytes::copy_from_slice(&summary.sha256);
             }
         }
-        while rest.len() >= CHUNK_BYTES || (ended && !rest.is_empty()) {
-            let chunk: Vec<u8> = rest.drain(..rest.len().min(CHUNK_BYTES)).collect();
+        while unstaged.len() >= CHUNK_BYTES || (ended && !unstaged.is_empty()) {
+            let chunk: Vec<u8> = unstaged.drain(..unstaged.len().min(CHUNK_BYTES)).collect();
             let key = [&[3][..], &RESTORE, &chunks.to_be_bytes()].concat();
             (index, chunks) = (index + 1, chunks + 1);
             apply(&mut machine, entry(index, vec![(key, chunk)], None)).await;
@@ -54,12 +58,12 @@ async fn fill(dir: &Path) {
             break;
         }
     }
-    let swap_in = SwapIn {
+    let activation = SwapIn {
         restore_id: Bytes::from_static(&RESTORE),
         pieces: chunks,
         sha256,
     };
-    fs::write(dir.join("swap"), swap_in.encode_to_vec()).expect("write");
+    fs::write(dir.join("swap"), activation.encode_to_vec()).expect("write");
     fs::write(dir.join("index"), (index + 1).to_string()).expect("write");
     state.flush().expect("flush");
 }
@@ -71,8 +75,8 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
     }
     let dir = TempDir::new().expect("dir");
     fill_in_child_process(dir.path());
-    let swap_in = fs::read(dir.path().join("swap")).expect("read the restore message");
-    let swap_in = SwapIn::decode(swap_in.as_slice()).expect("decode the restore message");
+    let activation = fs::read(dir.path().join("swap")).expect("read the restore message");
+    let activation = SwapIn::decode(activation.as_slice()).expect("decode the restore message");
     let index = fs::read_to_string(dir.path().join("index")).expect("index");
     let index = index.parse().expect("a number");
 
@@ -91,7 +95,7 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
     })
     .await;
     assert_bounded_memory("restore", async {
-        apply(&mut machine, entry(index, Vec::new(), Some(swap_in))).await;
+        apply(&mut machine, entry(index, Vec::new(), Some(activation))).await;
     })
     .await;
     assert_eq!(state.view().expect("view").restores(), 1);

@@ -21,7 +21,7 @@ use tenure_raft::{
 use tokio::time::Instant;
 
 const ROUNDS: usize = 100;
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts an active single-node cluster.
 async fn active_node(dir: &std::path::Path) -> Node {
@@ -43,7 +43,7 @@ async fn active_node(dir: &std::path::Path) -> Node {
     let node = node.await.expect("a node");
     node.bootstrap().await.expect("bootstrap");
     node.set_unsealed(true).await;
-    let deadline = Clock::now() + SOON;
+    let deadline = Clock::now() + TIMEOUT;
     while node.activate().await.is_err() {
         assert!(Clock::now() < deadline, "not active in time");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -67,7 +67,7 @@ async fn write(node: Node, key: Bytes) -> Result<u64, SubmitError> {
         }],
         ..Txn::default()
     };
-    node.submit(txn, Instant::now() + SOON).await
+    node.submit(txn, Instant::now() + TIMEOUT).await
 }
 
 /// A conflict must be reported only once the conflicting write is applied. Otherwise the retry
@@ -113,7 +113,7 @@ async fn large_entries_are_purged_by_size() {
             ops: vec![put.clone()],
             ..Txn::default()
         };
-        node.submit(txn, Instant::now() + SOON)
+        node.submit(txn, Instant::now() + TIMEOUT)
             .await
             .expect("a write");
     }
@@ -123,7 +123,7 @@ async fn large_entries_are_purged_by_size() {
             .filter_map(|file| Some(file.ok()?.metadata().ok()?.len()))
             .sum()
     };
-    let deadline = Clock::now() + SOON;
+    let deadline = Clock::now() + TIMEOUT;
     while log_bytes() > LOG_BYTES_MAX {
         assert!(Clock::now() < deadline, "the log has {} bytes", log_bytes());
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -37,9 +37,13 @@ fn state_bytes() -> usize {
 
 async fn fill(dir: &Path) {
     let (state, mut machine) = open(dir);
-    let mut noise = 0x9e37_79b9_7f4a_7c15;
+    let mut rng_state = 0x9e37_79b9_7f4a_7c15;
     for index in 1..=(state_bytes() / ENTRY_BYTES) as u64 {
-        apply(&mut machine, entry(index, rows(index, &mut noise), None)).await;
+        apply(
+            &mut machine,
+            entry(index, rows(index, &mut rng_state), None),
+        )
+        .await;
     }
     state.flush().expect("flush");
 }

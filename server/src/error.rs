@@ -30,7 +30,7 @@ use tonic::{Code, Status};
 use crate::reason;
 
 /// Error metadata key: only the caller's own leases were searched.
-pub const AMONG_OWN: &str = "among_own";
+pub const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
 
 /// Error metadata key: the path of the mount that the error concerns, with a trailing slash.
 pub const MOUNT: &str = "mount";
@@ -227,13 +227,13 @@ impl From<Error> for Status {
 
 impl From<TokenError> for Error {
     fn from(error: TokenError) -> Self {
-        from_rule_error(error.kind(), error.reason(), &error)
+        from_core_error(error.kind(), error.reason(), &error)
     }
 }
 
 impl From<ManagePolicyError> for Error {
     fn from(error: ManagePolicyError) -> Self {
-        from_rule_error(error.kind(), error.reason(), &error)
+        from_core_error(error.kind(), error.reason(), &error)
     }
 }
 
@@ -242,23 +242,23 @@ impl From<MountError> for Error {
         let mount = error.mount();
         Self {
             metadata: mount.map(|path| (MOUNT, format!("{}/", path.as_str()))),
-            ..from_rule_error(error.kind(), error.reason(), &error)
+            ..from_core_error(error.kind(), error.reason(), &error)
         }
     }
 }
 
 impl From<RequestError> for Error {
-    fn from(refusal: RequestError) -> Self {
-        if let Some(cause) = refusal.cause {
-            tracing::info!(cause, reason = refusal.reason, "request rejected");
+    fn from(error: RequestError) -> Self {
+        if let Some(cause) = error.cause {
+            tracing::info!(cause, reason = error.reason, "request rejected");
         }
-        from_rule_error(refusal.kind, refusal.reason, &refusal)
+        from_core_error(error.kind, error.reason, &error)
     }
 }
 
 impl From<QuotaError> for Error {
     fn from(error: QuotaError) -> Self {
-        from_rule_error(error.kind(), error.reason(), &error)
+        from_core_error(error.kind(), error.reason(), &error)
     }
 }
 
@@ -274,8 +274,8 @@ impl From<LeaseError> for Error {
             // The HTTP API treats a missing lease as revoked, unless it may belong to another
             // token.
             metadata: matches!(error, LeaseError::NotFoundAmongOwn)
-                .then(|| (AMONG_OWN, true.to_string())),
-            ..from_rule_error(error.kind(), error.reason(), &error)
+                .then(|| (ONLY_OWN_LEASES_SEARCHED, true.to_string())),
+            ..from_core_error(error.kind(), error.reason(), &error)
         }
     }
 }
@@ -297,14 +297,14 @@ impl From<&JoinError> for Error {
 }
 
 /// Converts an error from the request logic in `tenure_core`.
-fn from_rule_error(
+fn from_core_error(
     kind: ErrorKind,
     reason: &'static str,
     error: &(dyn std::error::Error + 'static),
 ) -> Error {
     let code = match kind {
         ErrorKind::Unauthenticated => return Error::invalid_token(),
-        ErrorKind::Storage => return storage(error),
+        ErrorKind::Storage => return storage_error(error),
         ErrorKind::PermissionDenied => Code::PermissionDenied,
         ErrorKind::NotFound => Code::NotFound,
         ErrorKind::AlreadyExists => Code::AlreadyExists,
@@ -326,7 +326,7 @@ impl From<DedupeError> for Error {
             DedupeError::Malformed => Code::InvalidArgument,
             DedupeError::Reused => Code::AlreadyExists,
             DedupeError::Pending => Code::Aborted,
-            DedupeError::Read(_) => return storage(&error),
+            DedupeError::Read(_) => return storage_error(&error),
         };
         Self::new(code, error.reason(), error.to_string())
     }
@@ -334,7 +334,7 @@ impl From<DedupeError> for Error {
 
 impl From<state::ReadError> for Error {
     fn from(error: state::ReadError) -> Self {
-        storage(&error)
+        storage_error(&error)
     }
 }
 
@@ -350,7 +350,7 @@ impl From<SealError> for Error {
             SealError::Missing(_)
             | SealError::Read(_)
             | SealError::Barrier(_)
-            | SealError::Keyring(_) => return storage(&error),
+            | SealError::Keyring(_) => return storage_error(&error),
         };
         Self::new(code, reason, error.to_string())
     }
@@ -358,12 +358,12 @@ impl From<SealError> for Error {
 
 impl From<BarrierError> for Error {
     fn from(error: BarrierError) -> Self {
-        storage(&error)
+        storage_error(&error)
     }
 }
 
 /// Logs the full error chain and returns a generic storage error to the client.
-fn storage(error: &dyn std::error::Error) -> Error {
+fn storage_error(error: &dyn std::error::Error) -> Error {
     let mut chain = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -430,7 +430,7 @@ impl From<RestoreError> for Error {
             RestoreError::TooLarge => (Code::InvalidArgument, "TOO_LARGE"),
             RestoreError::DiskFull { .. } => (Code::FailedPrecondition, "DISK_FULL"),
             RestoreError::Lost(_) | RestoreError::Changed => (Code::Unavailable, "RESTORE_LOST"),
-            RestoreError::Failed(_) => return storage(&error),
+            RestoreError::Failed(_) => return storage_error(&error),
         };
         Self::new(code, reason, error.to_string())
     }

@@ -14,7 +14,7 @@ use prometheus_client::{
 };
 
 use tenure_edge::telemetry::Metrics;
-use tenure_raft::{clock::SKEW_YIELD_MS, node::NodeStatus};
+use tenure_raft::{clock::SKEW_STEP_DOWN_MS, node::NodeStatus};
 
 use crate::limits::PROBLEM_REPEAT_MS;
 
@@ -109,7 +109,7 @@ impl Problems {
 /// Reports clock skew and cluster time drift. TTLs do not depend on wall clocks, but displayed
 /// timestamps do.
 pub fn report_clock_problems(problems: &Problems, status: &NodeStatus) {
-    let exceeds_limit = |off_ms: i64| off_ms.unsigned_abs() > SKEW_YIELD_MS;
+    let exceeds_limit = |offset_ms: i64| offset_ms.unsigned_abs() > SKEW_STEP_DOWN_MS;
     match exceeds_limit(status.clock_skew_ms) {
         false => problems.clear("clock_skew"),
         true => problems.set(

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tenure_core::state::{RestoreMarks, key_of};
-pub use tenure_raft::recover::{RecoverError, Survivor};
+pub use tenure_raft::recover::{RecoverError, SurvivingNode};
 use tenure_raft::txn::Op;
 
 /// Makes `survivor` the only member of its cluster.
@@ -13,11 +13,11 @@ use tenure_raft::txn::Op;
 ///
 /// # Errors
 /// The disk fails; recovery can be tried again.
-pub async fn recover(survivor: Survivor) -> Result<(), RecoverError> {
-    let mark = Op::Put {
+pub async fn recover(survivor: SurvivingNode) -> Result<(), RecoverError> {
+    let restore_marker = Op::Put {
         key: key_of::<RestoreMarks>(&()),
         value: Bytes::new(),
         create_revision: None,
     };
-    survivor.make_sole_member(vec![mark]).await
+    survivor.make_sole_member(vec![restore_marker]).await
 }

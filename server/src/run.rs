@@ -75,8 +75,8 @@ pub fn serve(paths: &[PathBuf]) -> Result<(), RunError> {
     // Only test builds have failpoints.
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     let config = Config::load(paths, &Environment::from_process())?;
-    let data = config.storage.temporary.clone();
-    with_runtime(data, run(config, paths.to_vec(), None))
+    let temporary_data = config.storage.temporary.clone();
+    with_runtime(temporary_data, run(config, paths.to_vec(), None))
 }
 
 /// Runs a development server until SIGTERM or SIGINT.
@@ -89,14 +89,14 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
         source,
     })?;
     let config = config.dev_with(&dev.config)?;
-    let data = config.storage.temporary.clone();
-    with_runtime(data, run(config, Vec::new(), Some(dev)))
+    let temporary_data = config.storage.temporary.clone();
+    with_runtime(temporary_data, run(config, Vec::new(), Some(dev)))
 }
 
 /// Runs `main` on a new runtime. `data` is dropped last, because a store that is still closing
 /// would report its files as missing.
 fn with_runtime(
-    data: Option<Arc<TemporaryData>>,
+    temporary_data: Option<Arc<TemporaryData>>,
     main: impl Future<Output = Result<(), RunError>>,
 ) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -108,7 +108,7 @@ fn with_runtime(
         })?;
     let result = runtime.block_on(main);
     runtime.shutdown_timeout(Duration::from_millis(limits::RUNTIME_SHUTDOWN_MS_MAX));
-    drop(data);
+    drop(temporary_data);
     result
 }
 
@@ -124,7 +124,7 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
         tracing::warn!("{warning}");
     }
     let logs = Arc::new(logs);
-    let result = run_logged(config, paths, dev, metrics, Arc::clone(&logs)).await;
+    let result = run_server(config, paths, dev, metrics, Arc::clone(&logs)).await;
     if let Err(error) = &result {
         tracing::error!(%error, "server is exiting with an error");
     }
@@ -132,7 +132,7 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
     result
 }
 
-async fn run_logged(
+async fn run_server(
     config: Config,
     paths: Vec<PathBuf>,
     dev: Option<Dev>,
@@ -144,13 +144,13 @@ async fn run_logged(
     let revoked = Arc::new(SharedRevocations::default());
     let wakeup = Arc::new(ExpirationWakeup::default());
     let rates = Arc::new(RateLimiter::default());
-    let records = Arc::new(RecordChanges::default());
+    let record_changes = Arc::new(RecordChanges::default());
     let credentials = Arc::new(CredentialManager::default());
-    let handle = Arc::clone(&credentials);
+    let shared_handle = Arc::clone(&credentials);
     // The peer port starts before the pipeline exists, so the receiver of forwarded requests gets a
     // slot that is filled later.
-    let slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
-    let receiver = ForwardReceiver(Arc::clone(&slot)).service();
+    let pipeline_slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
+    let receiver = ForwardReceiver(Arc::clone(&pipeline_slot)).service();
     let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
     let gate = SealJoinGate::new(
         Arc::clone(&keys),
@@ -164,8 +164,8 @@ async fn run_logged(
             revoked: Arc::clone(&revoked),
             wakeup: Arc::clone(&wakeup),
             rates: Arc::clone(&rates),
-            records: Arc::clone(&records),
-            on_revocation_queued: Box::new(move || handle.notify_queued()),
+            records: Arc::clone(&record_changes),
+            on_revocation_queued: Box::new(move || shared_handle.notify_queued()),
         }),
         Arc::new(gate),
         Routes::new(receiver),
@@ -215,11 +215,11 @@ async fn run_logged(
         render: http::render,
         audit: Arc::clone(&audit),
     });
-    let _ = slot.set(Arc::clone(&pipeline));
+    let _ = pipeline_slot.set(Arc::clone(&pipeline));
     let services = Arc::new(Services {
         pipeline: Arc::clone(&pipeline),
         streams: Streams::default(),
-        saves: SnapshotSaver::default(),
+        snapshot_saver: SnapshotSaver::default(),
     });
 
     // From here on, a signal triggers a graceful shutdown.
@@ -243,10 +243,10 @@ async fn run_logged(
         .iter()
         .filter_map(|listener| Some((listener.address.to_string(), listener.tls()?)))
         .collect();
-    let checks = monitor::run(Arc::clone(&pipeline.instance), records, certificates);
+    let monitor_task = monitor::run(Arc::clone(&pipeline.instance), record_changes, certificates);
     let stopped = stop.clone();
     tasks.spawn(async move {
-        stopped.run_until_cancelled(checks).await;
+        stopped.run_until_cancelled(monitor_task).await;
     });
     tasks.spawn(leadership::run(
         node.clone(),
@@ -264,9 +264,9 @@ async fn run_logged(
             let state = state.clone();
             move |deactivated| {
                 // Rekey and generate-root attempts are discarded when this node stops being active.
-                let (attempts, handle) = (attempts.clone(), deactivated.clone());
+                let (attempts, shared_handle) = (attempts.clone(), deactivated.clone());
                 tokio::spawn(async move {
-                    handle.cancelled().await;
+                    shared_handle.cancelled().await;
                     attempts.clear();
                 });
                 versions::start(state.clone(), deactivated.clone());
@@ -281,20 +281,20 @@ async fn run_logged(
         },
         stop.clone(),
     ));
-    let (watched, watched_node) = (Arc::clone(&keys), node.clone());
+    let (watched_keys, watched_node) = (Arc::clone(&keys), node.clone());
     let stopped = stop.clone();
     tasks.spawn(async move {
         // When the keys are lost, the store keeps running as on any sealed node.
-        let follow = async {
+        let report_key_loss = async {
             loop {
-                watched.lost().await;
+                watched_keys.lost().await;
                 // The node may have been unsealed with other keys in the meantime.
-                if watched.is_sealed() {
+                if watched_keys.is_sealed() {
                     watched_node.set_unsealed(false).await;
                 }
             }
         };
-        stopped.run_until_cancelled(follow).await;
+        stopped.run_until_cancelled(report_key_loss).await;
     });
     let unsealer = Arc::clone(&sealer);
     let stopped = stop.clone();
@@ -328,7 +328,7 @@ async fn run_logged(
     let result = until_stopped(signals, &node, &mut reload).await;
     tracing::info!("server is shutting down");
     // Transfer leadership first, while peers and clients are still served. Then drain requests.
-    let _ = timeout(LEADERSHIP_TRANSFER_TIMEOUT, node.hand_over(None)).await;
+    let _ = timeout(LEADERSHIP_TRANSFER_TIMEOUT, node.transfer_leadership(None)).await;
     services.streams.close();
     let listeners = reload.listeners.into_iter().map(RunningListener::close);
     let listeners: Vec<_> = listeners.collect();

@@ -6,9 +6,9 @@ use tenure_agent::config::keys as agent;
 use tenure_edge::config::keys::{self, ConfigKey, KeyTable, UnsupportedKey, ValueType};
 use tenure_server::config::keys::{TABLES, VARIABLES};
 
-use crate::WRITE;
+use crate::WRITE_DOCS_ENV;
 
-const HEAD: &str = "# Server configuration
+const SERVER_INTRO: &str = "# Server configuration
 
 `tenure server -config=<path>` reads HCL or the equivalent JSON, as Vault and OpenBao do. The path is a
 file or a directory. A directory's `*.hcl` and `*.json` files are read in name order.
@@ -28,7 +28,7 @@ and column.
 `make docs` generates this page from the parser's tables.
 ";
 
-const AGENT_HEAD: &str = "# Agent configuration
+const AGENT_INTRO: &str = "# Agent configuration
 
 `tenure agent -config=<path>` reads HCL or the equivalent JSON from a file or directory, as Vault Agent does.
 `-config` can be repeated. Listeners and templates accumulate; for other settings, the last file wins. Only
@@ -68,10 +68,10 @@ and column.
 /// reads, in every test that loads a configuration.
 #[test]
 fn every_key_is_documented() {
-    let mut expected = HEAD.to_owned();
+    let mut expected = SERVER_INTRO.to_owned();
     TABLES
         .iter()
-        .for_each(|table| describe(table, &mut expected));
+        .for_each(|table| append_key_table(table, &mut expected));
     expected.push_str(
         "\n## Environment variables\n\nEach variable can be prefixed with `TENURE_`, `BAO_` \
          or `VAULT_`. The first non-empty one, in that order, is used.\n\n| Variable | \
@@ -89,20 +89,20 @@ fn every_key_is_documented() {
         "| `VAULT_TOKEN`, `BAO_TOKEN` | `seal \"transit\": token`, only if that key is not \
          set |\n",
     );
-    describe_unsupported(TABLES, &mut expected);
+    append_unsupported_keys(TABLES, &mut expected);
     assert_up_to_date("docs/configuration.md", &expected);
 
-    let (mut expected, tables) = (AGENT_HEAD.to_owned(), agent::tables());
+    let (mut expected, tables) = (AGENT_INTRO.to_owned(), agent::tables());
     tables
         .iter()
-        .for_each(|table| describe(table, &mut expected));
-    describe_unsupported(&tables, &mut expected);
+        .for_each(|table| append_key_table(table, &mut expected));
+    append_unsupported_keys(&tables, &mut expected);
     assert_up_to_date("docs/agent-configuration.md", &expected);
 }
 
 fn assert_up_to_date(name: &str, expected: &str) {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);
-    if env::var_os(WRITE).is_some() {
+    if env::var_os(WRITE_DOCS_ENV).is_some() {
         fs::write(&page, expected).unwrap();
     }
     let current = fs::read_to_string(&page).unwrap_or_default();
@@ -112,7 +112,7 @@ fn assert_up_to_date(name: &str, expected: &str) {
     );
 }
 
-fn describe(table: &KeyTable, out: &mut String) {
+fn append_key_table(table: &KeyTable, out: &mut String) {
     let title = match table.stanza {
         "" => "Top-level keys".to_owned(),
         stanza => format!("`{stanza}`"),
@@ -124,30 +124,35 @@ fn describe(table: &KeyTable, out: &mut String) {
     out.push_str("\n| Key | Type | Default | Description |\n|---|---|---|---|\n");
     for ConfigKey {
         name,
-        value_type: takes,
+        value_type: type_label,
         default,
         description: meaning,
     } in table.keys
     {
-        let takes = match takes {
+        let type_label = match type_label {
             ValueType::Flag => "true or false".to_owned(),
             ValueType::Number(min, max) => format!("number, {min} to {max}"),
             ValueType::Duration(min, max) => {
                 format!(
                     "duration, {} to {}",
-                    keys::duration(*min),
-                    keys::duration(*max)
+                    keys::format_duration(*min),
+                    keys::format_duration(*max)
                 )
             }
             ValueType::Text(label) => (*label).to_owned(),
             ValueType::Stanza => "stanza".to_owned(),
         };
-        writeln!(out, "| `{name}` | {takes} | {} | {meaning} |", default()).unwrap();
+        writeln!(
+            out,
+            "| `{name}` | {type_label} | {} | {meaning} |",
+            default()
+        )
+        .unwrap();
     }
 }
 
 /// Appends the table of unsupported Vault and OpenBao keys.
-fn describe_unsupported(tables: &[&KeyTable], out: &mut String) {
+fn append_unsupported_keys(tables: &[&KeyTable], out: &mut String) {
     out.push_str(
         "\n## Unsupported Vault and OpenBao keys\n\n| Key | Stanza | Result | Reason or \
          alternative |\n|---|---|---|---|\n",
@@ -155,7 +160,7 @@ fn describe_unsupported(tables: &[&KeyTable], out: &mut String) {
     let mut written_rows = Vec::new();
     let stanza_name = |table: &KeyTable| table.stanza.split(' ').next().unwrap_or_default();
     for table in tables {
-        for (name, label) in table.unsupported {
+        for (name, handling) in table.unsupported {
             let mut same_stanza = tables
                 .iter()
                 .filter(|other| stanza_name(other) == stanza_name(table));
@@ -165,7 +170,7 @@ fn describe_unsupported(tables: &[&KeyTable], out: &mut String) {
                 _ if supported_by_sibling => format!("`{}`", table.stanza),
                 location => location.to_owned(),
             };
-            let (result, reason) = match label {
+            let (result, reason) = match handling {
                 UnsupportedKey::Ignored(reason) => ("warning".to_owned(), reason),
                 UnsupportedKey::Rejected(reason) => ("error".to_owned(), reason),
                 UnsupportedKey::RejectedUnlessFalse(reason) => {

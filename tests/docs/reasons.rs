@@ -13,7 +13,7 @@ fn every_reason_is_in_the_table() {
         .collect();
     let mut used = BTreeSet::new();
     for directory in ["core/src", "edge/src", "server/src"] {
-        search(&root.join(directory), &mut used);
+        collect_reasons(&root.join(directory), &mut used);
     }
     assert!(used.len() > 60, "found only {} reasons", used.len());
     let missing: Vec<_> = (used.iter())
@@ -22,12 +22,12 @@ fn every_reason_is_in_the_table() {
     assert!(missing.is_empty(), "not in errors.proto: {missing:?}");
 }
 
-fn search(directory: &Path, used: &mut BTreeSet<String>) {
+fn collect_reasons(directory: &Path, used: &mut BTreeSet<String>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if path.is_dir() {
-            search(&path, used);
+            collect_reasons(&path, used);
         } else if name.ends_with(".rs") {
             let source = fs::read_to_string(&path).unwrap();
             let product_code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();

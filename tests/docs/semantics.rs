@@ -10,22 +10,22 @@ mod reasons;
 use std::{env, fmt::Write, fs, path::Path};
 
 /// Set by `make docs`.
-const WRITE: &str = "TENURE_WRITE_DOCS";
+const WRITE_DOCS_ENV: &str = "TENURE_WRITE_DOCS";
 
 /// A generated page.
 struct Page {
     file: &'static str,
     /// Path of the text file that defines the page's rows.
-    rows: &'static str,
-    head: &'static str,
+    rows_file: &'static str,
+    intro: &'static str,
     columns: &'static str,
 }
 
 const PAGES: [Page; 2] = [
     Page {
         file: "docs/semantics.md",
-        rows: "tests/docs/rows.txt",
-        head: "# Behaviours and their tests\n\nEach row describes a behaviour of Tenure and \
+        rows_file: "tests/docs/rows.txt",
+        intro: "# Behaviours and their tests\n\nEach row describes a behaviour of Tenure and \
              lists the tests that verify it. *Differs* marks an intentional difference from \
              Vault and OpenBao, with the reason. *Not yet* marks a behaviour that is not \
              implemented.\n\n`make docs` generates this page from `tests/docs/rows.txt`. A \
@@ -34,8 +34,8 @@ const PAGES: [Page; 2] = [
     },
     Page {
         file: "docs/tokens-and-leases.md",
-        rows: "tests/docs/statements.txt",
-        head: "# Token and lease behaviour compared with Vault\n\nEach row takes a published \
+        rows_file: "tests/docs/statements.txt",
+        intro: "# Token and lease behaviour compared with Vault\n\nEach row takes a published \
              statement about Vault's tokens and leases, says whether Tenure behaves the same \
              way, and lists the tests that verify it. *Differs* means that Tenure behaves \
              differently, or that the statement describes an older version of \
@@ -69,7 +69,7 @@ fn every_row_has_its_tests() {
 
 fn check(page: &Page) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let sections = parse(&fs::read_to_string(root.join(page.rows)).unwrap());
+    let sections = parse(&fs::read_to_string(root.join(page.rows_file)).unwrap());
     let mut errors = String::new();
     for row in sections.iter().flat_map(|section| &section.rows) {
         if row.tests.is_empty() == row.not_implemented.is_empty() {
@@ -87,10 +87,10 @@ fn check(page: &Page) {
             }
         }
     }
-    assert!(errors.is_empty(), "{}:\n{errors}", page.rows);
+    assert!(errors.is_empty(), "{}:\n{errors}", page.rows_file);
 
     let (file, expected) = (root.join(page.file), render(page, &sections));
-    if env::var_os(WRITE).is_some() {
+    if env::var_os(WRITE_DOCS_ENV).is_some() {
         fs::write(&file, &expected).unwrap();
     }
     let current = fs::read_to_string(&file).unwrap_or_default();
@@ -106,13 +106,13 @@ fn check(page: &Page) {
 fn source_files_named_in_docs_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut files = Vec::new();
-    list(&root, &mut files);
+    collect_files(&root, &mut files);
     let mut missing = String::new();
     for document in files.iter().filter(|file| file.ends_with(".md")) {
         let text = fs::read_to_string(document).unwrap();
         let words = text.split(|c: char| c.is_whitespace() || "`(),".contains(c));
-        let named = words.filter(|word| word.ends_with(".rs") && !word.contains("://"));
-        for name in named {
+        let mentioned_files = words.filter(|word| word.ends_with(".rs") && !word.contains("://"));
+        for name in mentioned_files {
             let end = format!("/{}", name.trim_start_matches("../"));
             if !files.iter().any(|file| file.ends_with(&end)) {
                 writeln!(missing, "{document}: {name}").unwrap();
@@ -123,7 +123,7 @@ fn source_files_named_in_docs_exist() {
 }
 
 /// Collects the project's files under a directory.
-fn list(directory: &Path, files: &mut Vec<String>) {
+fn collect_files(directory: &Path, files: &mut Vec<String>) {
     for entry in fs::read_dir(directory).unwrap() {
         let (path, name) = {
             let entry = entry.unwrap();
@@ -133,7 +133,7 @@ fn list(directory: &Path, files: &mut Vec<String>) {
             continue;
         }
         match path.is_dir() {
-            true => list(&path, files),
+            true => collect_files(&path, files),
             false => files.push(path.display().to_string()),
         }
     }
@@ -205,7 +205,7 @@ fn parse(text: &str) -> Vec<Section> {
 }
 
 fn render(page: &Page, sections: &[Section]) -> String {
-    let (mut out, columns) = (page.head.to_owned(), page.columns);
+    let (mut out, columns) = (page.intro.to_owned(), page.columns);
     for section in sections {
         let title = &section.title;
         write!(

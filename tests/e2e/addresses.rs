@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::{
 use crate::{create_token, ensure, run, start, text, three_nodes, token_request};
 
 /// Waits until the membership lists every node's current addresses.
-async fn wait_listed(cluster: &ServerCluster) -> Outcome<()> {
+async fn wait_for_new_addresses(cluster: &ServerCluster) -> Outcome<()> {
     wait_until(
         "the membership has the new addresses",
         WAIT_TIMEOUT,
@@ -46,7 +46,7 @@ fn all_nodes_move_at_once() {
             node.ensure_accepts(&token).await?;
         }
         create_token(&cluster.client()?, token_request("after")).await?;
-        wait_listed(&cluster).await
+        wait_for_new_addresses(&cluster).await
     });
 }
 
@@ -75,7 +75,7 @@ fn nodes_move_one_at_a_time() {
                 token_request("through-the-moved"),
             )
             .await?;
-            wait_listed(&cluster).await?;
+            wait_for_new_addresses(&cluster).await?;
         }
         Ok(())
     });
@@ -95,6 +95,6 @@ fn single_node_moves() {
         let matches =
             ha.leader_address == node.url() && ha.leader_cluster_address == node.peer.to_string();
         ensure(matches, || format!("{ha:?}"))?;
-        wait_listed(&cluster).await
+        wait_for_new_addresses(&cluster).await
     });
 }

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use crate::{ensure, guides, http_client::Http, paths::Shell, run, start, text, three_nodes};
 
 const GUIDE: &str = include_str!("../../docs/approle.md");
-const USES: usize = 60;
+const SECRET_ID_USES: usize = 60;
 
 #[test]
 fn approle_guide_works() {
@@ -40,7 +40,7 @@ fn secret_id_uses_are_exact_across_nodes_and_failover() {
         let enable = r#"{"type":"approle"}"#;
         let enabled = admin.request("POST", "sys/auth/approle", enable).await?;
         enabled.must_be(204)?;
-        let role = json!({ "role_id": "app", "secret_id_num_uses": USES }).to_string();
+        let role = json!({ "role_id": "app", "secret_id_num_uses": SECRET_ID_USES }).to_string();
         let created = admin
             .request("POST", "auth/approle/role/app", &role)
             .await?;
@@ -74,7 +74,7 @@ fn secret_id_uses_are_exact_across_nodes_and_failover() {
             });
         }
         // Kill the leader while logins are in progress.
-        while count_tokens(&cluster, active).await? < before + USES / 4 {}
+        while count_tokens(&cluster, active).await? < before + SECRET_ID_USES / 4 {}
         cluster.node_mut(active)?.kill();
         let mut received = 0;
         while let Some(tokens) = clients.join_next().await {
@@ -83,10 +83,12 @@ fn secret_id_uses_are_exact_across_nodes_and_failover() {
         let next = cluster.wait_active().await?;
         let created = count_tokens(&cluster, next).await? - before;
         ensure(
-            created == USES && received <= USES && received > USES / 2,
+            created == SECRET_ID_USES
+                && received <= SECRET_ID_USES
+                && received > SECRET_ID_USES / 2,
             || {
                 format!(
-                    "{USES} uses created {created} tokens, of which clients received {received}"
+                    "{SECRET_ID_USES} uses created {created} tokens, of which clients received {received}"
                 )
             },
         )

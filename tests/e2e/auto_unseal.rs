@@ -16,17 +16,17 @@ use tenure_tests::server_cluster::{
 use tokio::net::TcpListener;
 
 use crate::http_client::Http;
-use crate::{ALL, create_token, ensure, http_stub, run, text, token_request};
+use crate::{ALL_NODES, create_token, ensure, http_stub, run, text, token_request};
 
 /// A node retries an unavailable provider within this time.
 const UNSEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns options for a cluster with a static seal, whose key file is in `dir`.
-pub fn with_key_file(dir: &std::path::Path, nodes: usize) -> Outcome<ServerOptions> {
+pub fn static_seal_options(dir: &std::path::Path, nodes: usize) -> Outcome<ServerOptions> {
     let key = dir.join("unseal.key");
     std::fs::write(&key, [7; 32]).map_err(text)?;
     let mut options = ServerOptions::new(nodes)?;
-    options.top = format!(
+    options.extra_config = format!(
         "seal \"static\" {{\n  current_key_id = \"first\"\n  current_key = \"file://{}\"\n}}\n",
         key.display()
     );
@@ -86,11 +86,12 @@ fn cluster_with_a_static_seal_unseals_itself() {
     run(
         "auto_unseal::cluster_with_a_static_seal",
         async |scenario| {
-            let options = with_key_file(scenario.dir(), 3)?;
+            let options = static_seal_options(scenario.dir(), 3)?;
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
             let keys = init_auto_unsealed(&mut cluster).await?;
-            let (token, _) = create_token(&cluster.client()?, root_child("kept")).await?;
+            let (token, _) =
+                create_token(&cluster.client()?, default_token_request("kept")).await?;
             let status = cluster.node(1)?.status().await.map_err(text)?;
             ensure(
                 status.r#type == "static" && (status.shares, status.threshold) == (3, 2),
@@ -102,7 +103,7 @@ fn cluster_with_a_static_seal_unseals_itself() {
             for node in &mut cluster.nodes {
                 node.kill();
             }
-            for index in ALL {
+            for index in ALL_NODES {
                 cluster.restart(index).await?;
             }
             for node in &cluster.nodes {
@@ -127,7 +128,7 @@ fn cluster_with_a_static_seal_unseals_itself() {
     );
 }
 
-fn root_child(name: &str) -> tenure_client::proto::CreateTokenRequest {
+fn default_token_request(name: &str) -> tenure_client::proto::CreateTokenRequest {
     tenure_client::proto::CreateTokenRequest {
         policies: vec!["default".to_owned()],
         ..token_request(name)
@@ -174,12 +175,12 @@ async fn rekey_recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<
     };
     let target = RekeyTarget::Recovery;
     let attempt = client.start_rekey(plan(target)).await.map_err(text)?;
-    let mut new = Vec::new();
+    let mut new_shares = Vec::new();
     for share in keys.quorum() {
         let submitted = client.update_rekey(target, &attempt.nonce, share).await;
-        new = submitted.map_err(text)?.shares;
+        new_shares = submitted.map_err(text)?.shares;
     }
-    ensure(new.len() == 2, || "no new recovery shares".into())?;
+    ensure(new_shares.len() == 2, || "no new recovery shares".into())?;
     let attempt = client.start_generate_root("").await.map_err(text)?;
     let nonce = attempt.status.ok_or("no status")?.nonce;
     let mut rejection = None;
@@ -191,7 +192,7 @@ async fn rekey_recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<
         format!("old recovery shares: {rejection:?}")
     })?;
     let mut complete = false;
-    for share in &new {
+    for share in &new_shares {
         let submitted = client.update_generate_root(&nonce, share).await;
         complete = submitted.map_err(text)?.complete;
     }
@@ -205,11 +206,12 @@ fn static_seal_key_can_be_rotated() {
     run(
         "auto_unseal::static_seal_key_can_be_rotated",
         async |scenario| {
-            let options = with_key_file(scenario.dir(), 1)?;
+            let options = static_seal_options(scenario.dir(), 1)?;
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
             init_auto_unsealed(&mut cluster).await?;
-            let (token, _) = create_token(&cluster.client()?, root_child("kept")).await?;
+            let (token, _) =
+                create_token(&cluster.client()?, default_token_request("kept")).await?;
             let (old, new) = (
                 scenario.dir().join("unseal.key"),
                 scenario.dir().join("new.key"),
@@ -223,9 +225,9 @@ fn static_seal_key_can_be_rotated() {
                 "seal \"static\" {{\n{current}  previous_key_id = \"first\"\n  previous_key = \"file://{}\"\n}}\n",
                 old.display()
             );
-            let restart = async |cluster: &mut ServerCluster, top: &str| {
+            let restart = async |cluster: &mut ServerCluster, seal_stanza: &str| {
                 cluster.node_mut(0)?.kill();
-                cluster.options.top = top.to_owned();
+                cluster.options.extra_config = seal_stanza.to_owned();
                 cluster.restart(0).await
             };
             restart(&mut cluster, &both).await?;
@@ -245,10 +247,10 @@ fn static_seal_key_can_be_rotated() {
 
             // Without the stanza, the node logs an error and exits.
             cluster.node_mut(0)?.kill();
-            cluster.options.top = String::new();
+            cluster.options.extra_config = String::new();
             cluster.launch(0)?;
-            let ended = cluster.node_mut(0)?.process()?.wait_exit(WAIT_TIMEOUT)?;
-            ensure(!ended.success(), || {
+            let exit_status = cluster.node_mut(0)?.process()?.wait_exit(WAIT_TIMEOUT)?;
+            ensure(!exit_status.success(), || {
                 "the node started without its seal stanza".into()
             })?;
             let log = first_node_log(&mut cluster)?;
@@ -342,7 +344,7 @@ fn nodes_unseal_once_the_transit_engine_returns() {
             let token = scenario.dir().join("transit.token");
             std::fs::write(&token, format!("{TRANSIT_TOKEN}\n")).map_err(text)?;
             let mut options = ServerOptions::new(3)?;
-            options.top = format!(
+            options.extra_config = format!(
                 "seal \"transit\" {{\n  address = \"http://{}\"\n  token = \"file://{}\"\n  key_name = \
              \"tenure\"\n  mount_path = \"keys/transit/\"\n}}\n",
                 transit.address,
@@ -351,7 +353,8 @@ fn nodes_unseal_once_the_transit_engine_returns() {
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
             let keys = init_auto_unsealed(&mut cluster).await?;
-            let (client_token, _) = create_token(&cluster.client()?, root_child("kept")).await?;
+            let (client_token, _) =
+                create_token(&cluster.client()?, default_token_request("kept")).await?;
             wait_until("the token is renewed", WAIT_TIMEOUT, async || {
                 ensure(transit.renewals.load(Ordering::Relaxed) > 0, || {
                     "not yet".into()
@@ -362,7 +365,7 @@ fn nodes_unseal_once_the_transit_engine_returns() {
             for node in &mut cluster.nodes {
                 node.kill();
             }
-            for index in ALL {
+            for index in ALL_NODES {
                 cluster.restart(index).await?;
             }
             let mut http = Http::connect(&cluster, 0, "").await?;

@@ -10,7 +10,7 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::{
-    ALL, create_token, ensure, run, seconds, start, text, token_request, write_service_policy,
+    ALL_NODES, create_token, ensure, run, seconds, start, text, token_request, write_service_policy,
 };
 
 const DAY_MS: i64 = 86_400_000;
@@ -25,12 +25,12 @@ const MAX_ELAPSED_SECONDS: i64 = 120;
 fn one_clock_skewed_by_a_day_changes_no_ttl() {
     run("clock::one_clock_skewed_by_a_day", async |scenario| {
         let options = ServerOptions {
-            clocks: true,
+            adjustable_clocks: true,
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
         let (token, _) = create_token(&cluster.client()?, long_token_request("early")).await?;
-        let lease = grant(&cluster, 0, TTL_SECONDS).await?;
+        let lease = grant_lease(&cluster, 0, TTL_SECONDS).await?;
         for days in [1, -1] {
             for skew_active in [false, true] {
                 let active = cluster.wait_active().await?;
@@ -45,8 +45,10 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
                 if skew_active {
                     // A leader with a skewed clock must step down.
                     wait_until("another node is active", WAIT_TIMEOUT, async || {
-                        let now = cluster.wait_active().await?;
-                        ensure(now != skewed, || "the skewed node is still active".into())
+                        let current_active = cluster.wait_active().await?;
+                        ensure(current_active != skewed, || {
+                            "the skewed node is still active".into()
+                        })
                     })
                     .await?;
                 }
@@ -72,7 +74,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
 fn correcting_a_fast_clock_changes_no_ttl() {
     run("clock::correcting_a_fast_clock_changes", async |scenario| {
         let options = ServerOptions {
-            clocks: true,
+            adjustable_clocks: true,
             ..ServerOptions::new(1)?
         };
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
@@ -103,10 +105,10 @@ fn correcting_a_fast_clock_changes_no_ttl() {
         cluster.node(0)?.shift_clock(0)?;
         check_token_lifetime(&cluster, "the clock is corrected again").await?;
         let long = cluster.root_at(0)?.lookup_token(&long).await;
-        let left = long.map_err(text)?.ttl.map_or(0, |ttl| ttl.seconds);
+        let remaining_ttl = long.map_err(text)?.ttl.map_or(0, |ttl| ttl.seconds);
         ensure(
-            (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&left),
-            || format!("{left} s are left of {TTL_SECONDS}"),
+            (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&remaining_ttl),
+            || format!("{remaining_ttl} s are left of {TTL_SECONDS}"),
         )
     });
 }
@@ -117,7 +119,7 @@ fn correcting_a_fast_clock_changes_no_ttl() {
 fn tokens_that_expired_during_an_outage_are_rejected() {
     run("clock::tokens_that_expired_during", async |scenario| {
         let options = ServerOptions {
-            clocks: true,
+            adjustable_clocks: true,
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
@@ -131,7 +133,7 @@ fn tokens_that_expired_during_an_outage_are_rejected() {
             node.kill();
             node.shift_clock(DAY_MS / 24)?;
         }
-        for index in ALL {
+        for index in ALL_NODES {
             cluster.restart(index).await?;
         }
         let leader = wait_until("a sealed node leads", WAIT_TIMEOUT, async || {
@@ -182,14 +184,14 @@ fn long_token_request(name: &str) -> CreateTokenRequest {
     }
 }
 
-async fn grant(cluster: &ServerCluster, through: usize, ttl: i64) -> Outcome<String> {
+async fn grant_lease(cluster: &ServerCluster, node_index: usize, ttl: i64) -> Outcome<String> {
     let request = GrantLeaseRequest {
         path: "clock".to_owned(),
         payload: b"payload".to_vec(),
         ttl: seconds(ttl),
         ..GrantLeaseRequest::default()
     };
-    let granted = cluster.root_at(through)?.grant_lease(request).await;
+    let granted = cluster.root_at(node_index)?.grant_lease(request).await;
     Ok(granted.map_err(text)?.lease_id)
 }
 
@@ -200,8 +202,8 @@ async fn wait_for_reported_skew(cluster: &ServerCluster, index: usize, days: i64
     let label = format!("{} reports a skew of {days} days", node.name);
     wait_until(&label, WAIT_TIMEOUT, async || {
         let members = root.cluster_status().await.map_err(text)?.members;
-        let own = members.iter().find(|member| member.name == node.name);
-        let skew = own.and_then(|member| member.state.as_ref()?.clock_skew);
+        let member_status = members.iter().find(|member| member.name == node.name);
+        let skew = member_status.and_then(|member| member.state.as_ref()?.clock_skew);
         let skew = skew.map(|skew| skew.seconds);
         let is_expected = skew.is_some_and(|skew| (skew - days * DAY_MS / 1000).abs() <= 5);
         ensure(is_expected, || format!("{skew:?} s"))
@@ -219,15 +221,17 @@ fn unix_seconds() -> i64 {
 async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &str) -> Outcome<()> {
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
-        let at = |error: tenure_client::Error| format!("node {index}: {error}");
-        let info = root.lookup_token(token).await.map_err(at)?;
-        let lease = root.lookup_lease(lease).await.map_err(at)?;
+        let node_error = |error: tenure_client::Error| format!("node {index}: {error}");
+        let info = root.lookup_token(token).await.map_err(node_error)?;
+        let lease = root.lookup_lease(lease).await.map_err(node_error)?;
         for ttl in [info.ttl, lease.ttl] {
-            let left = ttl.map(|ttl| ttl.seconds);
-            let sane = left.is_some_and(|left| {
-                (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&left)
+            let remaining_ttl = ttl.map(|ttl| ttl.seconds);
+            let is_plausible = remaining_ttl.is_some_and(|remaining_ttl| {
+                (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&remaining_ttl)
             });
-            ensure(sane, || format!("node {index}: {left:?} s are left"))?;
+            ensure(is_plausible, || {
+                format!("node {index}: {remaining_ttl:?} s are left")
+            })?;
         }
         let (new, _) = create_token(&root, long_token_request("new")).await?;
         let info = cluster
@@ -235,23 +239,25 @@ async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &s
             .client_with_token(&new)
             .lookup_self()
             .await;
-        let expiry = info.map_err(at)?.expire_time.map(|end| end.seconds);
+        let expiry = info.map_err(node_error)?.expire_time.map(|end| end.seconds);
         let expected = unix_seconds() + TTL_SECONDS;
-        let sane = expiry.is_some_and(|expiry| (expiry - expected).abs() <= 10);
-        ensure(sane, || {
+        let is_plausible = expiry.is_some_and(|expiry| (expiry - expected).abs() <= 10);
+        ensure(is_plausible, || {
             format!("node {index}: a new token expires at {expiry:?}, expected {expected}")
         })?;
-        let status = root.cluster_status().await.map_err(at)?;
+        let status = root.cluster_status().await.map_err(node_error)?;
         let time = status.cluster_time.map(|time| time.seconds);
-        let sane = time.is_some_and(|time| (time - unix_seconds()).abs() <= 5);
-        ensure(sane, || format!("node {index}: cluster time {time:?}"))?;
+        let is_plausible = time.is_some_and(|time| (time - unix_seconds()).abs() <= 5);
+        ensure(is_plausible, || {
+            format!("node {index}: cluster time {time:?}")
+        })?;
     }
     Ok(())
 }
 
 /// Checks that a short lease expires on every node, even one whose clock is behind.
-async fn check_short_lease_expires(cluster: &ServerCluster, through: usize) -> Outcome<()> {
-    let short = grant(cluster, through, 1).await?;
+async fn check_short_lease_expires(cluster: &ServerCluster, node_index: usize) -> Outcome<()> {
+    let short = grant_lease(cluster, node_index, 1).await?;
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         wait_until(

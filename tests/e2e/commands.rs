@@ -21,9 +21,9 @@ use crate::{ensure, run, text};
 /// Commands that would write files, or start, seal or step down a server.
 const SKIPPED_COMMANDS: [&str; 4] = ["man", "server", "operator seal", "operator step-down"];
 /// The command that runs until it is interrupted.
-const ENDLESS: [&str; 2] = ["lease", "watch"];
+const ENDLESS_COMMAND: [&str; 2] = ["lease", "watch"];
 /// The exit code after an interrupt.
-const INTERRUPTED: usize = 130;
+const INTERRUPTED_EXIT_CODE: usize = 130;
 /// The argument that would revoke the test's own token.
 const REVOKE_SELF_ARG: &str = "revoke_self";
 /// Every command must exit within this time, for any input.
@@ -31,11 +31,11 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of concurrent commands.
 const WORKERS: usize = 4;
 /// The test's token, which must not appear in any error output.
-const ROOT: &str = "sweep-root-0123456789abcdef";
+const ROOT_TOKEN: &str = "sweep-root-0123456789abcdef";
 /// A secret that is passed where no secret is expected.
-const MISPLACED: &str = "hvs.misplacedmisplacedmisplaced";
+const MISPLACED_SECRET: &str = "hvs.misplacedmisplacedmisplaced";
 /// A valid path on the dev server.
-const PLAUSIBLE: &str = "secret/sweep";
+const VALID_PATH: &str = "secret/sweep";
 
 /// One invocation: its arguments after `tenure`, and its standard input.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ fn every_argument_of_every_command() {
         let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(["server", "-dev", "-dev-no-store-token", &listen])
-            .arg(format!("-dev-root-token-id={ROOT}"))
+            .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
             .env("HOME", &directory);
         let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
         let shell = Shell {
@@ -68,20 +68,20 @@ fn every_argument_of_every_command() {
         let check_commands = create_fixtures(&shell, &directory).await?;
         let before = read_fixtures(&shell, &check_commands).await?;
 
-        let cases = cases(&directory)?;
+        let cases = build_cases(&directory)?;
         ensure(cases.len() > 1_500, || format!("{} cases", cases.len()))?;
         scenario.log(format!("{} command lines", cases.len()));
-        let faults = Arc::new(Mutex::new(Vec::new()));
+        let failures = Arc::new(Mutex::new(Vec::new()));
         let codes = Arc::new([const { AtomicUsize::new(0) }; 3]);
-        let (shared_faults, shared_codes, shared_shell) =
-            (Arc::clone(&faults), Arc::clone(&codes), shell.clone());
+        let (shared_failures, shared_codes, shared_shell) =
+            (Arc::clone(&failures), Arc::clone(&codes), shell.clone());
         in_parallel(cases, WORKERS, move |case| {
-            let (faults, shell) = (Arc::clone(&shared_faults), shared_shell.clone());
+            let (failures, shell) = (Arc::clone(&shared_failures), shared_shell.clone());
             let codes = Arc::clone(&shared_codes);
             async move {
                 match check_case(&shell, &case).await {
                     Ok(code) => drop(codes[code].fetch_add(1, Ordering::Relaxed)),
-                    Err(fault) => faults.lock().map_err(text)?.push(fault),
+                    Err(failure) => failures.lock().map_err(text)?.push(failure),
                 }
                 Ok(())
             }
@@ -93,10 +93,10 @@ fn every_argument_of_every_command() {
         ensure(codes[0] + codes[2] > 1_000, || {
             "too few cases reached the server".into()
         })?;
-        let faults = faults.lock().map_err(text)?.clone();
-        ensure(faults.is_empty(), || {
-            let first_faults: Vec<&str> = faults.iter().take(40).map(String::as_str).collect();
-            format!("{} faults:\n{}", faults.len(), first_faults.join("\n"))
+        let failures = failures.lock().map_err(text)?.clone();
+        ensure(failures.is_empty(), || {
+            let first_failures: Vec<&str> = failures.iter().take(40).map(String::as_str).collect();
+            format!("{} faults:\n{}", failures.len(), first_failures.join("\n"))
         })?;
 
         ensure(server.exited().is_none(), || "the server exited".into())?;
@@ -119,7 +119,7 @@ impl Shell {
     async fn run(&self, args: &[OsString], input: &[u8], directory: &Path) -> Outcome<Output> {
         let program = tenure_binary()?;
         // Interrupt an endless command after two seconds.
-        let mut command = match args.starts_with(&ENDLESS.map(OsString::from)) {
+        let mut command = match args.starts_with(&ENDLESS_COMMAND.map(OsString::from)) {
             true => {
                 let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
                 command.args(["--preserve-status", "--signal=INT", "2"]);
@@ -133,20 +133,20 @@ impl Shell {
             .current_dir(directory)
             .env("HOME", &self.home)
             .env("TENURE_ADDR", &self.address)
-            .env("TENURE_TOKEN", ROOT)
+            .env("TENURE_TOKEN", ROOT_TOKEN)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(true);
         let mut child = command.spawn().map_err(text)?;
         let stdin = child.stdin.take();
-        let fed = async {
+        let write_input = async {
             if let Some(mut stdin) = stdin {
                 // A command that does not read its input may already have exited.
                 let _ = stdin.write_all(input).await;
             }
         };
-        let finished = async { tokio::join!(fed, child.wait_with_output()).1 };
+        let finished = async { tokio::join!(write_input, child.wait_with_output()).1 };
         let finished = tokio::time::timeout(COMMAND_TIMEOUT, finished).await;
         finished
             .map_err(|_| format!("still running after {COMMAND_TIMEOUT:?}"))?
@@ -214,23 +214,30 @@ async fn check_case(shell: &Shell, case: &Case) -> Outcome<usize> {
     let output = shell.run(&case.args, &case.input, &case.directory).await;
     let output = output.map_err(|reason| format!("{line}: {reason}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let start: String = stderr.chars().take(300).collect();
-    let describe = || format!("{line}: {:?}: {start}", output.status);
+    let stderr_start: String = stderr.chars().take(300).collect();
+    let describe = || format!("{line}: {:?}: {stderr_start}", output.status);
     let code = output.status.code();
     let code = code.and_then(|code| usize::try_from(code).ok());
     // A command that ran until it was interrupted counts as a success.
-    let code = code.map(|code| if code == INTERRUPTED { 0 } else { code });
+    let code = code.map(|code| {
+        if code == INTERRUPTED_EXIT_CODE {
+            0
+        } else {
+            code
+        }
+    });
     let code = code.filter(|code| *code <= 2).ok_or_else(describe)?;
     ensure(code == 0 || !stderr.trim().is_empty(), describe)?;
     ensure(!stderr.contains("panicked at"), describe)?;
     let warns_about_secret = stderr.contains("passed on the command line");
-    let secret = stderr.contains(ROOT) || (warns_about_secret && stderr.contains(MISPLACED));
-    ensure(!secret, describe)?;
+    let leaks_secret =
+        stderr.contains(ROOT_TOKEN) || (warns_about_secret && stderr.contains(MISPLACED_SECRET));
+    ensure(!leaks_secret, describe)?;
     Ok(code)
 }
 
 /// Returns all cases. Each has one extreme value, and plausible values for the other arguments.
-fn cases(directory: &Path) -> Outcome<Vec<Case>> {
+fn build_cases(directory: &Path) -> Outcome<Vec<Case>> {
     let files = directory.join("files");
     std::fs::create_dir_all(&files).map_err(text)?;
     for (name, size) in [("big", 1 << 20), ("empty", 0)] {
@@ -240,20 +247,21 @@ fn cases(directory: &Path) -> Outcome<Vec<Case>> {
     let mut leaves = Vec::new();
     let mut definition = tenure_cli::definition();
     definition.build();
-    collect(&definition, "", &mut leaves);
-    let (mut cases, mut shared) = (Vec::new(), std::collections::BTreeSet::new());
+    collect_leaf_commands(&definition, "", &mut leaves);
+    let (mut cases, mut tested_global_options) = (Vec::new(), std::collections::BTreeSet::new());
     for (name, command) in leaves {
         if SKIPPED_COMMANDS.contains(&name.as_str()) {
             continue;
         }
         // Give each command its own directory, so that no other command reads its output files.
-        let own = directory.join("at").join(name.replace(' ', "-"));
-        std::fs::create_dir_all(&own).map_err(text)?;
+        let command_dir = directory.join("at").join(name.replace(' ', "-"));
+        std::fs::create_dir_all(&command_dir).map_err(text)?;
         for arg in command.get_arguments() {
             let id = arg.get_id().as_str();
             // Test each global option only once.
-            let once = arg.get_help_heading().is_some() && !shared.insert(id.to_owned());
-            if once || matches!(id, "help" | "version" | REVOKE_SELF_ARG) {
+            let already_tested =
+                arg.get_help_heading().is_some() && !tested_global_options.insert(id.to_owned());
+            if already_tested || matches!(id, "help" | "version" | REVOKE_SELF_ARG) {
                 continue;
             }
             for (value, input) in extreme_values(arg, &files) {
@@ -261,7 +269,7 @@ fn cases(directory: &Path) -> Outcome<Vec<Case>> {
                 cases.push(Case {
                     args,
                     input,
-                    directory: own.clone(),
+                    directory: command_dir.clone(),
                 });
             }
         }
@@ -270,12 +278,18 @@ fn cases(directory: &Path) -> Outcome<Vec<Case>> {
 }
 
 /// Collects the leaf commands with their full names.
-fn collect(command: &clap::Command, above: &str, leaves: &mut Vec<(String, clap::Command)>) {
+fn collect_leaf_commands(
+    command: &clap::Command,
+    parent_name: &str,
+    leaves: &mut Vec<(String, clap::Command)>,
+) {
     let inner = command.get_subcommands();
     for inner in inner.filter(|inner| inner.get_name() != "help") {
-        let name = format!("{above} {}", inner.get_name()).trim().to_owned();
+        let name = format!("{parent_name} {}", inner.get_name())
+            .trim()
+            .to_owned();
         match inner.has_subcommands() {
-            true => collect(inner, &name, leaves),
+            true => collect_leaf_commands(inner, &name, leaves),
             false => leaves.push((name, inner.clone())),
         }
     }
@@ -300,7 +314,7 @@ fn command_line(
         }
         let value = match is_tested {
             true => value.map(OsStr::to_owned),
-            false => Some(plausible(arg, files)),
+            false => Some(plausible_value(arg, files)),
         };
         // A quota without a path would apply to all other commands.
         let is_quota_path = name.starts_with("quota") && arg.get_id() == "path";
@@ -325,7 +339,7 @@ fn command_line(
     args
 }
 
-fn plausible(arg: &Arg, files: &Path) -> OsString {
+fn plausible_value(arg: &Arg, files: &Path) -> OsString {
     let hint = arg.get_value_names().and_then(|names| names.first());
     match (hint.map(|name| name.as_str()), arg.get_id().as_str()) {
         (Some("KEY=VALUE"), _) => "k=v".into(),
@@ -335,7 +349,7 @@ fn plausible(arg: &Arg, files: &Path) -> OsString {
         // High enough that the quota does not reject later cases.
         (_, "rate" | "max_leases") => "1000000000".into(),
         (Some("NUMBERS" | "NUMBER" | "COUNT"), _) => "1".into(),
-        _ => PLAUSIBLE.into(),
+        _ => VALID_PATH.into(),
     }
 }
 
@@ -366,7 +380,7 @@ fn extreme_values(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)>
         "%2e%2e/a".into(),
         "sys/mounts".into(),
         " RoOt ".into(),
-        MISPLACED.into(),
+        MISPLACED_SECRET.into(),
         file("empty"),
         file("big"),
     ];

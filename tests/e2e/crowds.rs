@@ -18,31 +18,33 @@ use tonic::Request;
 use crate::http_client::Http;
 use crate::ready::metric_value;
 use crate::streams::grant_lease;
-use crate::{create_token, ensure, others, raw, run, start, text, three_nodes, token_request};
+use crate::{
+    create_token, ensure, other_nodes_of, raw, run, start, text, three_nodes, token_request,
+};
 
 /// The HTTP/2 connection preface, with no request.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Number of idle connections held open to each peer port.
-const SILENT_PEERS: usize = 300;
+const IDLE_PEER_CONNECTIONS: usize = 300;
 /// The time limit for the first write after the active node is killed. It allows for a busy
 /// machine.
-const FAILOVER: Duration = Duration::from_secs(5);
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Raises the open file limit, because these tests need more connections than the default allows.
 pub fn raise_file_limit() -> Outcome<()> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
-    let all = Rlimit {
+    let raised = Rlimit {
         current: limit.maximum,
         ..limit
     };
-    setrlimit(Resource::Nofile, all).map_err(text)
+    setrlimit(Resource::Nofile, raised).map_err(text)
 }
 
 /// Holds `count` idle connections open, and reconnects whenever the server closes one.
-fn hold_idle_connections(crowd: &mut JoinSet<()>, address: SocketAddr, count: usize) {
+fn hold_idle_connections(tasks: &mut JoinSet<()>, address: SocketAddr, count: usize) {
     for _ in 0..count {
-        crowd.spawn(async move {
+        tasks.spawn(async move {
             loop {
                 if let Ok(mut stream) = TcpStream::connect(address).await {
                     let _ = stream.read_u8().await;
@@ -60,27 +62,31 @@ fn idle_peer_connections_do_not_prevent_failover() {
         raise_file_limit()?;
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
-        let mut crowd = JoinSet::new();
+        let mut idle_connection_tasks = JoinSet::new();
         for node in &cluster.nodes {
-            hold_idle_connections(&mut crowd, node.peer, SILENT_PEERS);
+            hold_idle_connections(&mut idle_connection_tasks, node.peer, IDLE_PEER_CONNECTIONS);
         }
         // Long enough for the first connections to be closed and reopened.
         tokio::time::sleep(Duration::from_secs(4)).await;
-        let rest = cluster.client_for_nodes(&others(active))?;
-        rest.create_token(token_request("before"))
+        let survivors = cluster.client_for_nodes(&other_nodes_of(active))?;
+        survivors
+            .create_token(token_request("before"))
             .await
             .map_err(text)?;
         cluster.node_mut(active)?.kill();
         let killed = Instant::now();
         wait_until("a write after the failover", WAIT_TIMEOUT, async || {
-            rest.create_token(token_request("after"))
+            survivors
+                .create_token(token_request("after"))
                 .await
                 .map_err(text)
         })
         .await?;
         let took = killed.elapsed();
         scenario.log(format!("the first write came {took:?} after the kill"));
-        ensure(took < FAILOVER, || format!("a write took {took:?}"))
+        ensure(took < FAILOVER_TIME_MAX, || {
+            format!("a write took {took:?}")
+        })
     });
 }
 
@@ -111,14 +117,17 @@ fn connections_leave_file_descriptors_for_storage() {
 }
 
 /// Opens `crowd` idle connections, and checks that new clients are still served.
-async fn check_new_clients_are_served(cluster: &ServerCluster, crowd: usize) -> Outcome<()> {
+async fn check_new_clients_are_served(
+    cluster: &ServerCluster,
+    connection_count: usize,
+) -> Outcome<()> {
     let (api, root) = (cluster.node(0)?.api, cluster.root().expose().to_owned());
-    let mut silent = Vec::new();
-    while silent.len() < crowd {
+    let mut idle_connections = Vec::new();
+    while idle_connections.len() < connection_count {
         let mut stream = TcpStream::connect(api).await.map_err(text)?;
         stream.write_all(HTTP2_PREFACE).await.map_err(text)?;
-        silent.push(stream);
-        if silent.len() % 100 == 0 {
+        idle_connections.push(stream);
+        if idle_connections.len() % 100 == 0 {
             for path in ["sys/health", "auth/token/lookup-self"] {
                 let mut new_client = Http::plain(api, &root).await?;
                 new_client.request("GET", path, "").await?.must_be(200)?;
@@ -144,11 +153,11 @@ fn new_connection_does_not_evict_a_pending_first_call() {
         let mut idle = Vec::new();
         for _ in 0..20 {
             let mut client = Http::connect(&cluster, survivor, cluster.root().expose()).await?;
-            let known = client.request("GET", "auth/token/lookup-self", "").await?;
-            known.must_be(200)?;
+            let lookup = client.request("GET", "auth/token/lookup-self", "").await?;
+            lookup.must_be(200)?;
             idle.push(client);
         }
-        for index in others(survivor) {
+        for index in other_nodes_of(survivor) {
             cluster.node_mut(index)?.kill();
         }
         let writer = cluster
@@ -174,7 +183,7 @@ fn new_connection_does_not_evict_a_pending_first_call() {
 }
 
 /// Opens a keep-alive stream that never sends a message.
-async fn silent_stream(
+async fn open_idle_stream(
     channel: &tonic::transport::Channel,
     token: &str,
 ) -> Outcome<tonic::Streaming<tenure_client::proto::KeepAliveResponse>> {
@@ -192,13 +201,13 @@ fn sixteen_tokens_cannot_exhaust_the_streams() {
     run(name, async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
-        let mut silent = Vec::new();
+        let mut idle_streams = Vec::new();
         for number in 0..16 {
             let (token, _) =
                 create_token(&root, token_request(&format!("tenant-{number}"))).await?;
             let channel = raw::channel(&cluster, 0)?;
             for _ in 0..64 {
-                silent.push(silent_stream(&channel, token.expose()).await?);
+                idle_streams.push(open_idle_stream(&channel, token.expose()).await?);
             }
         }
         // Another tenant and the operator can still open a keep-alive stream, and the operator can

@@ -33,12 +33,22 @@ async fn client_with_policy(
 fn denial_names_the_missing_capability_and_logs_the_rule() {
     run("denials::denial_names_the_missing", async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
-        let (blind, accessor) = client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
-        let (seeing, _) = client_with_policy(&cluster, "seeing", SELF_READING_POLICY).await?;
+        let (mounts_only_client, accessor) =
+            client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
+        let (policy_reader, _) =
+            client_with_policy(&cluster, "seeing", SELF_READING_POLICY).await?;
         let expected = "permission denied: delete on sys/mounts/secret";
-        let error = blind.unmount("secret").await.err().ok_or("unmounted")?;
+        let error = mounts_only_client
+            .unmount("secret")
+            .await
+            .err()
+            .ok_or("unmounted")?;
         ensure(error.message() == expected, || error.to_string())?;
-        let error = seeing.unmount("secret").await.err().ok_or("unmounted")?;
+        let error = policy_reader
+            .unmount("secret")
+            .await
+            .err()
+            .ok_or("unmounted")?;
         let rule = r#" (the deciding rule, path "sys/mounts/*" in policy seeing, grants read)"#;
         ensure(error.message() == format!("{expected}{rule}"), || {
             error.to_string()
@@ -100,7 +110,8 @@ fn http_denial_starts_with_vaults_phrase() {
 fn capabilities_are_explained_through_every_node() {
     run("denials::explain", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        let (blind, accessor) = client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
+        let (mounts_only_client, accessor) =
+            client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
         let paths = ["sys/mounts/secret", "elsewhere"];
         for index in 0..3 {
             let root = cluster.root_at(index)?;
@@ -118,8 +129,9 @@ fn capabilities_are_explained_through_every_node() {
                 || format!("{actual:?}"),
             )?;
         }
-        let own = blind.explain_capabilities(CapabilitiesOf::Caller, &paths);
-        let error = own
+        let self_explanation =
+            mounts_only_client.explain_capabilities(CapabilitiesOf::Caller, &paths);
+        let error = self_explanation
             .await
             .err()
             .ok_or("an unauthorized caller received an explanation")?;

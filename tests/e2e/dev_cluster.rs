@@ -40,14 +40,17 @@ impl DevCluster {
             ensure(banner.contains("Ctrl-C"), || process.log_tail(20)).map(|()| banner)
         })
         .await?;
-        let after = |label: &str| -> Vec<&str> {
+        let values_after = |label: &str| -> Vec<&str> {
             let values = banner.lines().filter_map(|line| line.split_once(label));
             values.map(|(_, value)| value.trim_matches('\'')).collect()
         };
         Ok(Self {
-            pids: after(" pid ").iter().flat_map(|pid| pid.parse()).collect(),
-            addresses: after("TENURE_ADDR=").concat(),
-            directory: after("Logs and data: ").concat().into(),
+            pids: values_after(" pid ")
+                .iter()
+                .flat_map(|pid| pid.parse())
+                .collect(),
+            addresses: values_after("TENURE_ADDR=").concat(),
+            directory: values_after("Logs and data: ").concat().into(),
             process,
         })
     }

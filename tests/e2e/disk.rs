@@ -4,7 +4,7 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
 };
 
-use crate::{ALL, ensure, run, start, text};
+use crate::{ALL_NODES, ensure, run, start, text};
 
 /// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
@@ -21,7 +21,7 @@ fn node_exits_when_its_disk_fails() {
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
-        let traffic = Traffic::start(&cluster, &ALL, 4)?;
+        let traffic = Traffic::start(&cluster, &ALL_NODES, 4)?;
         for fail_active in [true, false] {
             traffic.wait_acked(50).await?;
             let active = cluster.wait_active().await?;
@@ -31,7 +31,7 @@ fn node_exits_when_its_disk_fails() {
                 (active + 1) % 3
             };
             let process = cluster.node_mut(victim)?.process()?;
-            process.limit_files(0).map_err(text)?;
+            process.limit_file_size(0).map_err(text)?;
             wait_for_failure_exit(&mut cluster, victim).await?;
             cluster.wait_active_except(&[victim]).await?;
             traffic.wait_acked(50).await?;
@@ -42,15 +42,15 @@ fn node_exits_when_its_disk_fails() {
                 "node {victim} exited and rejoined (active: {active})"
             ));
         }
-        traffic.finish().await?.verify(&cluster, &ALL).await
+        traffic.finish().await?.verify(&cluster, &ALL_NODES).await
     });
 }
 
 async fn wait_for_failure_exit(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node_mut(index)?;
     let exit = wait_until("the process exits", WAIT_TIMEOUT, async || {
-        let ended = node.process()?.exited();
-        ended.ok_or_else(|| "still running without a working disk".to_owned())
+        let exit_status = node.process()?.exited();
+        exit_status.ok_or_else(|| "still running without a working disk".to_owned())
     })
     .await?;
     // The node may exit or abort. It cannot even write its log here, and a library that cannot

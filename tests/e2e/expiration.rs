@@ -38,7 +38,7 @@ async fn quota_count(root: &Client) -> Outcome<u64> {
 
 /// Creates tokens whose batch children hold leases, so that removing each token touches many long
 /// keys.
-async fn fill(cluster: &ServerCluster, ttl: i64) -> Outcome<()> {
+async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> Outcome<()> {
     let (path, root) = (long_path(), cluster.root_at(0)?);
     in_parallel((0..TOKENS).collect(), WORKERS, |number| {
         let (path, root) = (path.clone(), root.clone());
@@ -79,14 +79,14 @@ fn oversized_cleanup_is_split_into_batches() {
         root.write_lease_count("all", "auth/token/create", 100_000)
             .await
             .map_err(text)?;
-        fill(&cluster, 3600).await?;
+        create_tokens_with_leases(&cluster, 3600).await?;
         root.revoke_prefix("auth/token/create")
             .await
             .map_err(text)?;
         wait_for_cleanup(&root).await?;
         scenario.log("revoked tokens were cleaned up");
 
-        fill(&cluster, TTL_SECONDS).await?;
+        create_tokens_with_leases(&cluster, TTL_SECONDS).await?;
         // Let them expire while the node is down, so that all are due at once.
         cluster.node_mut(0)?.kill();
         tokio::time::sleep(Duration::from_secs(TTL_SECONDS.unsigned_abs() + 1)).await;
@@ -136,12 +136,12 @@ fn path_revocations_are_unlimited() {
                 }
             })
             .await?;
-            let (second, _) = create_token(&root, root_token_request()).await?;
+            let (child_root_token, _) = create_token(&root, root_token_request()).await?;
             root.revoke_prefix("auth/other/login").await.map_err(text)?;
             root.revoke_force("auth/token").await.map_err(text)?;
             match cluster
                 .node(0)?
-                .client_with_token(&second)
+                .client_with_token(&child_root_token)
                 .lookup_self()
                 .await
             {
@@ -178,16 +178,16 @@ fn a_small_write_to_a_full_cubbyhole_is_small() {
                 owner.write(request).await.map(drop).map_err(text)
             };
             put("large", 1_000_000).await?;
-            let proposed = async || {
+            let proposed_bytes = async || {
                 // The metrics update asynchronously.
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 metric_value(cluster.node(0)?, "tenure_raft_proposed_bytes_total").await
             };
-            let before = proposed().await?;
+            let before = proposed_bytes().await?;
             for number in 0..SMALL_SECRETS {
                 put(&format!("small/{number}"), 12).await?;
             }
-            let bytes = proposed().await? - before;
+            let bytes = proposed_bytes().await? - before;
             scenario.log(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
             ensure((1..50_000).contains(&bytes), || format!("{bytes} bytes"))?;
             let read = owner.read("cubbyhole/large", b"").await.map_err(text)?;
@@ -206,9 +206,13 @@ async fn check_cubbyhole_is_deleted(cluster: &ServerCluster, token: &Secret) -> 
     let before = operations().await?;
     let root = cluster.client()?;
     root.revoke_token(token).await.map_err(text)?;
-    wait_until("the cubbyhole's secrets are deleted", WAIT_TIMEOUT, async || {
-        let count = operations().await? - before;
-        ensure(count > SMALL_SECRETS, || format!("{count} operations"))
-    })
+    wait_until(
+        "the cubbyhole's secrets are deleted",
+        WAIT_TIMEOUT,
+        async || {
+            let count = operations().await? - before;
+            ensure(count > SMALL_SECRETS, || format!("{count} operations"))
+        },
+    )
     .await
 }

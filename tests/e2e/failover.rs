@@ -15,10 +15,12 @@ use tenure_tests::server_cluster::{
 };
 use tokio::task::JoinSet;
 
-use crate::{ALL, create_token, ensure, others, run, text, three_nodes, token_request};
+use crate::{
+    ALL_NODES, create_token, ensure, other_nodes_of, run, text, three_nodes, token_request,
+};
 
 /// Far longer than the maximum election timeout of 0.5 s.
-const PAUSED: Duration = Duration::from_secs(2);
+const PAUSE_DURATION: Duration = Duration::from_secs(2);
 
 /// Kills the active node, and then each other node, under load.
 ///
@@ -27,7 +29,7 @@ const PAUSED: Duration = Duration::from_secs(2);
 fn any_node_killed_under_load() {
     run("failover::any_node_killed_under_load", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
-        let traffic = Traffic::start(&cluster, &ALL, 8)?;
+        let traffic = Traffic::start(&cluster, &ALL_NODES, 8)?;
         traffic.wait_acked(100).await?;
         for round in 0..2 + scale() {
             // First the active node, then each of the others.
@@ -61,7 +63,7 @@ fn any_node_killed_under_load() {
             ledger.live.len(),
             ledger.revoked.len()
         ));
-        ledger.verify(&cluster, &ALL).await
+        ledger.verify(&cluster, &ALL_NODES).await
     });
 }
 
@@ -70,16 +72,16 @@ fn any_node_killed_under_load() {
 fn all_nodes_killed_at_once() {
     run("failover::all_nodes_killed_at_once", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
-        let traffic = Traffic::start(&cluster, &ALL, 8)?;
+        let traffic = Traffic::start(&cluster, &ALL_NODES, 8)?;
         traffic.wait_acked(200).await?;
-        for index in ALL {
+        for index in ALL_NODES {
             cluster.node_mut(index)?.process()?.send_kill();
         }
         let ledger = traffic.finish().await?;
-        for index in ALL {
+        for index in ALL_NODES {
             cluster.node_mut(index)?.kill();
         }
-        for index in ALL {
+        for index in ALL_NODES {
             cluster.restart(index).await?;
         }
         cluster.unseal_all().await?;
@@ -90,7 +92,7 @@ fn all_nodes_killed_at_once() {
             ledger.live.len(),
             ledger.revoked.len()
         ));
-        ledger.verify(&cluster, &ALL).await
+        ledger.verify(&cluster, &ALL_NODES).await
     });
 }
 
@@ -121,12 +123,12 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     let (valid, _) = create_token(&cluster.client()?, token_request("kept")).await?;
     // Open connections before the pause, so that requests sent on them queue up at the node.
     let root = cluster.root_at(paused)?.with_deadline(WAIT_TIMEOUT);
-    let own = cluster
+    let revoked_client = cluster
         .node(paused)?
         .client_with_token(&revoked)
         .with_deadline(WAIT_TIMEOUT);
     root.lookup_token(&revoked).await.map_err(text)?;
-    own.lookup_self().await.map_err(text)?;
+    revoked_client.lookup_self().await.map_err(text)?;
 
     cluster.node_mut(paused)?.process()?.pause();
     // Queue writes and reads while the node is paused.
@@ -134,27 +136,32 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     let mut reads = JoinSet::new();
     let paused_at = Instant::now();
     let active = cluster.wait_active_except(&[paused]).await?;
-    let other_nodes = cluster.client_for_nodes(&others(paused))?;
+    let other_nodes = cluster.client_for_nodes(&other_nodes_of(paused))?;
     other_nodes.revoke_token(&revoked).await.map_err(text)?;
     for number in 0..20 {
-        let (root, own, revoked) = (root.clone(), own.clone(), revoked.clone());
-        reads.spawn(late_read(
-            if number % 2 == 0 { root.clone() } else { own },
+        let (root, revoked_client, revoked) =
+            (root.clone(), revoked_client.clone(), revoked.clone());
+        reads.spawn(queued_read(
+            if number % 2 == 0 {
+                root.clone()
+            } else {
+                revoked_client
+            },
             revoked,
             number,
         ));
         let id = format!("late-write-{}-{number}", paused_at.elapsed().as_nanos());
-        writes.spawn(late_write(root, id));
+        writes.spawn(queued_write(root, id));
     }
-    tokio::time::sleep(PAUSED.saturating_sub(paused_at.elapsed())).await;
+    tokio::time::sleep(PAUSE_DURATION.saturating_sub(paused_at.elapsed())).await;
     cluster.node_mut(paused)?.process()?.resume();
 
     while let Some(read) = reads.join_next().await {
         read.map_err(text)??;
     }
     // For a while after resuming, every response must reject the revoked token.
-    let until_then = Instant::now() + Duration::from_secs(1);
-    while Instant::now() < until_then {
+    let check_until = Instant::now() + Duration::from_secs(1);
+    while Instant::now() < check_until {
         let result = root
             .with_retry_window(Duration::ZERO)
             .lookup_token(&revoked)
@@ -171,11 +178,11 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     cluster.wait_active().await?;
     cluster.wait_converged().await?;
     in_parallel(outcomes, 8, |(id, outcome)| {
-        let clients: Vec<Client> = ALL
+        let clients: Vec<Client> = ALL_NODES
             .iter()
-            .filter_map(|at| cluster.root_at(*at).ok())
+            .filter_map(|index| cluster.root_at(*index).ok())
             .collect();
-        check_late_write(clients, id, outcome)
+        check_queued_write(clients, id, outcome)
     })
     .await?;
     for node in &cluster.nodes {
@@ -185,7 +192,7 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     ensure(active != paused, || "the paused node stayed active".into())
 }
 
-async fn late_read(client: Client, revoked: Secret, number: usize) -> Outcome<()> {
+async fn queued_read(client: Client, revoked: Secret, number: usize) -> Outcome<()> {
     let accepted = match number % 2 {
         0 => client.lookup_token(&revoked).await.is_ok(),
         _ => client.lookup_self().await.is_ok(),
@@ -196,7 +203,7 @@ async fn late_read(client: Client, revoked: Secret, number: usize) -> Outcome<()
 }
 
 /// Creates a token with a chosen ID, so that the write's effect can be checked later.
-async fn late_write(root: Client, id: String) -> (String, Result<(), Applied>) {
+async fn queued_write(root: Client, id: String) -> (String, Result<(), Applied>) {
     let request = tenure_client::proto::CreateTokenRequest {
         id: Some(id.clone()),
         ..token_request("late")
@@ -206,7 +213,7 @@ async fn late_write(root: Client, id: String) -> (String, Result<(), Applied>) {
 }
 
 /// An acknowledged write must be present, and a write reported as not applied must be absent.
-async fn check_late_write(
+async fn check_queued_write(
     clients: Vec<Client>,
     id: String,
     outcome: Result<(), Applied>,
@@ -234,8 +241,8 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
         async |scenario| {
             let mut cluster = three_nodes(scenario).await?;
             let active = cluster.wait_active().await?;
-            let rest = others(active);
-            let (unsealed_node, sealed_node) = (rest[0], rest[1]);
+            let standbys = other_nodes_of(active);
+            let (unsealed_node, sealed_node) = (standbys[0], standbys[1]);
             let (early, _) = create_token(&cluster.client()?, token_request("early")).await?;
             cluster.root_at(sealed_node)?.seal().await.map_err(text)?;
             cluster
@@ -289,7 +296,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
             cluster.restart(unsealed_node).await?;
             cluster.unseal(unsealed_node).await?;
             cluster.wait_converged().await?;
-            for index in ALL {
+            for index in ALL_NODES {
                 for token in [&early, &late, &last] {
                     cluster.node(index)?.ensure_accepts(token).await?;
                 }
@@ -306,7 +313,7 @@ fn sigterm_transfers_leadership() {
     run("failover::sigterm_transfers_leadership", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
-        let traffic = Traffic::start(&cluster, &others(active), 4)?;
+        let traffic = Traffic::start(&cluster, &other_nodes_of(active), 4)?;
         traffic.wait_acked(100).await?;
         let signalled_at = Instant::now();
         cluster.node_mut(active)?.process()?.terminate();
@@ -331,7 +338,7 @@ fn sigterm_transfers_leadership() {
             format!("a gap of {gap:?}")
         })?;
         let ledger = traffic.finish().await?;
-        ledger.verify(&cluster, &others(active)).await?;
+        ledger.verify(&cluster, &other_nodes_of(active)).await?;
         // Terminating a standby does not change the active node.
         cluster.restart(active).await?;
         cluster.unseal(active).await?;
@@ -356,14 +363,14 @@ fn sigterm_transfers_leadership() {
 fn step_down_under_load() {
     run("failover::step_down_under_load", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
-        let traffic = Traffic::start(&cluster, &ALL, 6)?;
+        let traffic = Traffic::start(&cluster, &ALL_NODES, 6)?;
         for round in 0..3 * scale() {
             traffic.wait_acked(60).await?;
             let active = cluster.wait_active().await?;
             let started = Instant::now();
-            let through = cluster.root_at((active + 1 + round % 2) % 3)?;
+            let standby_client = cluster.root_at((active + 1 + round % 2) % 3)?;
             wait_until("the active node steps down", WAIT_TIMEOUT, async || {
-                through.step_down().await
+                standby_client.step_down().await
             })
             .await?;
             wait_until(
@@ -386,6 +393,6 @@ fn step_down_under_load() {
             ledger.live.len(),
             ledger.revoked.len()
         ));
-        ledger.verify(&cluster, &ALL).await
+        ledger.verify(&cluster, &ALL_NODES).await
     });
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::https_stub::{HttpsStub, header};
-use crate::{ALL, ensure, guides, run, secrecy, stable_cluster, start};
+use crate::{ALL_NODES, ensure, guides, run, secrecy, stable_cluster, start};
 
 const LOGIN: &str = "auth/github/login";
 const CONFIG: &str = "auth/github/config";
@@ -42,14 +42,16 @@ impl FakeGitHub {
         let members = members.iter().map(|name| (*name).to_owned()).collect();
         let members = Arc::new(Mutex::new(members));
         let request_count = Arc::new(AtomicU64::default());
-        let (known, count) = (Arc::clone(&members), Arc::clone(&request_count));
+        let (current_members, count) = (Arc::clone(&members), Arc::clone(&request_count));
         let handler = move |head: &str, _: &str| {
             count.fetch_add(1, Ordering::Relaxed);
-            let known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            api_response(head, &known)
+            let current_members = current_members
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            api_response(head, &current_members)
         };
         let dir = scenario.dir().join("github");
-        let stub = HttpsStub::start(&cluster.authority, &dir, handler).await?;
+        let stub = HttpsStub::start(&cluster.ca, &dir, handler).await?;
         Ok(Self {
             stub,
             members,
@@ -77,10 +79,10 @@ impl FakeGitHub {
         members.remove(name);
     }
 
-    fn ensure_request_count(&self, times: u64) -> Outcome<()> {
+    fn ensure_request_count(&self, expected: u64) -> Outcome<()> {
         let actual = self.request_count.load(Ordering::Relaxed);
-        ensure(actual == times, || {
-            format!("received {actual} requests, expected {times}")
+        ensure(actual == expected, || {
+            format!("received {actual} requests, expected {expected}")
         })
     }
 }
@@ -102,9 +104,9 @@ fn api_response(head: &str, members: &BTreeSet<String>) -> (&'static str, Value)
     };
     let is_member = members.contains(name);
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
-    let is_first = query.ends_with("&page=1");
-    let list = |one: Value| match is_member && is_first {
-        true => ("200 OK", json!([one])),
+    let is_first_page = query.ends_with("&page=1");
+    let list = |item: Value| match is_member && is_first_page {
+        true => ("200 OK", json!([item])),
         false => ("200 OK", json!([])),
     };
     match path {
@@ -131,7 +133,7 @@ fn api_response(head: &str, members: &BTreeSet<String>) -> (&'static str, Value)
     }
 }
 
-pub async fn enable(admin: &mut Http, config: &str) -> Outcome<()> {
+pub async fn enable_github_auth(admin: &mut Http, config: &str) -> Outcome<()> {
     for (path, body) in [
         ("sys/auth/github", r#"{"type":"github"}"#),
         (CONFIG, config),
@@ -165,17 +167,17 @@ fn members_log_in_through_any_node() {
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         // No request is sent to a server with an untrusted certificate.
-        enable(&mut admin, &github.config(&TestCa::new()?)).await?;
+        enable_github_auth(&mut admin, &github.config(&TestCa::new()?)).await?;
         let mut http = Http::connect(&cluster, standby, "").await?;
         log_in(&mut http, ann).await?.must_be(503)?;
         github.ensure_request_count(0)?;
 
-        let config = github.config(&cluster.authority);
+        let config = github.config(&cluster.ca);
         admin.request("POST", CONFIG, &config).await?.must_be(204)?;
-        let nobody = log_in(&mut http, "nobody").await?.must_be(403)?;
+        let bad_credentials = log_in(&mut http, "nobody").await?.must_be(403)?;
         let non_member = log_in(&mut http, "stranger").await?.must_be(403)?;
-        ensure(nobody.body == non_member.body, || {
-            format!("{nobody:?} {non_member:?}")
+        ensure(bad_credentials.body == non_member.body, || {
+            format!("{bad_credentials:?} {non_member:?}")
         })?;
         // Valid credentials from a disallowed address get the same response.
         let other_network = r#"{"token_bound_cidrs":"192.0.2.0/24"}"#;
@@ -183,9 +185,9 @@ fn members_log_in_through_any_node() {
             .request("POST", CONFIG, other_network)
             .await?
             .must_be(204)?;
-        let elsewhere = log_in(&mut http, ann).await?.must_be(403)?;
-        ensure(nobody.body == elsewhere.body, || {
-            format!("{nobody:?} {elsewhere:?}")
+        let wrong_address = log_in(&mut http, ann).await?.must_be(403)?;
+        ensure(bad_credentials.body == wrong_address.body, || {
+            format!("{bad_credentials:?} {wrong_address:?}")
         })?;
         admin
             .request("POST", CONFIG, r#"{"token_bound_cidrs":""}"#)
@@ -242,10 +244,10 @@ fn all_github_tokens_are_revoked_at_once() {
         let github = FakeGitHub::start(&cluster, scenario, &["ann", "bob"]).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::connect(&cluster, active, root.expose()).await?;
-        enable(&mut admin, &github.config(&cluster.authority)).await?;
-        let others = r#"{"type":"userpass"}"#;
+        enable_github_auth(&mut admin, &github.config(&cluster.ca)).await?;
+        let userpass_mount = r#"{"type":"userpass"}"#;
         admin
-            .request("POST", "sys/auth/github2", others)
+            .request("POST", "sys/auth/github2", userpass_mount)
             .await?
             .must_be(204)?;
         let user = r#"{"password":"pw"}"#;
@@ -254,10 +256,10 @@ fn all_github_tokens_are_revoked_at_once() {
             .await?;
         created.must_be(204)?;
         let mut http = Http::connect(&cluster, active, "").await?;
-        let other = http.request("POST", "auth/github2/login/ann", user).await?;
-        let other = other.must_be(200)?.text("/auth/client_token")?;
+        let userpass_token = http.request("POST", "auth/github2/login/ann", user).await?;
+        let userpass_token = userpass_token.must_be(200)?.text("/auth/client_token")?;
         let mut tokens = Vec::new();
-        for index in ALL {
+        for index in ALL_NODES {
             for user in ["ann", "bob"] {
                 let mut http = Http::connect(&cluster, index, "").await?;
                 let response = log_in(&mut http, user).await?.must_be(200)?;
@@ -273,7 +275,7 @@ fn all_github_tokens_are_revoked_at_once() {
         github.stub.set_unavailable(true);
         let revoke = "sys/leases/revoke-prefix/auth/github";
         admin.request("POST", revoke, "").await?.must_be(204)?;
-        for index in ALL {
+        for index in ALL_NODES {
             let mut http = Http::connect(&cluster, index, "").await?;
             for token in &tokens {
                 http.with_token(token)
@@ -281,7 +283,7 @@ fn all_github_tokens_are_revoked_at_once() {
                     .await?
                     .must_be(403)?;
             }
-            http.with_token(&other)
+            http.with_token(&userpass_token)
                 .request("GET", LOOKUP_SELF, "")
                 .await?
                 .must_be(200)?;
@@ -299,9 +301,9 @@ fn github_guide_works() {
         let cluster = crate::single_node(scenario).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
         // The guide names no server, so configure the fake as a GitHub Enterprise Server.
-        let (at, ca) = (json!(github.url()), json!(cluster.authority.pem()));
+        let (base_url, ca) = (json!(github.url()), json!(cluster.ca.pem()));
         let config = r#"{"organization": "acme""#;
-        let local = format!(r#"{config}, "base_url": {at}, "ca_cert": {ca}"#);
+        let local = format!(r#"{config}, "base_url": {base_url}, "ca_cert": {ca}"#);
         let page = tenure_tests::redirect(GUIDE, &[(config, &local)])?;
         let variables =
             guides::send_requests_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;

@@ -26,25 +26,25 @@ fn health_follows_the_node_lifecycle() {
             for index in 0..3 {
                 watches.push(watch(&cluster, index, "tenure.active").await?);
             }
-            expect(&cluster, 0, [true, false, false]).await?;
+            expect_health(&cluster, 0, [true, false, false]).await?;
             cluster.init(5, 3).await?;
-            expect(&cluster, 0, [true, false, false]).await?;
+            expect_health(&cluster, 0, [true, false, false]).await?;
             cluster.unseal(0).await?;
-            expect(&cluster, 0, [true, true, true]).await?;
+            expect_health(&cluster, 0, [true, true, true]).await?;
             cluster.unseal_all().await?;
             cluster.wait_converged().await?;
             let active = cluster.wait_active().await?;
             for index in 0..3 {
-                expect(&cluster, index, [true, true, index == active]).await?;
+                expect_health(&cluster, index, [true, true, index == active]).await?;
             }
             cluster.root_at(active)?.seal().await.map_err(text)?;
-            expect(&cluster, active, [true, false, false]).await?;
+            expect_health(&cluster, active, [true, false, false]).await?;
             let next = cluster.wait_active().await?;
             cluster.unseal(active).await?;
-            expect(&cluster, active, [true, true, false]).await?;
+            expect_health(&cluster, active, [true, true, false]).await?;
             cluster.node_mut(next)?.kill();
             let last = cluster.wait_active().await?;
-            expect(&cluster, last, [true, true, true]).await?;
+            expect_health(&cluster, last, [true, true, true]).await?;
             // The watch on the node that was sealed saw NOT_SERVING (2), SERVING (1), then NOT_SERVING.
             for expected in [2, 1, 2] {
                 let status = next_status(&mut watches[active]).await?;
@@ -53,17 +53,17 @@ fn health_follows_the_node_lifecycle() {
                 })?;
             }
             // The last node has lost its quorum, and reports that it is not ready.
-            let rest = (0..3)
+            let survivor = (0..3)
                 .find(|index| *index != next && *index != last)
                 .unwrap();
             cluster.node_mut(last)?.kill();
-            expect(&cluster, rest, [true, false, false]).await
+            expect_health(&cluster, survivor, [true, false, false]).await
         },
     );
 }
 
 /// Waits until both listeners report the `expected` status for each of `SERVICES`.
-async fn expect(cluster: &ServerCluster, index: usize, expected: [bool; 3]) -> Outcome<()> {
+async fn expect_health(cluster: &ServerCluster, index: usize, expected: [bool; 3]) -> Outcome<()> {
     let node = cluster.node(index)?;
     for (service, expected) in SERVICES.into_iter().zip(expected) {
         let expected = if expected {
@@ -128,10 +128,10 @@ fn plaintext_listener_serves_only_health() {
                 format!("{path}: {code:?}")
             })?;
         }
-        let asked = ServerReflectionClient::new(plain)
+        let reflection = ServerReflectionClient::new(plain)
             .server_reflection_info(tokio_stream::once(Default::default()))
             .await;
-        ensure(asked.is_err(), || {
+        ensure(reflection.is_err(), || {
             "the plaintext listener serves reflection".into()
         })?;
         // The TLS client port does not accept plaintext.

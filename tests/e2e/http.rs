@@ -60,13 +60,14 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
                 .await?
                 .must_be(204)?;
             check_status_on_all_nodes(&cluster, token.expose(), 403).await?;
-            let own = http
+            let self_lookup = http
                 .request("POST", "auth/token/lookup", "")
                 .await?
                 .must_be(200)?;
-            ensure(own.json()["data"]["policies"] == json!(["root"]), || {
-                own.body.clone()
-            })?;
+            ensure(
+                self_lookup.json()["data"]["policies"] == json!(["root"]),
+                || self_lookup.body.clone(),
+            )?;
             let listed = http
                 .request("GET", "auth/token/accessors?list=true", "")
                 .await?;
@@ -87,8 +88,8 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
                 || peers.to_string(),
             )?;
         }
-        uses_are_counted(&cluster).await?;
-        json_over_http2(&cluster, root).await
+        check_uses_are_counted(&cluster).await?;
+        check_json_over_http2(&cluster, root).await
     });
 }
 
@@ -111,7 +112,7 @@ async fn check_status_on_all_nodes(
 
 /// A two-use token works on two nodes and fails on the third. Unauthenticated endpoints consume no
 /// use.
-async fn uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
+async fn check_uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.root();
     let mut http = Http::connect(cluster, 0, root.expose()).await?;
     let body = r#"{"policies":["default"],"num_uses":2}"#;
@@ -131,7 +132,7 @@ async fn uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
 }
 
 /// Checks that HTTP/2 also serves the JSON API.
-async fn json_over_http2(cluster: &ServerCluster, root: &str) -> Outcome<()> {
+async fn check_json_over_http2(cluster: &ServerCluster, root: &str) -> Outcome<()> {
     let mut channel = raw::channel(cluster, 0)?;
     std::future::poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx))
         .await

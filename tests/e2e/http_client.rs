@@ -105,7 +105,7 @@ impl Http {
     async fn over_tls(cluster: &ServerCluster, tcp: TcpStream, token: &str) -> Outcome<Self> {
         let address = tcp.peer_addr().map_err(text)?;
         let mut roots = rustls::RootCertStore::empty();
-        let ca = CertificateDer::from_pem_slice(cluster.authority.pem().as_bytes());
+        let ca = CertificateDer::from_pem_slice(cluster.ca.pem().as_bytes());
         roots.add(ca.map_err(text)?).map_err(text)?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut config = rustls::ClientConfig::builder_with_provider(provider)
@@ -201,22 +201,22 @@ impl Http {
         };
         let request =
             format!("{method} {target} HTTP/1.1\r\nhost: a\r\n{headers}{length}\r\n{body}");
-        self.raw(request.as_bytes(), method == "HEAD").await
+        self.send_raw(request.as_bytes(), method == "HEAD").await
     }
 
     /// Sends raw bytes and returns the response.
-    pub async fn raw(&mut self, bytes: &[u8], without_body: bool) -> Outcome<HttpResponse> {
+    pub async fn send_raw(&mut self, bytes: &[u8], without_body: bool) -> Outcome<HttpResponse> {
         let exchange = async {
             self.stream.write_all(bytes).await.map_err(text)?;
             self.stream.flush().await.map_err(text)?;
-            self.read(without_body).await
+            self.read_response(without_body).await
         };
         let result = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
         result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
     /// Sends the head of a request, including the token. The caller sends the body.
-    pub async fn begin(&mut self, method: &str, target: &str, headers: &str) -> Outcome<()> {
+    pub async fn send_head(&mut self, method: &str, target: &str, headers: &str) -> Outcome<()> {
         let token = self.token.clone().unwrap_or_default();
         let head = format!(
             "{method} {target} HTTP/1.1\r\nhost: a\r\nx-vault-token: {token}\r\n{headers}\r\n"
@@ -226,13 +226,14 @@ impl Http {
 
     /// Downloads a file of any size, and closes the connection.
     pub async fn download(&mut self, target: &str) -> Outcome<Vec<u8>> {
-        self.begin("GET", target, "connection: close\r\n").await?;
+        self.send_head("GET", target, "connection: close\r\n")
+            .await?;
         self.stream.flush().await.map_err(text)?;
-        let mut all = Vec::new();
-        self.stream.read_to_end(&mut all).await.map_err(text)?;
-        let end = all.windows(4).position(|four| four == b"\r\n\r\n");
-        let body = all.split_off(end.ok_or("no head")? + 4);
-        let head = String::from_utf8_lossy(&all).to_lowercase();
+        let mut received = Vec::new();
+        self.stream.read_to_end(&mut received).await.map_err(text)?;
+        let end = received.windows(4).position(|window| window == b"\r\n\r\n");
+        let body = received.split_off(end.ok_or("no head")? + 4);
+        let head = String::from_utf8_lossy(&received).to_lowercase();
         let is_file = head.starts_with("http/1.1 200") && head.contains("application/octet-stream");
         if !is_file {
             return Err(head);
@@ -251,15 +252,15 @@ impl Http {
         file: &[u8],
     ) -> Outcome<HttpResponse> {
         let length = format!("content-length: {}\r\n", file.len());
-        self.begin(method, target, &length).await?;
+        self.send_head(method, target, &length).await?;
         // A node may reject the upload before it has read all of it.
         let _ = self.stream.write_all(file).await;
         let _ = self.stream.flush().await;
-        let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.read(false)).await;
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.read_response(false)).await;
         result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
-    async fn read(&mut self, without_body: bool) -> Outcome<HttpResponse> {
+    async fn read_response(&mut self, without_body: bool) -> Outcome<HttpResponse> {
         let head = loop {
             let end = self.buffered.windows(4).position(|w| w == b"\r\n\r\n");
             if let Some(end) = end {
@@ -307,15 +308,15 @@ impl Http {
 
 /// Decodes a body with chunked transfer encoding.
 fn decode_chunked(mut body: &[u8]) -> Outcome<Vec<u8>> {
-    let mut whole = Vec::new();
+    let mut decoded = Vec::new();
     loop {
-        let end = body.windows(2).position(|two| two == b"\r\n");
+        let end = body.windows(2).position(|window| window == b"\r\n");
         let (length, rest) = body.split_at(end.ok_or("no chunk")?);
         let length = usize::from_str_radix(&String::from_utf8_lossy(length), 16).map_err(text)?;
         if length == 0 {
-            return Ok(whole);
+            return Ok(decoded);
         }
-        whole.extend_from_slice(rest.get(2..2 + length).ok_or("truncated chunk")?);
+        decoded.extend_from_slice(rest.get(2..2 + length).ok_or("truncated chunk")?);
         body = rest.get(4 + length..).ok_or("chunk without a terminator")?;
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
 
 use crate::http_client::Http;
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run, stable_cluster};
 
 /// The time limit for the cluster to converge.
@@ -27,12 +27,12 @@ fn every_node_reports_cluster_status() {
             for index in 0..3 {
                 let mut http = Http::connect(&cluster, index, root.expose()).await?;
                 let response = http.request("GET", "sys/leader", "").await?.must_be(200)?;
-                let never = response.text("/active_time")? == "0001-01-01T00:00:00Z";
+                let was_never_active = response.text("/active_time")? == "0001-01-01T00:00:00Z";
                 let json = response.json();
                 ensure(
                     json["ha_enabled"] == true
                         && json["is_self"] == (index == active)
-                        && never != (index == active)
+                        && was_never_active != (index == active)
                         && json["leader_address"] == json!(leader),
                     || response.body.clone(),
                 )?;
@@ -80,7 +80,7 @@ fn every_node_reports_cluster_status() {
                     )
                 })
                 .await?;
-                metrics(&cluster, index, root.expose()).await?;
+                check_metrics(&cluster, index, root.expose()).await?;
             }
             check_permissions(&cluster, root.expose()).await?;
             check_redirects(&mut cluster, active).await
@@ -89,7 +89,7 @@ fn every_node_reports_cluster_status() {
 }
 
 /// Checks `sys/metrics` in both formats.
-async fn metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<()> {
+async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<()> {
     let mut http = Http::connect(cluster, index, root).await?;
     let text = http
         .request("GET", "sys/metrics?format=prometheus", "")
@@ -107,14 +107,14 @@ async fn metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<(
         .await?
         .must_be(200)?
         .json();
-    let named = |kind: &str, name: &str| {
+    let has_metric = |kind: &str, name: &str| {
         let all = response[kind].as_array().cloned().unwrap_or_default();
         all.iter().any(|one| one["Name"] == name)
     };
     ensure(
-        named("Counters", "tenure_requests")
-            && named("Gauges", "tenure_unsealed")
-            && named("Samples", "tenure_request_duration_seconds"),
+        has_metric("Counters", "tenure_requests")
+            && has_metric("Gauges", "tenure_unsealed")
+            && has_metric("Samples", "tenure_request_duration_seconds"),
         || response.to_string(),
     )?;
     http.request("GET", "sys/metrics?format=x", "")
@@ -129,7 +129,7 @@ async fn metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<(
 
 /// Checks that each endpoint requires a permission on its own path.
 async fn check_permissions(cluster: &ServerCluster, root: &str) -> Outcome<()> {
-    let mut rows = Rows::connect(cluster, root).await?;
+    let mut api = RoundRobinHttp::connect(cluster, root).await?;
     let paths = [
         "sys/ha-status",
         "sys/metrics",
@@ -142,19 +142,19 @@ async fn check_permissions(cluster: &ServerCluster, root: &str) -> Outcome<()> {
         let policy = format!(r#"path "{path}" {{ capabilities = ["read"] }}"#);
         let policy = json!({ "policy": policy }).to_string();
         let request_body = json!({ "policies": [&name], "ttl": "1h" }).to_string();
-        let at = format!("sys/policies/acl/{name}");
-        rows.with_token(root)
-            .check(("PUT", &at, &policy, 204, ""))
+        let policy_path = format!("sys/policies/acl/{name}");
+        api.with_token(root)
+            .check(("PUT", &policy_path, &policy, 204, ""))
             .await?;
-        let created = rows
+        let created = api
             .check(("POST", "auth/token/create", &request_body, 200, ""))
             .await?;
-        rows.with_token(&created.text("/auth/client_token")?);
+        api.with_token(&created.text("/auth/client_token")?);
         for other in paths {
             let status = if other == *path { 200 } else { 403 };
-            rows.check(("GET", other, "", status, "")).await?;
+            api.check(("GET", other, "", status, "")).await?;
         }
-        rows.check(("PUT", "sys/step-down", "", 403, "")).await?;
+        api.check(("PUT", "sys/step-down", "", 403, "")).await?;
     }
     Ok(())
 }
@@ -201,9 +201,9 @@ fn single_node_step_down_and_join_over_http() {
             };
             let first =
                 ServerCluster::start(scenario.dir(), &scenario.logs(), options.clone()).await?;
-            let at = first.node(0)?.api;
+            let first_address = first.node(0)?.api;
             let root = first.root();
-            let mut http = Http::plain(at, root.expose()).await?;
+            let mut http = Http::plain(first_address, root.expose()).await?;
             // With no other node, step-down succeeds without effect, as in Vault and OpenBao.
             http.request("PUT", "sys/step-down", "")
                 .await?
@@ -220,8 +220,9 @@ fn single_node_step_down_and_join_over_http() {
             .must_be(400)?;
 
             let dir = scenario.dir().join("late");
-            let mut late = ServerCluster::spawn(&dir, &scenario.logs(), options.clone()).await?;
-            let node = late.node_mut(0)?;
+            let mut joining_cluster =
+                ServerCluster::spawn(&dir, &scenario.logs(), options.clone()).await?;
+            let node = joining_cluster.node_mut(0)?;
             node.kill();
             // Rename the node, because its default name is that of the first node.
             node.name = "late".to_owned();
@@ -243,7 +244,8 @@ fn single_node_step_down_and_join_over_http() {
                     .must_be(status)
                     .map_err(|error| format!("{body}: {error}"))?;
             }
-            let body = json!({ "leader_api_addr": format!("http://{at}"), "retry": true });
+            let body =
+                json!({ "leader_api_addr": format!("http://{first_address}"), "retry": true });
             let joined = joining
                 .request("POST", join, &body.to_string())
                 .await?

@@ -4,7 +4,7 @@
 use serde_json::json;
 use tenure_client::Secret;
 
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run, stable_cluster, text};
 
 /// See "mounts" and "some sys paths answer at both places" in docs/semantics.md.
@@ -12,32 +12,49 @@ use crate::{ensure, run, stable_cluster, text};
 fn mounts() {
     run("http_mounts::mounts", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
-        let full = r#"{"type":"kv-v2","description":"d","local":false,"seal_wrap":false,
+        let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
+        let mount_request = r#"{"type":"kv-v2","description":"d","local":false,"seal_wrap":false,
             "config":{"default_lease_ttl":"1h","max_lease_ttl":"","force_no_cache":false}}"#;
         let mount_json = r#"{"type":"kv","description":"d","options":{"version":"2"},
             "config":{"default_lease_ttl":3600,"max_lease_ttl":0}}"#;
         let tuned = r#"{"default_lease_ttl":3600,"max_lease_ttl":2764800,"description":"d"}"#;
         // Like Vault, these endpoints return their fields both at the top level and under `data`.
-        let at = |name: &str, label: &str| {
-            format!(r#"{{"{name}":{label},"data":{{"{name}":{label}}}}}"#)
-        };
-        let both = |label: &str| format!(r#"{{"data":{label},{}"#, &label[1..]);
+        let listing_with =
+            |name: &str, json: &str| format!(r#"{{"{name}":{json},"data":{{"{name}":{json}}}}}"#);
+        let top_level_and_data = |json: &str| format!(r#"{{"data":{json},{}"#, &json[1..]);
         let token = r#"{"type":"token"}"#;
-        rows.check_all(&[
-            ("POST", "sys/mounts/a/b", full, 204, ""),
-            ("GET", "sys/mounts", "", 200, &at("a/b/", mount_json)),
+        api.check_all(&[
+            ("POST", "sys/mounts/a/b", mount_request, 204, ""),
             (
                 "GET",
                 "sys/mounts",
                 "",
                 200,
-                &at("cubbyhole/", r#"{"type":"cubbyhole"}"#),
+                &listing_with("a/b/", mount_json),
             ),
-            ("GET", "sys/mounts/a/b", "", 200, &both(mount_json)),
-            ("GET", "sys/mounts/a/b/tune", "", 200, &both(tuned)),
+            (
+                "GET",
+                "sys/mounts",
+                "",
+                200,
+                &listing_with("cubbyhole/", r#"{"type":"cubbyhole"}"#),
+            ),
+            (
+                "GET",
+                "sys/mounts/a/b",
+                "",
+                200,
+                &top_level_and_data(mount_json),
+            ),
+            (
+                "GET",
+                "sys/mounts/a/b/tune",
+                "",
+                200,
+                &top_level_and_data(tuned),
+            ),
             ("GET", "sys/mounts/a/b/", "", 200, mount_json),
-            ("GET", "sys/auth", "", 200, &at("token/", token)),
+            ("GET", "sys/auth", "", 200, &listing_with("token/", token)),
             ("GET", "sys/auth/token", "", 200, token),
             (
                 "GET",
@@ -54,9 +71,9 @@ fn mounts() {
                 r#"{"data":{"path":"a/b/","type":"kv","options":{"version":"2"}}}"#,
             ),
             ("GET", "sys/internal/ui/mounts/none/x", "", 403, ""),
-            ("POST", "sys/mounts/a/b", full, 400, ""),
-            ("POST", "sys/mounts/a/b/c", full, 400, ""),
-            ("POST", "sys/mounts/a", full, 400, ""),
+            ("POST", "sys/mounts/a/b", mount_request, 400, ""),
+            ("POST", "sys/mounts/a/b/c", mount_request, 400, ""),
+            ("POST", "sys/mounts/a", mount_request, 400, ""),
             ("POST", "sys/mounts/c", "{}", 400, ""),
             ("POST", "sys/mounts/c", r#"{"type":"nope"}"#, 400, ""),
             (
@@ -149,12 +166,14 @@ fn mounts() {
             ("POST", "sys/mounts/tune", r#"{"type":"kv"}"#, 400, ""),
         ])
         .await?;
-        let odd = r#"{"type":"kv","config":{"colour":"red"},"shape":true}"#;
-        let warned = rows.check(("POST", "sys/mounts/odd", odd, 200, "")).await?;
+        let with_unknown_fields = r#"{"type":"kv","config":{"colour":"red"},"shape":true}"#;
+        let warned = api
+            .check(("POST", "sys/mounts/odd", with_unknown_fields, 200, ""))
+            .await?;
         let message = warned.text("/warnings/0")?;
         ensure(message.contains("config.colour, shape"), || message.clone())?;
         // Upgrade kv to version 2 in place.
-        rows.check_all(&[
+        api.check_all(&[
             ("PUT", "odd/x", r#"{"k":"v"}"#, 204, ""),
             (
                 "POST",
@@ -174,17 +193,17 @@ fn mounts() {
             ("GET", "odd/data/x", "", 404, ""),
         ])
         .await?;
-        check_remount(&mut rows).await
+        check_remount(&mut api).await
     });
 }
 
 /// Vault remounts asynchronously and returns a `migration_id`. Tenure returns one too, but finishes
 /// before responding.
-async fn check_remount(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
-    rows.check(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
+async fn check_remount(api: &mut RoundRobinHttp) -> tenure_tests::server_cluster::Outcome<()> {
+    api.check(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
         .await?;
     let request_body = r#"{"from":"a/b/","to":"moved"}"#;
-    let moved = rows
+    let moved = api
         .check(("POST", "sys/remount", request_body, 200, ""))
         .await?;
     let id = moved.text("/data/migration_id")?;
@@ -194,7 +213,7 @@ async fn check_remount(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome
         r#"{{"data":{{"migration_id":"{id}","migration_info":
             {{"source_mount":"a/b/","target_mount":"moved/","status":"success"}}}}}}"#
     );
-    rows.check_all(&[
+    api.check_all(&[
         ("GET", &status, "", 200, &expected),
         ("GET", "sys/remount/status/x", "", 400, ""),
         (
@@ -238,22 +257,22 @@ fn permission_in_a_mount_allows_looking_it_up() {
         "http_mounts::permission_in_a_mount_allows",
         async |scenario| {
             let cluster = stable_cluster(scenario).await?;
-            let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
+            let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
             let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;
             let policy = json!({ "policy": policy }).to_string();
             let request_body = r#"{"policies":["team"],"ttl":"1h"}"#;
-            rows.check_all(&[
+            api.check_all(&[
                 ("POST", "sys/mounts/kv", r#"{"type":"kv-v2"}"#, 204, ""),
                 ("POST", "sys/mounts/other", r#"{"type":"generic"}"#, 204, ""),
                 ("GET", "sys/mounts/other", "", 200, r#"{"type":"generic"}"#),
                 ("PUT", "sys/policies/acl/team", &policy, 204, ""),
             ])
             .await?;
-            let created = rows
+            let created = api
                 .check(("POST", "auth/token/create", request_body, 200, ""))
                 .await?;
             let token = created.text("/auth/client_token")?;
-            rows.with_token(&token)
+            api.with_token(&token)
                 .check_all(&[
                     (
                         "GET",
@@ -281,7 +300,7 @@ fn permission_in_a_mount_allows_looking_it_up() {
                     ("GET", "kv/data/team/x", "", 200, ""),
                 ])
                 .await?;
-            let seen = rows
+            let seen = api
                 .check(("GET", "sys/internal/ui/mounts", "", 200, ""))
                 .await?
                 .json();
@@ -304,7 +323,7 @@ fn permission_in_a_mount_allows_looking_it_up() {
                     format!("{reason:?}")
                 })?;
             }
-            rows.with_token("")
+            api.with_token("")
                 .check(("GET", "sys/internal/ui/mounts", "", 403, ""))
                 .await
                 .map(drop)

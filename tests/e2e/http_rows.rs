@@ -9,16 +9,16 @@ use crate::http_client::{Http, HttpResponse};
 
 /// The method, the path under `/v1/`, the body, the expected status and the expected JSON. The
 /// response may have extra fields. An empty string skips the body check.
-pub type Row<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
+pub type RequestCase<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
 
 /// Connections to all nodes of a cluster, with one token.
-pub struct Rows {
+pub struct RoundRobinHttp {
     nodes: Vec<Http>,
     next: usize,
     token: String,
 }
 
-impl Rows {
+impl RoundRobinHttp {
     /// Connects to every node.
     pub async fn connect(cluster: &ServerCluster, token: &str) -> Outcome<Self> {
         let mut nodes = Vec::new();
@@ -50,21 +50,21 @@ impl Rows {
             token => format!("x-vault-token: {token}\r\n"),
         };
         self.next += 1;
-        let at = self.next % self.nodes.len();
-        let http = self.nodes.get_mut(at).ok_or("no node")?;
+        let node_index = self.next % self.nodes.len();
+        let http = self.nodes.get_mut(node_index).ok_or("no node")?;
         let target = format!("/v1/{path}");
         let headers = format!("{token}{content_type}");
         http.send(method, &target, &headers, body).await
     }
 
     /// Sends a request to the next node and checks the response.
-    pub async fn check(&mut self, row: Row<'_>) -> Outcome<HttpResponse> {
-        let (method, path, body, status, expected) = row;
+    pub async fn check(&mut self, case: RequestCase<'_>) -> Outcome<HttpResponse> {
+        let (method, path, body, status, expected) = case;
         let response = self.send(method, path, body).await?;
-        let at = self.next % self.nodes.len();
+        let node_index = self.next % self.nodes.len();
         let describe = || {
             format!(
-                "{method} {path} {body:.80} at node {at}: {response:?}, not {status} {expected}"
+                "{method} {path} {body:.80} at node {node_index}: {response:?}, not {status} {expected}"
             )
         };
         ensure(response.status == status, describe)?;
@@ -76,9 +76,9 @@ impl Rows {
     }
 
     /// Checks all cases in order.
-    pub async fn check_all(&mut self, rows: &[Row<'_>]) -> Outcome<()> {
-        for row in rows {
-            self.check(*row).await?;
+    pub async fn check_all(&mut self, cases: &[RequestCase<'_>]) -> Outcome<()> {
+        for case in cases {
+            self.check(*case).await?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
 
 use crate::http_client::Http;
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run, stable_cluster, text};
 
 /// See "kv v1", "envelope", "errors" and "methods" in docs/semantics.md.
@@ -13,12 +13,12 @@ use crate::{ensure, run, stable_cluster, text};
 fn kv1() {
     run("http_secrets::kv1", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
-        let none = r#"{"errors":[]}"#;
-        rows.check_all(&[
+        let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
+        let empty_errors = r#"{"errors":[]}"#;
+        api.check_all(&[
             ("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""),
-            ("GET", "kv/a", "", 404, none),
-            ("LIST", "kv/", "", 404, none),
+            ("GET", "kv/a", "", 404, empty_errors),
+            ("LIST", "kv/", "", 404, empty_errors),
             ("PUT", "kv/a", r#"{"k":"v","n":1,"o":{"x":[1,2]}}"#, 204, ""),
             (
                 "GET",
@@ -46,7 +46,7 @@ fn kv1() {
                 200,
                 r#"{"data":{"keys":["a/"]}}"#,
             ),
-            ("LIST", "kv?after=b", "", 404, none),
+            ("LIST", "kv?after=b", "", 404, empty_errors),
             ("LIST", "kv?limit=many", "", 400, ""),
             (
                 "GET",
@@ -56,7 +56,7 @@ fn kv1() {
                 r#"{"data":{"keys":["a","a/","b"]}}"#,
             ),
             ("LIST", "kv/a/", "", 200, r#"{"data":{"keys":["x"]}}"#),
-            ("LIST", "kv/none", "", 404, none),
+            ("LIST", "kv/none", "", 404, empty_errors),
             // SCAN lists recursively. As in Vault and OpenBao, an empty result is not an error.
             (
                 "SCAN",
@@ -78,7 +78,7 @@ fn kv1() {
             ("SCAN", "sys/policies/acl", "", 405, ""),
             ("GET", "kv?scan=true&list=true", "", 405, ""),
             // A directory cannot be read or written as a secret, and neither can the mount's root.
-            ("GET", "kv/a/", "", 404, none),
+            ("GET", "kv/a/", "", 404, empty_errors),
             ("PUT", "kv/a/", r#"{"k":"v"}"#, 400, ""),
             ("PUT", "kv", r#"{"k":"v"}"#, 405, ""),
             ("PATCH", "kv/a", r#"{"k":"w"}"#, 405, ""),
@@ -88,36 +88,38 @@ fn kv1() {
             ("PUT", "kv/c", r#"{"a":"#, 400, ""),
             ("PUT", "kv/c", "[1]", 400, ""),
             ("PUT", "kv/c", r#"{"a":1} x"#, 400, ""),
-            ("GET", "kv/c", "", 404, none),
+            ("GET", "kv/c", "", 404, empty_errors),
             ("DELETE", "kv/a", "", 204, ""),
             ("DELETE", "kv/a", "", 204, ""),
-            ("GET", "kv/a", "", 404, none),
+            ("GET", "kv/a", "", 404, empty_errors),
             ("LIST", "kv", "", 200, r#"{"data":{"keys":["a/","b"]}}"#),
         ])
         .await?;
         // Numbers round-trip exactly.
         let exact = r#"{"n":12345678901234567890,"f":0.10,"e":1.5e40}"#;
-        rows.check(("PUT", "kv/n", exact, 204, "")).await?;
-        let read = rows.check(("GET", "kv/n", "", 200, "")).await?;
+        api.check(("PUT", "kv/n", exact, 204, "")).await?;
+        let read = api.check(("GET", "kv/n", "", 200, "")).await?;
         ensure(read.body.contains(exact), || read.body.clone())?;
         let large = format!(r#"{{"a":"{}"}}"#, "b".repeat(900 << 10));
-        rows.check(("PUT", "kv/large", &large, 204, "")).await?;
-        let read = rows.check(("GET", "kv/large", "", 200, "")).await?;
-        ensure(read.body.contains(&large), || "the secret was truncated".to_owned())?;
+        api.check(("PUT", "kv/large", &large, 204, "")).await?;
+        let read = api.check(("GET", "kv/large", "", 200, "")).await?;
+        ensure(read.body.contains(&large), || {
+            "the secret was truncated".to_owned()
+        })?;
         let larger = format!(r#"{{"a":"{}"}}"#, "b".repeat(1100 << 10));
-        rows.check(("PUT", "kv/large", &larger, 413, "")).await?;
-        check_json_bombs(&mut rows).await
+        api.check(("PUT", "kv/large", &larger, 413, "")).await?;
+        check_json_bombs(&mut api).await
     });
 }
 
 /// Checks that small bodies that would expand in memory are rejected.
-async fn check_json_bombs(rows: &mut Rows) -> Outcome<()> {
+async fn check_json_bombs(api: &mut RoundRobinHttp) -> Outcome<()> {
     let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(50_000), "]".repeat(50_000));
     let wide = format!(r#"{{"a":[{}]}}"#, vec!["[]"; 100_000].join(","));
     for body in [deep, wide] {
-        rows.check(("PUT", "kv/bomb", &body, 400, "")).await?;
+        api.check(("PUT", "kv/bomb", &body, 400, "")).await?;
     }
-    rows.check(("GET", "kv/bomb", "", 404, "")).await.map(drop)
+    api.check(("GET", "kv/bomb", "", 404, "")).await.map(drop)
 }
 
 /// See "kv v2" in docs/semantics.md.
@@ -126,10 +128,10 @@ fn kv2() {
     run("http_secrets::kv2", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.root();
-        let mut rows = Rows::connect(&cluster, root.expose()).await?;
+        let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
         let v2 = r#"{"type":"kv","options":{"version":"2"}}"#;
         let deleted = r#"{"data":{"data":null,"metadata":{"version":2,"destroyed":false}}}"#;
-        rows.check_all(&[
+        api.check_all(&[
             ("POST", "sys/mounts/kv", v2, 204, ""),
             (
                 "GET",
@@ -262,7 +264,7 @@ fn kv2() {
             ("PUT", "kv/a", r#"{"k":"v"}"#, 404, r#"{"data":null}"#),
         ])
         .await?;
-        let response = rows.check(("GET", "kv/a", "", 404, "")).await?;
+        let response = api.check(("GET", "kv/a", "", 404, "")).await?;
         ensure(response.text("/warnings/0")?.contains("data/"), || {
             response.body.clone()
         })?;
@@ -293,13 +295,13 @@ fn cubbyholes_and_unmounted_paths() {
     run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.root();
-        let mut rows = Rows::connect(&cluster, root.expose()).await?;
+        let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
         let request_body = r#"{"policies":["default"],"ttl":"1h"}"#;
-        let created = rows
+        let created = api
             .check(("POST", "auth/token/create", request_body, 200, ""))
             .await?;
-        let (token, none) = (created.text("/auth/client_token")?, r#"{"errors":[]}"#);
-        rows.with_token(&token)
+        let (token, empty_errors) = (created.text("/auth/client_token")?, r#"{"errors":[]}"#);
+        api.with_token(&token)
             .check_all(&[
                 ("PUT", "cubbyhole/a/b", r#"{"k":"v"}"#, 204, ""),
                 (
@@ -320,15 +322,15 @@ fn cubbyholes_and_unmounted_paths() {
                 ("PUT", "cubbyhole/a/b", r#"{"c":"w"}"#, 204, ""),
                 ("GET", "cubbyhole/a/b", "", 200, r#"{"data":{"c":"w"}}"#),
                 ("PUT", "cubbyhole/a/b", "{}", 400, ""),
-                ("LIST", "cubbyhole/none", "", 404, none),
+                ("LIST", "cubbyhole/none", "", 404, empty_errors),
                 ("GET", "kv/a", "", 403, ""),
                 ("PUT", "kv/a", r#"{"a":"#, 403, ""),
                 ("GET", "sys/nothing", "", 403, ""),
             ])
             .await?;
-        rows.with_token(root.expose())
+        api.with_token(root.expose())
             .check_all(&[
-                ("GET", "cubbyhole/a/b", "", 404, none),
+                ("GET", "cubbyhole/a/b", "", 404, empty_errors),
                 ("GET", "kv/a", "", 404, ""),
                 ("PUT", "kv/a", r#"{"k":"v"}"#, 404, ""),
                 ("LIST", "kv", "", 404, ""),
@@ -345,7 +347,7 @@ fn cubbyholes_and_unmounted_paths() {
                 ),
             ])
             .await?;
-        let response = rows.check(("GET", "kv/a", "", 404, "")).await?;
+        let response = api.check(("GET", "kv/a", "", 404, "")).await?;
         ensure(
             response
                 .text("/errors/0")?
@@ -358,9 +360,9 @@ fn cubbyholes_and_unmounted_paths() {
             ("PUT", "cubbyhole/a", r#"{"k":"v"}"#, 403, ""),
             ("LIST", "cubbyhole", "", 403, ""),
         ] {
-            rows.with_token("").check(row).await?;
+            api.with_token("").check(row).await?;
         }
-        rows.with_token(&token)
+        api.with_token(&token)
             .check_all(&[
                 ("POST", "auth/token/revoke-self", "", 204, ""),
                 ("GET", "cubbyhole/a/b", "", 403, ""),
@@ -379,50 +381,50 @@ fn list_consumes_one_use_and_reads_one_state() {
             let cluster =
                 crate::start(scenario, ServerOptions::new(3)?.with_stable_leader()).await?;
             let root = cluster.root();
-            let mut rows = Rows::connect(&cluster, root.expose()).await?;
-            rows.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
+            let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
+            api.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
                 .await?;
             // More names than fit on one page.
-            let names = 1_203;
-            for index in 0..names {
+            let name_count = 1_203;
+            for index in 0..name_count {
                 let path = format!("kv/n{index:04}");
-                rows.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
+                api.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
             }
             let reader = r#"path "kv/*" { capabilities = ["list"] }
             path "sys/leases/count" { capabilities = ["read", "sudo"] }
             path "sys/leases/lookup/*" { capabilities = ["list", "sudo"] }"#;
             let policy = json!({ "policy": reader }).to_string();
-            rows.check(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
+            api.check(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
                 .await?;
             let request_body = r#"{"policies":["lister"],"num_uses":3}"#;
-            let created = rows
+            let created = api
                 .check(("POST", "auth/token/create", request_body, 200, ""))
                 .await?;
-            rows.with_token(&created.text("/auth/client_token")?);
+            api.with_token(&created.text("/auth/client_token")?);
             for _ in 0..3 {
-                let listed = rows.check(("LIST", "kv", "", 200, "")).await?.json();
+                let listed = api.check(("LIST", "kv", "", 200, "")).await?.json();
                 let keys = listed["data"]["keys"]
                     .as_array()
                     .cloned()
                     .unwrap_or_default();
-                ensure(keys.len() == names, || format!("{} names", keys.len()))?;
+                ensure(keys.len() == name_count, || format!("{} names", keys.len()))?;
                 let sorted = keys.is_sorted_by_key(|key| key.as_str().map(str::to_owned));
                 ensure(sorted, || "not sorted".to_owned())?;
             }
-            rows.check(("LIST", "kv", "", 403, "")).await?;
-            check_pagination(rows.with_token(root.expose()), names).await?;
-            check_list_consistency(&cluster, &mut rows, root.expose()).await
+            api.check(("LIST", "kv", "", 403, "")).await?;
+            check_pagination(api.with_token(root.expose()), name_count).await?;
+            check_list_consistency(&cluster, &mut api, root.expose()).await
         },
     );
 }
 
 /// Checks that paging with `after` returns every name once, in order.
-async fn check_pagination(rows: &mut Rows, names: usize) -> Outcome<()> {
+async fn check_pagination(api: &mut RoundRobinHttp, name_count: usize) -> Outcome<()> {
     let (mut seen, limit) = (Vec::new(), 500);
     loop {
         let after = seen.last().cloned().unwrap_or_default();
         let path = format!("kv?after={after}&limit={limit}");
-        let part = rows.check(("LIST", &path, "", 200, "")).await?.json();
+        let part = api.check(("LIST", &path, "", 200, "")).await?.json();
         let keys = part["data"]["keys"].as_array().cloned().unwrap_or_default();
         let keys = keys
             .iter()
@@ -433,7 +435,7 @@ async fn check_pagination(rows: &mut Rows, names: usize) -> Outcome<()> {
             break;
         }
     }
-    let expected = (0..names).map(|index| format!("n{index:04}"));
+    let expected = (0..name_count).map(|index| format!("n{index:04}"));
     ensure(seen.into_iter().eq(expected), || {
         "not all names, in order".into()
     })
@@ -443,7 +445,7 @@ async fn check_pagination(rows: &mut Rows, names: usize) -> Outcome<()> {
 /// two of them.
 async fn check_list_consistency(
     cluster: &tenure_tests::server_cluster::ServerCluster,
-    rows: &mut Rows,
+    api: &mut RoundRobinHttp,
     root: &str,
 ) -> Outcome<()> {
     let mut writer = Http::connect(cluster, 0, root).await?;
@@ -457,19 +459,21 @@ async fn check_list_consistency(
         }
         Ok::<(), String>(())
     };
-    rows.with_token(root)
+    api.with_token(root)
         .check(("PUT", "kv/moving0", r#"{"k":"v"}"#, 204, ""))
         .await?;
     let listing = async {
         for _ in 0..20 {
-            let listed = rows.check(("LIST", "kv", "", 200, "")).await?.json();
+            let listed = api.check(("LIST", "kv", "", 200, "")).await?.json();
             let keys = listed["data"]["keys"]
                 .as_array()
                 .cloned()
                 .unwrap_or_default();
             let moving = |key: &&Value| key.as_str().is_some_and(|key| key.starts_with("moving"));
             let found = keys.iter().filter(moving).count();
-            ensure(found == 1 || found == 2, || format!("one list contained {found} of the writer's keys"))?;
+            ensure(found == 1 || found == 2, || {
+                format!("one list contained {found} of the writer's keys")
+            })?;
         }
         Ok::<(), String>(())
     };

@@ -5,19 +5,19 @@ use serde_json::json;
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
 
 use crate::http_client::Http;
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run};
 
 /// Method, path, body, expected status and expected phrase.
 type ErrorCase<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
 
-async fn check_errors(rows: &mut Rows, cases: &[ErrorCase<'_>]) -> Outcome<()> {
+async fn check_errors(api: &mut RoundRobinHttp, cases: &[ErrorCase<'_>]) -> Outcome<()> {
     for (method, path, body, status, phrase) in cases {
-        let response = rows.check((method, path, body, *status, "")).await?;
+        let response = api.check((method, path, body, *status, "")).await?;
         let json = response.json();
         let found = ["/errors/0", "/warnings/0"]
             .into_iter()
-            .filter_map(|at| json.pointer(at).and_then(|text| text.as_str()))
+            .filter_map(|pointer| json.pointer(pointer).and_then(|text| text.as_str()))
             .any(|text| text.starts_with(phrase));
         ensure(found, || {
             format!("{method} {path}: no {phrase:?} in {}", response.body)
@@ -30,16 +30,16 @@ async fn check_errors(rows: &mut Rows, cases: &[ErrorCase<'_>]) -> Outcome<()> {
 fn errors_start_with_vaults_phrases() {
     run("http_words::errors_start_with_vaults", async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(3)?.with_stable_leader()).await?;
-        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
+        let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         for (path, kind) in [("sys/mounts/one", "kv"), ("sys/mounts/deep/two", "kv-v2")] {
             let body = json!({ "type": kind }).to_string();
-            rows.check(("POST", path, &body, 204, "")).await?;
+            api.check(("POST", path, &body, 204, "")).await?;
         }
         let config = r#"{"cas_required":true}"#;
-        rows.check(("POST", "deep/two/config", config, 204, ""))
+        api.check(("POST", "deep/two/config", config, 204, ""))
             .await?;
         let request_body = r#"{"renewable":false,"ttl":"1h","policies":["default"]}"#;
-        let created = rows
+        let created = api
             .check(("POST", "auth/token/create", request_body, 200, ""))
             .await?;
         let token = created.text("/auth/client_token")?;
@@ -49,9 +49,9 @@ fn errors_start_with_vaults_phrases() {
         let lease = format!(r#"{{"lease_id":"auth/token/create/{unknown_id}"}}"#);
         let unknown = r#"{"token":"hvs.AAAAAAAAAAAAAAAAAAAAAAAA"}"#;
         let kv = r#"{"type":"kv"}"#;
-        let wrong = "Invalid path for a versioned K/V secrets engine";
+        let invalid_kv_path = "Invalid path for a versioned K/V secrets engine";
         check_errors(
-            &mut rows,
+            &mut api,
             &[
                 (
                     "POST",
@@ -97,7 +97,7 @@ fn errors_start_with_vaults_phrases() {
                     404,
                     "no handler for route",
                 ),
-                ("GET", "deep/two/a", "", 404, wrong),
+                ("GET", "deep/two/a", "", 404, invalid_kv_path),
                 (
                     "POST",
                     "deep/two/data/a",
@@ -150,7 +150,7 @@ fn errors_start_with_vaults_phrases() {
         .await?;
         // An unauthorized caller gets the generic denial followed by the missing permission,
         // whether or not the path exists.
-        rows.with_token(&token);
+        api.with_token(&token);
         for (method, path, body, permission) in [
             ("GET", "sys/mounts/nope", "", "read on sys/mounts/nope"),
             ("GET", "sys/mounts/one", "", "read on sys/mounts/one"),
@@ -164,7 +164,7 @@ fn errors_start_with_vaults_phrases() {
         ] {
             let permission = format!("permission denied: {permission}");
             let expected = json!({ "errors": ["permission denied", permission] }).to_string();
-            rows.check((method, path, body, 403, &expected)).await?;
+            api.check((method, path, body, 403, &expected)).await?;
         }
         Ok(())
     });

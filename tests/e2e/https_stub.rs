@@ -27,13 +27,13 @@ pub struct HttpsStub {
 impl HttpsStub {
     /// Listens on a loopback address, with a certificate from `ca`.
     pub async fn start(
-        authority: &TestCa,
+        ca: &TestCa,
         dir: &Path,
         handler: impl Fn(&str, &str) -> (&'static str, Value) + Send + Sync + 'static,
     ) -> Outcome<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(text)?;
         let address = listener.local_addr().map_err(text)?;
-        let (certificate, key) = authority.server(dir, address.ip())?;
+        let (certificate, key) = ca.issue_server_certificate(dir, address.ip())?;
         let chain = CertificateDer::pem_file_iter(certificate).map_err(text)?;
         let chain = chain.collect::<Result<Vec<_>, _>>().map_err(text)?;
         let key = PrivateKeyDer::from_pem_file(key).map_err(text)?;
@@ -46,23 +46,23 @@ impl HttpsStub {
             .map_err(text)?;
         let (tls, handler) = (TlsAcceptor::from(Arc::new(config)), Arc::new(handler));
         let unavailable = Arc::new(AtomicBool::default());
-        let hangs_up = Arc::clone(&unavailable);
+        let is_unavailable = Arc::clone(&unavailable);
         let barrier = Arc::new(Mutex::new(Arc::new(Barrier::new(1))));
         let shared_barrier = Arc::clone(&barrier);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                if hangs_up.load(Ordering::Relaxed) {
+                if is_unavailable.load(Ordering::Relaxed) {
                     continue;
                 }
                 let (tls, handler) = (tls.clone(), Arc::clone(&handler));
-                let all = Arc::clone(
+                let batch_barrier = Arc::clone(
                     &shared_barrier
                         .lock()
                         .unwrap_or_else(PoisonError::into_inner),
                 );
                 tokio::spawn(async move {
                     let mut stream = tls.accept(stream).await.map_err(text)?;
-                    all.wait().await;
+                    batch_barrier.wait().await;
                     let handler = |head: &str, body: &str| {
                         let (status, body) = handler(head, body);
                         Ok((status, body.to_string()))

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use crate::{create_token, ensure, raw, run, seconds, start, text, token_request};
 
-const TOKENS: &str = "/tenure.v1.TokenService/";
+const TOKEN_SERVICE: &str = "/tenure.v1.TokenService/";
 
 /// Methods for which an empty message is valid. Some would change or stop the node if called. An
 /// unsealed node accepts any `Unseal` request and does nothing.
@@ -71,10 +71,10 @@ fn bad_input_changes_nothing() {
         let active = cluster.wait_active().await?;
         let (valid_token, accessor) =
             create_token(&cluster.client()?, token_request("kept")).await?;
-        let before = tokens(&cluster).await?;
+        let before = list_accessors(&cluster).await?;
         let mut failures = Failures::default();
         for index in [active, standby] {
-            malformed(&cluster, index, &mut failures).await?;
+            check_malformed_messages(&cluster, index, &mut failures).await?;
             check_create_token_fields(&cluster, index, &mut failures).await?;
             check_lease_fields(&cluster, index, &mut failures).await?;
             check_invalid_identifiers(&cluster, index, &valid_token, &accessor, &mut failures)
@@ -82,7 +82,7 @@ fn bad_input_changes_nothing() {
             check_invalid_tokens(&cluster, index, &mut failures).await?;
         }
         failures.ensure_empty()?;
-        let after = tokens(&cluster).await?;
+        let after = list_accessors(&cluster).await?;
         ensure(before == after, || {
             format!("{} tokens became {}", before.len(), after.len())
         })?;
@@ -98,7 +98,7 @@ fn bad_input_changes_nothing() {
     });
 }
 
-async fn tokens(cluster: &ServerCluster) -> Outcome<Vec<String>> {
+async fn list_accessors(cluster: &ServerCluster) -> Outcome<Vec<String>> {
     let rows = cluster
         .client()?
         .list_accessors(1000, "")
@@ -158,7 +158,11 @@ fn check_rejected(label: &str, result: Result<impl Sized, Status>) -> Outcome<Co
 }
 
 /// Sends undecodable messages, oversized messages and calls to unknown methods.
-async fn malformed(cluster: &ServerCluster, index: usize, failures: &mut Failures) -> Outcome<()> {
+async fn check_malformed_messages(
+    cluster: &ServerCluster,
+    index: usize,
+    failures: &mut Failures,
+) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     for path in raw::methods() {
@@ -455,7 +459,7 @@ async fn check_create_token_fields(
         (
             "many policies",
             CreateTokenRequest {
-                policies: numbered(10_000),
+                policies: numbered_policies(10_000),
                 ..valid()
             },
         ),
@@ -552,7 +556,7 @@ async fn check_create_token_fields(
         ),
     ];
     for (label, request) in bad {
-        let path = format!("{TOKENS}CreateToken");
+        let path = format!("{TOKEN_SERVICE}CreateToken");
         let result = raw::call(
             &channel,
             &path,
@@ -570,7 +574,7 @@ async fn check_create_token_fields(
     Ok(())
 }
 
-fn numbered(count: usize) -> Vec<String> {
+fn numbered_policies(count: usize) -> Vec<String> {
     (0..count)
         .map(|number| format!("policy-{number}"))
         .collect()
@@ -602,12 +606,12 @@ async fn check_invalid_identifiers(
             "RenewAccessor",
             "RevokeOrphan",
         ] {
-            let result = call(format!("{TOKENS}{name}"), bytes.clone()).await;
+            let result = call(format!("{TOKEN_SERVICE}{name}"), bytes.clone()).await;
             failures.record(check_rejected(&format!("{name}: {label}"), result));
         }
         // Revoking an unknown token succeeds, but a malformed one may be rejected.
         for name in ["RevokeToken", "RevokeAccessor"] {
-            if let Err(status) = call(format!("{TOKENS}{name}"), bytes.clone()).await {
+            if let Err(status) = call(format!("{TOKEN_SERVICE}{name}"), bytes.clone()).await {
                 failures.record(check_rejected(
                     &format!("{name}: {label}"),
                     Err::<(), _>(status),
@@ -620,7 +624,11 @@ async fn check_invalid_identifiers(
             ..Default::default()
         };
         if !token.is_empty() {
-            let result = call(format!("{TOKENS}ListAccessors"), page.encode_to_vec()).await;
+            let result = call(
+                format!("{TOKEN_SERVICE}ListAccessors"),
+                page.encode_to_vec(),
+            )
+            .await;
             failures.record(check_rejected(
                 &format!("ListAccessors: page {label}"),
                 result,
@@ -660,7 +668,7 @@ async fn check_invalid_identifiers(
                 token: text.to_owned(),
                 increment: seconds(increment),
             };
-            let result = call(format!("{TOKENS}{name}"), message.encode_to_vec()).await;
+            let result = call(format!("{TOKEN_SERVICE}{name}"), message.encode_to_vec()).await;
             failures.record(check_rejected(
                 &format!("{name}: {label} increment"),
                 result,
@@ -705,7 +713,7 @@ async fn check_invalid_tokens(
     let mut first: Option<(Code, String, String)> = None;
     let long = "t".repeat(5_000);
     let root = cluster.root();
-    let nearly = &root.expose()[..root.expose().len() - 1];
+    let truncated_token = &root.expose()[..root.expose().len() - 1];
     let upper = root.expose().to_uppercase();
     let spaced = format!("  {}x", root.expose());
     for token in [
@@ -715,13 +723,19 @@ async fn check_invalid_tokens(
         Some("x"),
         Some(long.as_str()),
         Some("hvs."),
-        Some(nearly),
+        Some(truncated_token),
         Some(upper.as_str()),
         Some(spaced.as_str()),
         Some("hvb.AAAA"),
     ] {
         for name in ["LookupSelf", "CreateToken", "RevokeSelf"] {
-            let result = raw::call(&channel, &format!("{TOKENS}{name}"), Vec::new(), token).await;
+            let result = raw::call(
+                &channel,
+                &format!("{TOKEN_SERVICE}{name}"),
+                Vec::new(),
+                token,
+            )
+            .await;
             let status = result
                 .err()
                 .ok_or_else(|| format!("{name} with a bad token"))?;

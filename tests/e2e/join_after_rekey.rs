@@ -5,7 +5,7 @@ use std::time::Duration;
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
 use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
 
-use crate::backup::fill;
+use crate::backup::write_large_secrets;
 use crate::{ensure, run, start, text};
 
 #[test]
@@ -14,7 +14,7 @@ fn the_current_shares_unseal_a_joining_node_at_the_first_attempt() {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
         // Enough data that the two keyrings do not arrive in one batch.
-        fill(&root, 32).await?;
+        write_large_secrets(&root, 32).await?;
         let plan = StartRekeyRequest {
             shares: 2,
             threshold: 2,

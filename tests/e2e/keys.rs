@@ -10,7 +10,9 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::http_client::Http;
-use crate::{ALL, create_token, ensure, others, run, start, text, three_nodes, token_request};
+use crate::{
+    ALL_NODES, create_token, ensure, other_nodes_of, run, start, text, three_nodes, token_request,
+};
 
 /// The timeout for operations on a cluster under load.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(40);
@@ -40,7 +42,9 @@ pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) ->
         let result = client.update_rekey(root, &nonce, share).await;
         let result = result.map_err(text)?;
         if result.complete {
-            ensure(!result.in_doubt, || "the outcome of the rekey is unknown".into())?;
+            ensure(!result.in_doubt, || {
+                "the outcome of the rekey is unknown".into()
+            })?;
             return Ok(Keys {
                 shares: result.shares,
                 threshold: threshold as usize,
@@ -51,7 +55,7 @@ pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) ->
     Err("a quorum of shares did not complete the rekey".into())
 }
 
-async fn term(client: &Client) -> Outcome<u32> {
+async fn key_term(client: &Client) -> Outcome<u32> {
     Ok(client.key_status().await.map_err(text)?.term)
 }
 
@@ -66,18 +70,18 @@ fn standbys_follow_rotations_and_rekeys() {
         "keys::standbys_follow_rotations_and_rekeys",
         async |scenario| {
             let mut cluster = three_nodes(scenario).await?;
-            let traffic = Traffic::start(&cluster, &ALL, 4)?;
+            let traffic = Traffic::start(&cluster, &ALL_NODES, 4)?;
             traffic.wait_acked(50).await?;
             let active = cluster.wait_active().await?;
-            let [paused, killed] = others(active);
+            let [paused, killed] = other_nodes_of(active);
             let client = cluster.client_for_nodes(&[active, killed])?;
             let (before, _) = create_token(&client, token_request("before")).await?;
             client.rotate().await.map_err(text)?;
             traffic.wait_acked(50).await?;
-            for index in ALL {
+            for index in ALL_NODES {
                 cluster.node(index)?.ensure_accepts(&before).await?;
             }
-            ensure(term(&client).await? == 2, || "not term 2".into())?;
+            ensure(key_term(&client).await? == 2, || "not term 2".into())?;
 
             cluster.node_mut(paused)?.process()?.pause();
             client.rotate().await.map_err(text)?;
@@ -85,9 +89,9 @@ fn standbys_follow_rotations_and_rekeys() {
             let old = cluster.keys()?.clone();
             let new = rekey(&client, &old, 4, 2).await?;
             cluster.keys = Some(new.clone());
-            let (since, _) = create_token(&client, token_request("since")).await?;
+            let (after_rekey, _) = create_token(&client, token_request("since")).await?;
             cluster.node_mut(paused)?.process()?.resume();
-            cluster.node(paused)?.ensure_accepts(&since).await?;
+            cluster.node(paused)?.ensure_accepts(&after_rekey).await?;
             cluster.node(paused)?.ensure_accepts(&before).await?;
             scenario.log("the paused node followed the key changes");
 
@@ -98,8 +102,8 @@ fn standbys_follow_rotations_and_rekeys() {
             cluster.restart(killed).await?;
             check_old_shares_are_rejected(&cluster, killed, &old).await?;
             cluster.node(killed)?.unseal(new.quorum()).await?;
-            for index in ALL {
-                for token in [&before, &since, &last] {
+            for index in ALL_NODES {
+                for token in [&before, &after_rekey, &last] {
                     cluster.node(index)?.ensure_accepts(token).await?;
                 }
                 let status = cluster.node(index)?.status().await.map_err(text)?;
@@ -107,9 +111,11 @@ fn standbys_follow_rotations_and_rekeys() {
                     format!("{status:?}")
                 })?;
             }
-            ensure(term(&cluster.client()?).await? == 5, || "not term 5".into())?;
+            ensure(key_term(&cluster.client()?).await? == 5, || {
+                "not term 5".into()
+            })?;
             let ledger = traffic.finish().await?;
-            ledger.verify(&cluster, &ALL).await
+            ledger.verify(&cluster, &ALL_NODES).await
         },
     );
 }
@@ -159,10 +165,10 @@ fn only_new_shares_unseal_after_a_restart() {
         for node in &mut cluster.nodes {
             node.kill();
         }
-        for index in ALL {
+        for index in ALL_NODES {
             cluster.restart(index).await?;
         }
-        for index in ALL {
+        for index in ALL_NODES {
             check_old_shares_are_rejected(&cluster, index, &old).await?;
             let mixed = [&old.shares[..1], &new.shares[1..3]].concat();
             // Without a Raft quorum, a node cannot tell an old share from one that is newer than
@@ -212,7 +218,9 @@ fn rekey_survives_an_immediate_crash() {
                 };
                 let again = client.update_rekey(target, &started.nonce, last).await;
                 let again = again.map_err(text)?;
-                ensure(again.shares == last_update.shares, || "the repeated call returned different shares".into())?;
+                ensure(again.shares == last_update.shares, || {
+                    "the repeated call returned different shares".into()
+                })?;
                 let other = client.update_rekey(target, &started.nonce, first).await;
                 ensure_code("another share", other, Code::FailedPrecondition)?;
             }
@@ -305,12 +313,12 @@ fn new_shares_take_effect_once_verified() {
         cluster.restart(0).await?;
         cluster.unseal(0).await?;
         let client = cluster.client()?;
-        let gone = client
+        let lost_attempt = client
             .verify_rekey(target, &reset.nonce, &new.shares[0])
             .await;
         ensure_code(
             "the attempt from before the restart",
-            gone,
+            lost_attempt,
             Code::FailedPrecondition,
         )?;
 
@@ -344,7 +352,7 @@ fn new_shares_take_effect_once_verified() {
 }
 
 /// Decodes a root token with its one-time password.
-fn decode(encoded: &str, otp: &str) -> Outcome<Secret> {
+fn decode_root_token(encoded: &str, otp: &str) -> Outcome<Secret> {
     let bytes = STANDARD_NO_PAD.decode(encoded).map_err(text)?;
     let token = bytes.iter().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();
     Ok(Secret::new(String::from_utf8(token).map_err(text)?))
@@ -364,7 +372,11 @@ fn root_token_is_generated_through_a_standby() {
         let started = client.start_generate_root("").await.map_err(text)?;
         let status = started.status.ok_or("no status")?;
         let again = client.start_generate_root("").await;
-        ensure_code("a second concurrent attempt", again, Code::FailedPrecondition)?;
+        ensure_code(
+            "a second concurrent attempt",
+            again,
+            Code::FailedPrecondition,
+        )?;
         let actual = client.generate_root_status().await.map_err(text)?;
         ensure(actual.nonce == status.nonce && actual.required == 3, || {
             format!("{actual:?}")
@@ -377,14 +389,21 @@ fn root_token_is_generated_through_a_standby() {
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active_except(&[active]).await?;
-        let client = cluster.client_for_nodes(&[others(active)[0], others(active)[1]])?;
-        let gone = client
+        let client =
+            cluster.client_for_nodes(&[other_nodes_of(active)[0], other_nodes_of(active)[1]])?;
+        let lost_attempt = client
             .update_generate_root(&status.nonce, &keys.shares[1])
             .await;
-        ensure_code("the killed node's attempt", gone, Code::FailedPrecondition)?;
+        ensure_code(
+            "the killed node's attempt",
+            lost_attempt,
+            Code::FailedPrecondition,
+        )?;
         scenario.log("the attempt was lost with its node");
 
-        let standby = others(active).into_iter().find(|index| *index != next);
+        let standby = other_nodes_of(active)
+            .into_iter()
+            .find(|index| *index != next);
         let client = cluster.root_at(standby.ok_or("no standby")?)?;
         let started = wait_until("an attempt begins", SLOW_TIMEOUT, async || {
             client.start_generate_root("").await
@@ -403,18 +422,20 @@ fn root_token_is_generated_through_a_standby() {
         let last_update = last_update
             .filter(|response| response.complete)
             .ok_or("not complete")?;
-        let token = decode(&last_update.encoded_token, &started.otp)?;
-        for index in others(active) {
+        let token = decode_root_token(&last_update.encoded_token, &started.otp)?;
+        for index in other_nodes_of(active) {
             cluster.node(index)?.ensure_accepts(&token).await?;
         }
         let root = cluster.node(next)?.client_with_token(&token);
-        let own = root.lookup_self().await.map_err(text)?;
+        let token_info = root.lookup_self().await.map_err(text)?;
         ensure(
-            own.path == "auth/token/root" && own.expire_time.is_none() && own.policies == ["root"],
-            || format!("{own:?}"),
+            token_info.path == "auth/token/root"
+                && token_info.expire_time.is_none()
+                && token_info.policies == ["root"],
+            || format!("{token_info:?}"),
         )?;
         root.revoke_self().await.map_err(text)?;
-        for index in others(active) {
+        for index in other_nodes_of(active) {
             cluster.node(index)?.ensure_rejects(&token).await?;
         }
         Ok(())
@@ -424,18 +445,18 @@ fn root_token_is_generated_through_a_standby() {
 /// During verification, unauthenticated clients see neither nonce and cannot restart or cancel it.
 /// An authorized token can cancel without a nonce.
 async fn check_verification_is_protected(
-    anyone: &Client,
+    anonymous: &Client,
     root: &Client,
     keys: &Keys,
     nonce: &str,
 ) -> Outcome<()> {
     let target = RekeyTarget::Root;
     for share in keys.quorum() {
-        let submitted = anyone.update_rekey(target, nonce, share).await;
+        let submitted = anonymous.update_rekey(target, nonce, share).await;
         submitted.map_err(text)?;
     }
-    let status = anyone.rekey_status(target).await.map_err(text)?;
-    let verification = anyone.rekey_verification(target).await.map_err(text)?;
+    let status = anonymous.rekey_status(target).await.map_err(text)?;
+    let verification = anonymous.rekey_verification(target).await.map_err(text)?;
     ensure(
         status.started && verification.started && verification.shares == 1,
         || format!("{status:?} {verification:?}"),
@@ -446,12 +467,12 @@ async fn check_verification_is_protected(
     })?;
     ensure_code(
         "restarting another client's verification",
-        anyone.reset_rekey_verification(target, "").await,
+        anonymous.reset_rekey_verification(target, "").await,
         Code::InvalidArgument,
     )?;
     ensure_code(
         "cancelling another client's rekey",
-        anyone.cancel_rekey(target, "").await,
+        anonymous.cancel_rekey(target, "").await,
         Code::InvalidArgument,
     )?;
     root.cancel_rekey(target, "").await.map_err(text)
@@ -464,7 +485,7 @@ fn barrier_key_rotates_automatically() {
         "keys::barrier_key_rotates_automatically",
         async |scenario| {
             let options = ServerOptions {
-                clocks: true,
+                adjustable_clocks: true,
                 ..ServerOptions::new(3)?
             };
             let mut cluster = start(scenario, options).await?;
@@ -498,18 +519,18 @@ fn barrier_key_rotates_automatically() {
                 let hours = 25 * (i64::from(expected) - 1);
                 cluster.simulate_outage(hours * 3_600_000).await?;
                 wait_until("the key is rotated", SLOW_TIMEOUT, async || {
-                    let term = term(&client).await?;
+                    let term = key_term(&client).await?;
                     ensure(term == expected, || format!("term {term}"))
                 })
                 .await?;
-                for index in ALL {
+                for index in ALL_NODES {
                     cluster.node(index)?.ensure_accepts(&root).await?;
                 }
                 // The next active node continues the schedule.
                 client.step_down().await.map_err(text)?;
                 cluster.wait_active().await?;
             }
-            ensure(term(&client).await? == 3, || "not term 3".into())
+            ensure(key_term(&client).await? == 3, || "not term 3".into())
         },
     );
 }
@@ -519,37 +540,42 @@ fn barrier_key_rotates_automatically() {
 #[test]
 fn unauthenticated_endpoints_follow_the_listener_setting() {
     run("keys::unauthenticated_endpoints", async |scenario| {
-        let closed = start(scenario, ServerOptions::new(1)?).await?;
-        let anyone = closed.node(0)?.client();
+        let default_cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let anonymous = default_cluster.node(0)?.client();
         ensure_code(
             "rekey",
-            anyone.start_rekey(rekey_request(1, 1, false)).await,
+            anonymous.start_rekey(rekey_request(1, 1, false)).await,
             Code::Unauthenticated,
         )?;
         ensure_code(
             "root",
-            anyone.start_generate_root("").await,
+            anonymous.start_generate_root("").await,
             Code::Unauthenticated,
         )?;
-        ensure_code("rotate", anyone.rotate().await, Code::Unauthenticated)?;
-        let (weak, _) = create_token(&closed.client()?, token_request("weak")).await?;
-        let weak = closed.node(0)?.client_with_token(&weak);
+        ensure_code("rotate", anonymous.rotate().await, Code::Unauthenticated)?;
+        let (unprivileged, _) =
+            create_token(&default_cluster.client()?, token_request("weak")).await?;
+        let unprivileged = default_cluster.node(0)?.client_with_token(&unprivileged);
         ensure_code(
             "rekey",
-            weak.start_rekey(rekey_request(1, 1, false)).await,
+            unprivileged.start_rekey(rekey_request(1, 1, false)).await,
             Code::PermissionDenied,
         )?;
         ensure_code(
             "root",
-            weak.start_generate_root("").await,
+            unprivileged.start_generate_root("").await,
             Code::PermissionDenied,
         )?;
-        ensure_code("rotate", weak.rotate().await, Code::PermissionDenied)?;
-        let mut http = Http::connect(&closed, 0, "").await?;
+        ensure_code(
+            "rotate",
+            unprivileged.rotate().await,
+            Code::PermissionDenied,
+        )?;
+        let mut http = Http::connect(&default_cluster, 0, "").await?;
         for path in ["sys/rekey/init", "sys/generate-root/attempt", "sys/rotate"] {
             http.request("PUT", path, "{}").await?.must_be(403)?;
         }
-        drop(closed);
+        drop(default_cluster);
 
         let mut options = ServerOptions::new(1)?;
         options.listener = "  disable_unauthed_rekey_endpoints = false\n  \
@@ -557,55 +583,61 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
             .to_owned();
         let dir = scenario.dir().join("open");
         std::fs::create_dir_all(&dir).map_err(text)?;
-        let open = ServerCluster::start(&dir, &scenario.logs(), options).await?;
-        let anyone = open.node(0)?.client();
-        let keys = open.keys()?.clone();
-        ensure_code("rotate", anyone.rotate().await, Code::Unauthenticated)?;
-        let started = anyone.start_generate_root("").await.map_err(text)?;
+        let permissive_cluster = ServerCluster::start(&dir, &scenario.logs(), options).await?;
+        let anonymous = permissive_cluster.node(0)?.client();
+        let keys = permissive_cluster.keys()?.clone();
+        ensure_code("rotate", anonymous.rotate().await, Code::Unauthenticated)?;
+        let started = anonymous.start_generate_root("").await.map_err(text)?;
         let nonce = started.status.ok_or("no status")?.nonce;
         // Other unauthenticated clients look the same as the initiator, so they must not learn
         // the nonce.
         for nonce in ["00", ""] {
-            let wrong = anyone.cancel_generate_root(nonce).await;
+            let wrong = anonymous.cancel_generate_root(nonce).await;
             ensure_code("cancel with another nonce", wrong, Code::InvalidArgument)?;
         }
-        let status = anyone.generate_root_status().await.map_err(text)?;
+        let status = anonymous.generate_root_status().await.map_err(text)?;
         ensure(status.started && status.nonce.is_empty(), || {
             format!("{status:?}")
         })?;
-        let root = open.client()?;
+        let root = permissive_cluster.client()?;
         let status = root.generate_root_status().await.map_err(text)?;
         ensure(status.nonce == nonce, || format!("{status:?}"))?;
         let mut last_update = None;
         for share in keys.quorum() {
             last_update = Some(
-                anyone
+                anonymous
                     .update_generate_root(&nonce, share)
                     .await
                     .map_err(text)?,
             );
         }
         let encoded = last_update.ok_or("no share was submitted")?.encoded_token;
-        open.node(0)?
-            .ensure_accepts(&decode(&encoded, &started.otp)?)
+        permissive_cluster
+            .node(0)?
+            .ensure_accepts(&decode_root_token(&encoded, &started.otp)?)
             .await?;
 
         // An invalid token is treated as no token.
-        let invalid = open.node(0)?.client_with_token(&Secret::new("hvs.none"));
+        let invalid = permissive_cluster
+            .node(0)?
+            .client_with_token(&Secret::new("hvs.none"));
         let started = invalid
             .start_rekey(rekey_request(1, 1, true))
             .await
             .map_err(text)?;
-        check_verification_is_protected(&anyone, &root, &keys, &started.nonce).await?;
+        check_verification_is_protected(&anonymous, &root, &keys, &started.nonce).await?;
         let started = invalid
             .start_rekey(rekey_request(1, 1, false))
             .await
             .map_err(text)?;
-        anyone
+        anonymous
             .cancel_rekey(RekeyTarget::Root, &started.nonce)
             .await
             .map_err(text)?;
-        let status = anyone.rekey_status(RekeyTarget::Root).await.map_err(text)?;
+        let status = anonymous
+            .rekey_status(RekeyTarget::Root)
+            .await
+            .map_err(text)?;
         ensure(!status.started, || format!("{status:?}"))?;
         let recovery = StartRekeyRequest {
             target: RekeyTarget::Recovery.into(),
@@ -613,10 +645,10 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
         };
         ensure_code(
             "recovery",
-            anyone.start_rekey(recovery).await,
+            anonymous.start_rekey(recovery).await,
             Code::FailedPrecondition,
         )?;
-        let mut http = Http::connect(&open, 0, "").await?;
+        let mut http = Http::connect(&permissive_cluster, 0, "").await?;
         for (path, body, status) in [
             (
                 "sys/rekey/init",

@@ -28,13 +28,15 @@ pub struct FakeKubernetes {
 impl FakeKubernetes {
     pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> Outcome<Self> {
         let reviewer = Arc::new(Mutex::new("reviewer-1".to_owned()));
-        let known = Arc::clone(&reviewer);
+        let current_reviewer = Arc::clone(&reviewer);
         let handler = move |head: &str, body: &str| {
-            let known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            api_response(head, body, &known)
+            let current_reviewer = current_reviewer
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            api_response(head, body, &current_reviewer)
         };
         let dir = scenario.dir().join("kubernetes");
-        let stub = HttpsStub::start(&cluster.authority, &dir, handler).await?;
+        let stub = HttpsStub::start(&cluster.ca, &dir, handler).await?;
         Ok(Self { stub, reviewer })
     }
 
@@ -92,18 +94,18 @@ pub fn pod_token(namespace: &str, name: &str) -> String {
             "serviceaccount": { "name": name, "uid": format!("uid-of-{namespace}-{name}") },
         },
     });
-    let part = |text: String| URL_SAFE_NO_PAD.encode(text);
+    let encode = |text: String| URL_SAFE_NO_PAD.encode(text);
     let header = json!({ "alg": "RS256", "kid": "1" });
     format!(
         "{}.{}.c2lnbmVk",
-        part(header.to_string()),
-        part(claims.to_string())
+        encode(header.to_string()),
+        encode(claims.to_string())
     )
 }
 
 /// A script that links `{dir}` to the service account path of a pod, in the process's own mount
 /// namespace.
-pub const AS_POD: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
+pub const POD_MOUNT_SCRIPT: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
     && ln -s {dir} /var/run/secrets/kubernetes.io/serviceaccount && exec \"$0\" \"$@\"";
 
 /// See "kubernetes" in docs/semantics.md.
@@ -116,7 +118,7 @@ fn nodes_in_pods_need_no_credentials() {
     run(name, async |scenario| {
         let pod = scenario.dir().join("serviceaccount");
         fs::create_dir_all(&pod).map_err(text)?;
-        let script = AS_POD.replace("{dir}", &pod.display().to_string());
+        let script = POD_MOUNT_SCRIPT.replace("{dir}", &pod.display().to_string());
         let options = ServerOptions {
             launcher: ["unshare", "-m", "sh", "-c", &script]
                 .map(str::to_owned)
@@ -125,7 +127,7 @@ fn nodes_in_pods_need_no_credentials() {
         };
         let mut cluster = start(scenario, options).await?;
         let api = FakeKubernetes::start(&cluster, scenario).await?;
-        fs::write(pod.join("ca.crt"), cluster.authority.pem()).map_err(text)?;
+        fs::write(pod.join("ca.crt"), cluster.ca.pem()).map_err(text)?;
         fs::write(pod.join("token"), "reviewer-1").map_err(text)?;
 
         let (standby, root) = (cluster.standby().await?, cluster.root());
@@ -172,17 +174,17 @@ fn kubernetes_guide_works() {
         let cluster = three_nodes(scenario).await?;
         let api = FakeKubernetes::start(&cluster, scenario).await?;
         // These nodes do not run in a pod, so configure what a pod would provide.
-        let (at, ca) = (json!(api.url()), json!(cluster.authority.pem()));
+        let (api_url, ca) = (json!(api.url()), json!(cluster.ca.pem()));
         let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
-        let own = format!(
-            r#""kubernetes_host": {at}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
+        let local_config = format!(
+            r#""kubernetes_host": {api_url}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
         );
         let (orders, other) = (pod_token("shop", "orders"), pod_token("default", "orders"));
         let variables = [
             ("token of the pod", orders.as_str()),
             ("token of another pod", &other),
         ];
-        let page = tenure_tests::redirect(GUIDE, &[(config, &own)])?;
+        let page = tenure_tests::redirect(GUIDE, &[(config, &local_config)])?;
         let variables = guides::send_requests_with(&cluster, &page, &variables).await?;
         let password = variables.get("password").map(String::as_str);
         ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;

@@ -62,26 +62,26 @@ async fn ensure_gone_on_all_nodes(cluster: &ServerCluster, ids: &[String]) -> Ou
 fn leases_through_every_node() {
     run("lease::leases_through_every_node", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        for through in 0..3 {
-            let next = (through + 1) % 3;
-            check_lifecycle(&cluster, through, next)
+        for first_node in 0..3 {
+            let next = (first_node + 1) % 3;
+            check_lifecycle(&cluster, first_node, next)
                 .await
-                .map_err(|reason| format!("through node {through}, then {next}: {reason}"))?;
+                .map_err(|reason| format!("through node {first_node}, then {next}: {reason}"))?;
         }
         Ok(())
     });
 }
 
-async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<()> {
-    let root = cluster.root_at(through)?;
+async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize) -> Outcome<()> {
+    let root = cluster.root_at(first_node)?;
     let (owner, accessor) = create_token(&root, token_request("owner")).await?;
     let (other, _) = create_token(&root, token_request("other")).await?;
-    let path = format!("life/{through}");
-    let own = cluster.node(through)?.client_with_token(&owner);
-    let elsewhere = cluster.node(next)?.client_with_token(&owner);
+    let path = format!("life/{first_node}");
+    let owner_client = cluster.node(first_node)?.client_with_token(&owner);
+    let owner_on_next_node = cluster.node(next)?.client_with_token(&owner);
     let non_owner = cluster.node(next)?.client_with_token(&other);
 
-    let id = grant(&own, &path, 3600).await?;
+    let id = grant(&owner_client, &path, 3600).await?;
     for index in 0..3 {
         let client = cluster.node(index)?.client_with_token(&owner);
         let info = client.lookup_lease(&id).await.map_err(text)?;
@@ -99,31 +99,46 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
     ensure_not_found(non_owner.renew_lease(&id, None).await)?;
     ensure_not_found(non_owner.revoke_lease(&id).await)?;
 
-    let by = Some(Duration::from_secs(7200));
-    let renewed = elsewhere.renew_lease(&id, by).await.map_err(text)?;
-    let left = renewed.lease_duration.map_or(0, |left| left.seconds);
-    ensure(left == 7200, || format!("renewed to {left}"))?;
-    let info = own.lookup_lease(&id).await.map_err(text)?;
+    let increment = Some(Duration::from_secs(7200));
+    let renewed = owner_on_next_node
+        .renew_lease(&id, increment)
+        .await
+        .map_err(text)?;
+    let remaining = renewed
+        .lease_duration
+        .map_or(0, |remaining| remaining.seconds);
+    ensure(remaining == 7200, || format!("renewed to {remaining}"))?;
+    let info = owner_client.lookup_lease(&id).await.map_err(text)?;
     ensure(info.ttl.is_some_and(|ttl| ttl.seconds > 7100), || {
         format!("{info:?}")
     })?;
-    let second = grant(&elsewhere, &format!("{path}/deeper"), 60).await?;
-    for (client, expected) in [(&own, 2), (&elsewhere, 2), (&non_owner, 0), (&root, 2)] {
+    let second = grant(&owner_on_next_node, &format!("{path}/deeper"), 60).await?;
+    for (client, expected) in [
+        (&owner_client, 2),
+        (&owner_on_next_node, 2),
+        (&non_owner, 0),
+        (&root, 2),
+    ] {
         let count = client.count_leases(&path).await.map_err(text)?;
         ensure(count == expected, || format!("{count}, not {expected}"))?;
     }
-    let listed = elsewhere.list_leases(&path, 1, "").await.map_err(text)?;
-    let rest = own.list_leases(&path, 1, &listed.next_page_token).await;
+    let listed = owner_on_next_node
+        .list_leases(&path, 1, "")
+        .await
+        .map_err(text)?;
+    let second_page = owner_client
+        .list_leases(&path, 1, &listed.next_page_token)
+        .await;
     let mut ids: Vec<_> = listed
         .leases
         .into_iter()
-        .chain(rest.map_err(text)?.leases)
+        .chain(second_page.map_err(text)?.leases)
         .collect();
     ids.sort_by_key(|row| row.lease_id.len());
     let ids: Vec<_> = ids.into_iter().map(|row| row.lease_id).collect();
     ensure(ids == [id.clone(), second.clone()], || format!("{ids:?}"))?;
 
-    elsewhere.revoke_lease(&id).await.map_err(text)?;
+    owner_on_next_node.revoke_lease(&id).await.map_err(text)?;
     ensure_gone_on_all_nodes(cluster, std::slice::from_ref(&id)).await?;
     // Revoking the owner revokes its leases.
     root.revoke_token(&owner).await.map_err(text)?;
@@ -183,10 +198,12 @@ fn expiry_is_on_time() {
         }
         let long_lease = grant(&root, "long", 3600).await?;
         let shortened = grant(&root, "shortened", 3600).await?;
-        let by = Some(Duration::from_secs(2));
-        root.renew_lease(&shortened, by).await.map_err(text)?;
+        let increment = Some(Duration::from_secs(2));
+        root.renew_lease(&shortened, increment)
+            .await
+            .map_err(text)?;
         ids.push(shortened);
-        let granted_by = started.elapsed();
+        let grant_duration = started.elapsed();
         // No lease may expire before its TTL.
         while started.elapsed() < Duration::from_millis(1_500) {
             for index in 0..3 {
@@ -197,8 +214,8 @@ fn expiry_is_on_time() {
                 }
             }
         }
-        let due = Duration::from_secs(3) + granted_by;
-        let wait = (due + Duration::from_millis(100)).saturating_sub(started.elapsed());
+        let expires_after = Duration::from_secs(3) + grant_duration;
+        let wait = (expires_after + Duration::from_millis(100)).saturating_sub(started.elapsed());
         tokio::time::sleep(wait).await;
         // Every node rejects them, whether or not cleanup has run.
         ensure_gone_on_all_nodes(&cluster, &ids).await?;
@@ -226,8 +243,8 @@ async fn wait_for_cleanup(cluster: &mut ServerCluster, node: usize, leases: u64)
             .lines()
             .filter(|line| line.contains("deleting expired records"))
         {
-            found += field(line, "leases").unwrap_or(0);
-            late = late.max(field(line, "late_ms").unwrap_or(0));
+            found += log_field(line, "leases").unwrap_or(0);
+            late = late.max(log_field(line, "late_ms").unwrap_or(0));
         }
         ensure(found >= leases, || format!("{found} of {leases}"))?;
         Ok::<_, String>(late)
@@ -236,9 +253,9 @@ async fn wait_for_cleanup(cluster: &mut ServerCluster, node: usize, leases: u64)
 }
 
 /// Extracts a numeric field from a log line in any log format.
-fn field(line: &str, name: &str) -> Option<u64> {
-    let rest = line.split_once(name)?.1;
-    let digits: String = rest
+fn log_field(line: &str, name: &str) -> Option<u64> {
+    let second_page = line.split_once(name)?.1;
+    let digits: String = second_page
         .chars()
         .skip_while(|letter| !letter.is_ascii_digit())
         .take_while(char::is_ascii_digit)
@@ -265,16 +282,16 @@ fn expiry_across_a_killed_leader() {
         for number in 0..30 {
             short.push(grant(&root, &format!("short/{number}"), FAILOVER_TTL).await?);
             let id = grant(&root, &format!("renewed/{number}"), FAILOVER_TTL).await?;
-            let by = Some(Duration::from_secs(3600));
-            root.renew_lease(&id, by).await.map_err(text)?;
+            let increment = Some(Duration::from_secs(3600));
+            root.renew_lease(&id, increment).await.map_err(text)?;
             renewed.push(id);
         }
-        let granted_by = started.elapsed();
+        let grant_duration = started.elapsed();
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active_except(&[active]).await?;
         scenario.log(format!("node {active} killed, node {next} is active"));
         let others: Vec<usize> = (0..3).filter(|index| *index != active).collect();
-        let due = Duration::from_secs(FAILOVER_TTL as u64);
+        let expires_after = Duration::from_secs(FAILOVER_TTL as u64);
         for &index in &others {
             let root = cluster.root_at(index)?;
             for id in short.iter().take(1).chain([&owned_lease]) {
@@ -282,10 +299,11 @@ fn expiry_across_a_killed_leader() {
                 found.map_err(|error| format!("expired early, or checked too late: {error}"))?;
             }
         }
-        ensure(started.elapsed() < due, || {
+        ensure(started.elapsed() < expires_after, || {
             "the test ran too slowly to check the leases before their expiry".into()
         })?;
-        let wait = (due + granted_by + MAX_CLEANUP_DELAY).saturating_sub(started.elapsed());
+        let wait =
+            (expires_after + grant_duration + MAX_CLEANUP_DELAY).saturating_sub(started.elapsed());
         tokio::time::sleep(wait).await;
         for &index in &others {
             let root = cluster.root_at(index)?;
@@ -360,8 +378,8 @@ fn leases_that_expired_during_downtime_are_cleaned_up() {
         let root = cluster.root_at(0)?;
         let long_lease = grant(&root, "kept", 3600).await?;
         let renewed = grant(&root, "renewed", 3600).await?;
-        let by = Some(Duration::from_secs(7200));
-        root.renew_lease(&renewed, by).await.map_err(text)?;
+        let increment = Some(Duration::from_secs(7200));
+        root.renew_lease(&renewed, increment).await.map_err(text)?;
         let mut before = Vec::new();
         for id in [&long_lease, &renewed] {
             before.push(root.lookup_lease(id).await.map_err(text)?);
@@ -385,11 +403,11 @@ fn leases_that_expired_during_downtime_are_cleaned_up() {
         })?;
         for before in before {
             let after = root.lookup_lease(&before.lease_id).await.map_err(text)?;
-            let left = |info: &LeaseInfo| info.ttl.map(|ttl| ttl.seconds);
+            let remaining = |info: &LeaseInfo| info.ttl.map(|ttl| ttl.seconds);
             let same = after.expire_time == before.expire_time
                 && after.issue_time == before.issue_time
                 && after.owner_accessor == before.owner_accessor
-                && left(&after) < left(&before);
+                && remaining(&after) < remaining(&before);
             ensure(same, || format!("{before:?}, now {after:?}"))?;
         }
         ensure_gone_on_all_nodes(&cluster, &short).await

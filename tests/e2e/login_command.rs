@@ -56,13 +56,13 @@ fn userpass_login_works_in_the_cli() {
             ensure(wrong.status.code() == Some(2), || format!("{wrong:?}"))?;
             let printed = ann.run_ok_with_input(&login, "right")?;
             ensure(printed.contains("You are now authenticated"), || printed)?;
-            let own: Value =
+            let token_info: Value =
                 serde_json::from_str(&ann.run_ok(&["token", "lookup", "-format=json"])?)
                     .map_err(text)?;
-            let own = &own["data"];
+            let token_info = &token_info["data"];
             ensure(
-                own["path"] == "auth/people/login/ann" && own["entity_id"] != "",
-                || own.to_string(),
+                token_info["path"] == "auth/people/login/ann" && token_info["entity_id"] != "",
+                || token_info.to_string(),
             )?;
 
             // Another client can unwrap a wrapped login, but only once.
@@ -94,7 +94,7 @@ fn userpass_login_works_in_the_cli() {
                 .await?;
             let response = response.must_be(200)?;
             ensure(
-                response.json()["auth"]["entity_id"] == own["entity_id"],
+                response.json()["auth"]["entity_id"] == token_info["entity_id"],
                 || format!("{response:?}"),
             )?;
             let help = "auth/people/login/ann?help=1";
@@ -113,7 +113,10 @@ fn userpass_login_works_in_the_cli() {
                 .await
                 .map_err(text)?;
             let unwrapped = root.open_wrapped(Secret::new(info.token)).await;
-            let created = unwrapped.map_err(text)?.auth.ok_or("the wrapped response has no token")?;
+            let created = unwrapped
+                .map_err(text)?
+                .auth
+                .ok_or("the wrapped response has no token")?;
             ensure(created.accessor == info.wrapped_accessor, || {
                 format!("{created:?}")
             })?;
@@ -121,7 +124,9 @@ fn userpass_login_works_in_the_cli() {
             // The login RPC accepts only login paths, even with a root token.
             for path in ["people/users/ann", "token/create", "none/login/ann", ""] {
                 let rejected = root.login(path, b"{}").await;
-                ensure(rejected.is_err(), || format!("{path} was accepted as a login path"))?;
+                ensure(rejected.is_err(), || {
+                    format!("{path} was accepted as a login path")
+                })?;
             }
             let token = Secret::new(response.text("/auth/client_token")?);
             admin.run_ok(&["auth", "tune", "-default-lease-ttl=1h", "people"])?;
@@ -132,8 +137,8 @@ fn userpass_login_works_in_the_cli() {
             let moved = ann.run(&["token", "lookup"], "")?;
             ensure(moved.status.code() == Some(2), || format!("{moved:?}"))?;
             admin.run_ok(&["auth", "disable", "staff"])?;
-            let left = admin.run_ok(&["auth", "list"])?;
-            ensure(!left.contains("userpass"), || left)
+            let remaining = admin.run_ok(&["auth", "list"])?;
+            ensure(!remaining.contains("userpass"), || remaining)
         },
     );
 }

@@ -54,12 +54,12 @@ fn users_log_in_through_any_node() {
 
         // A wrong password and an unknown user get the same response.
         let wrong = log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
-        let nobody = log_in(&mut http, "auth/people/login/bob", "wrong").await?;
+        let unknown_user = log_in(&mut http, "auth/people/login/bob", "wrong").await?;
         // So does a correct password from a disallowed address.
         let other_network = r#"{"password":"right","token_bound_cidrs":"192.0.2.0/24"}"#;
         admin_request("POST", "auth/people/users/far", other_network).await?;
-        let elsewhere = log_in(&mut http, "auth/people/login/far", "right").await?;
-        for other in [nobody, elsewhere] {
+        let wrong_address = log_in(&mut http, "auth/people/login/far", "right").await?;
+        for other in [unknown_user, wrong_address] {
             ensure(other.body == wrong.body && other.status == 400, || {
                 format!("{wrong:?} {other:?}")
             })?;
@@ -135,8 +135,12 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
         let user = admin.request("POST", "auth/people/users/ann", r#"{"password":"right"}"#);
         user.await?.must_be(204)?;
         let tune = "sys/auth/people/tune";
-        let two = r#"{"user_lockout_config":{"lockout_threshold":"2","lockout_duration":"1h"}}"#;
-        admin.request("POST", tune, two).await?.must_be(204)?;
+        let lockout_config =
+            r#"{"user_lockout_config":{"lockout_threshold":"2","lockout_duration":"1h"}}"#;
+        admin
+            .request("POST", tune, lockout_config)
+            .await?
+            .must_be(204)?;
         let tuned = admin.request("GET", tune, "").await?.must_be(200)?.json();
         let lockout = json!({
             "user_lockout_threshold": 2,
@@ -180,9 +184,13 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
             })
             .await?;
         }
-        let none = "sys/locked-users?mount_accessor=none";
-        let none = admin.request("GET", none, "").await?.must_be(200)?.json();
-        ensure(none["data"]["total"] == 0, || none.to_string())?;
+        let filtered = "sys/locked-users?mount_accessor=none";
+        let filtered = admin
+            .request("GET", filtered, "")
+            .await?
+            .must_be(200)?
+            .json();
+        ensure(filtered["data"]["total"] == 0, || filtered.to_string())?;
 
         let unlock = format!("sys/locked-users/{accessor}/unlock/Ann");
         admin.request("POST", &unlock, "").await?.must_be(204)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
 
-use crate::{ensure, others, run, start, text};
+use crate::{ensure, other_nodes_of, run, start, text};
 
 /// How long the follower stays down. The leader retries it about twenty times per second.
 const DOWNTIME: Duration = Duration::from_secs(20);
@@ -24,18 +24,18 @@ fn dead_follower_is_logged_once() {
         };
         let mut cluster = start(scenario, options).await?;
         let active = cluster.wait_active().await?;
-        let [dead, alive] = others(active);
+        let [dead, alive] = other_nodes_of(active);
         let traffic = Traffic::start(&cluster, &[active, alive], 2)?;
-        let seen = log(&mut cluster, active)?.1.len();
+        let log_offset = read_log(&mut cluster, active)?.1.len();
         cluster.node_mut(dead)?.kill();
         tokio::time::sleep(DOWNTIME).await;
-        let (path, text) = log(&mut cluster, active)?;
+        let (path, text) = read_log(&mut cluster, active)?;
         traffic
             .finish()
             .await?
             .verify(&cluster, &[active, alive])
             .await?;
-        let lines: Vec<&str> = text[seen..].lines().collect();
+        let lines: Vec<&str> = text[log_offset..].lines().collect();
         scenario.log(format!("{} lines in {DOWNTIME:?}", lines.len()));
         ensure(lines.len() <= LINES_MAX, || {
             format!("{} lines: see {}", lines.len(), path.display())
@@ -50,14 +50,14 @@ fn dead_follower_is_logged_once() {
             let message = line.split_once(' ').map_or(line, |(_, message)| message);
             *counts.entry(message).or_default() += 1;
         }
-        let most = counts.iter().max_by_key(|(_, count)| **count);
-        ensure(most.is_none_or(|(_, count)| *count <= 1), || {
-            format!("repeated message: {most:?}")
+        let most_repeated = counts.iter().max_by_key(|(_, count)| **count);
+        ensure(most_repeated.is_none_or(|(_, count)| *count <= 1), || {
+            format!("repeated message: {most_repeated:?}")
         })
     });
 }
 
-fn log(cluster: &mut ServerCluster, index: usize) -> Outcome<(PathBuf, String)> {
+fn read_log(cluster: &mut ServerCluster, index: usize) -> Outcome<(PathBuf, String)> {
     let path = cluster.node_mut(index)?.process()?.stderr().to_owned();
     let text = std::fs::read_to_string(&path).map_err(text)?;
     Ok((path, text))

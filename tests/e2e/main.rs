@@ -102,10 +102,10 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 const TEST_TIMEOUT: Duration = Duration::from_secs(540);
 
 /// The indexes of a three-node cluster.
-const ALL: [usize; 3] = [0, 1, 2];
+const ALL_NODES: [usize; 3] = [0, 1, 2];
 
 /// Returns the other two indexes of a three-node cluster.
-fn others(index: usize) -> [usize; 2] {
+fn other_nodes_of(index: usize) -> [usize; 2] {
     [(index + 1) % 3, (index + 2) % 3]
 }
 

@@ -16,21 +16,21 @@ fn tokens_through_every_node() {
     run("main_path::tokens_through_every_node", async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
-        for through in 0..3 {
-            let next = (through + 1) % 3;
-            check_lifecycle(&cluster, through, next)
+        for first_node in 0..3 {
+            let next = (first_node + 1) % 3;
+            check_lifecycle(&cluster, first_node, next)
                 .await
                 .map_err(|reason| {
-                    format!("through node {through}, then {next} (active {active}): {reason}")
+                    format!("through node {first_node}, then {next} (active {active}): {reason}")
                 })?;
         }
-        list(&cluster).await?;
+        check_accessor_paging(&cluster).await?;
         Ok(())
     });
 }
 
-async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<()> {
-    let root = cluster.root_at(through)?;
+async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize) -> Outcome<()> {
+    let root = cluster.root_at(first_node)?;
     let request = CreateTokenRequest {
         meta: [("team".to_owned(), "build".to_owned())].into(),
         ..token_request("life")
@@ -58,8 +58,8 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
     )?;
 
     // The token creates a child through another node.
-    let own = cluster.node(next)?.client_with_token(&token);
-    let (child, _) = create_token(&own, token_request("child")).await?;
+    let token_client = cluster.node(next)?.client_with_token(&token);
+    let (child, _) = create_token(&token_client, token_request("child")).await?;
     let (orphan, _) = create_token(
         &root,
         CreateTokenRequest {
@@ -68,11 +68,11 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
         },
     )
     .await?;
-    let (lone, lone_accessor) = create_token(&own, token_request("lone")).await?;
+    let (sibling, sibling_accessor) = create_token(&token_client, token_request("lone")).await?;
 
     // Use each kind of renewal. All nodes must report the new TTL immediately.
-    let elsewhere = cluster.root_at(next)?;
-    let renewed = own
+    let next_root = cluster.root_at(next)?;
+    let renewed = token_client
         .renew_self(Some(Duration::from_secs(7200)))
         .await
         .map_err(text)?;
@@ -86,7 +86,7 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 7100,
         || "the TTL did not change after renew-self".into(),
     )?;
-    elsewhere
+    next_root
         .renew_token(&token, Some(Duration::from_secs(10_000)))
         .await
         .map_err(text)?;
@@ -106,19 +106,21 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
     )?;
 
     // `revoke-orphan` keeps the children, and `revoke` revokes them.
-    let (parent, _) = create_token(&own, token_request("parent")).await?;
+    let (parent, _) = create_token(&token_client, token_request("parent")).await?;
     let (orphaned_child, _) = create_token(
-        &cluster.node(through)?.client_with_token(&parent),
+        &cluster.node(first_node)?.client_with_token(&parent),
         token_request("kept"),
     )
     .await?;
-    elsewhere.revoke_orphan(&parent).await.map_err(text)?;
+    next_root.revoke_orphan(&parent).await.map_err(text)?;
     rejected_by_all(cluster, &parent).await?;
     accepted_by_all(cluster, &orphaned_child).await?;
-    root.revoke_accessor(&lone_accessor).await.map_err(text)?;
-    rejected_by_all(cluster, &lone).await?;
+    root.revoke_accessor(&sibling_accessor)
+        .await
+        .map_err(text)?;
+    rejected_by_all(cluster, &sibling).await?;
     accepted_by_all(cluster, &child).await?;
-    elsewhere.revoke_token(&token).await.map_err(text)?;
+    next_root.revoke_token(&token).await.map_err(text)?;
     for revoked in [&token, &child] {
         rejected_by_all(cluster, revoked).await?;
     }
@@ -127,12 +129,12 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
     }
     // Revoking an unknown token succeeds. By accessor, it also returns a warning.
     root.revoke_token(&token).await.map_err(text)?;
-    let warnings = elsewhere.revoke_accessor(&accessor).await.map_err(text)?;
+    let warnings = next_root.revoke_accessor(&accessor).await.map_err(text)?;
     ensure(!warnings.is_empty(), || {
         "no warning for an unknown accessor".into()
     })?;
     cluster
-        .node(through)?
+        .node(first_node)?
         .client_with_token(&orphan)
         .revoke_self()
         .await
@@ -146,7 +148,7 @@ async fn lookup_on_all_nodes(
     token: &Secret,
     accessor: &str,
 ) -> Outcome<TokenInfo> {
-    let (started, mut all) = (Instant::now(), Vec::new());
+    let (started, mut responses) = (Instant::now(), Vec::new());
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let mut by_accessor = root.lookup_accessor(accessor).await.map_err(text)?;
@@ -154,9 +156,9 @@ async fn lookup_on_all_nodes(
             "lookup by accessor returned the token".into()
         })?;
         by_accessor.id = token.expose().to_owned();
-        all.push(by_accessor);
-        all.push(root.lookup_token(token).await.map_err(text)?);
-        all.push(
+        responses.push(by_accessor);
+        responses.push(root.lookup_token(token).await.map_err(text)?);
+        responses.push(
             cluster
                 .node(index)?
                 .client_with_token(token)
@@ -166,15 +168,15 @@ async fn lookup_on_all_nodes(
         );
     }
     // The remaining TTL may decrease between two responses.
-    let ttls: Vec<i64> = all.iter().map(ttl_seconds).collect();
+    let ttls: Vec<i64> = responses.iter().map(ttl_seconds).collect();
     let spread = ttls.iter().max().unwrap() - ttls.iter().min().unwrap();
     let spread_max = 2 + started.elapsed().as_secs().cast_signed();
     ensure(spread <= spread_max, || format!("ttl differs: {ttls:?}"))?;
-    for info in &mut all {
+    for info in &mut responses {
         info.ttl = None;
     }
-    let first = all[0].clone();
-    ensure(all.iter().all(|info| *info == first), || {
+    let first = responses[0].clone();
+    ensure(responses.iter().all(|info| *info == first), || {
         "the nodes' responses differ".into()
     })?;
     ensure(
@@ -218,13 +220,13 @@ async fn accepted_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()>
 }
 
 /// Checks that paging through each node lists every valid token once, and no revoked token.
-async fn list(cluster: &ServerCluster) -> Outcome<()> {
+async fn check_accessor_paging(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.client()?;
     let mut live = Vec::new();
     for number in 0..25 {
         live.push(create_token(&root, token_request(&format!("listed-{number}"))).await?);
     }
-    let (revoked, dead) = live.pop().unwrap();
+    let (revoked, revoked_accessor) = live.pop().unwrap();
     root.revoke_token(&revoked).await.map_err(text)?;
     for index in 0..cluster.nodes.len() {
         let client = cluster.root_at(index)?;
@@ -252,7 +254,7 @@ async fn list(cluster: &ServerCluster) -> Outcome<()> {
                 format!("node {index} doesn't list a live token")
             })?;
         }
-        ensure(!seen.contains(&dead), || {
+        ensure(!seen.contains(&revoked_accessor), || {
             format!("node {index} lists a revoked token")
         })?;
     }
@@ -280,10 +282,10 @@ fn standbys_never_serve_stale_reads() {
             for step in 1..3 {
                 let reader = cluster.root_at((round + step) % 3)?;
                 let info = reader.lookup_accessor(&accessor).await.map_err(text)?;
-                let now = ttl_seconds(&info);
-                let fresh = (requested - 20..=requested).contains(&now);
+                let actual_ttl = ttl_seconds(&info);
+                let fresh = (requested - 20..=requested).contains(&actual_ttl);
                 ensure(fresh, || {
-                    format!("round {round}: requested {requested} s, got {now} s")
+                    format!("round {round}: requested {requested} s, got {actual_ttl} s")
                 })?;
                 reads += 1;
             }

@@ -16,7 +16,8 @@ use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
 
 use crate::{
-    create_token, ensure, others, run, stable_cluster, start, text, three_nodes, token_request,
+    create_token, ensure, other_nodes_of, run, stable_cluster, start, text, three_nodes,
+    token_request,
 };
 
 /// A fourth node joins a cluster under load with a quorum of shares, and serves requests.
@@ -74,10 +75,10 @@ fn a_node_joins_by_token() {
             ..ServerOptions::new(1)?
         };
         let mut cluster = start(scenario, options).await?;
-        let (plain, _) = create_token(&cluster.client()?, token_request("plain")).await?;
+        let (non_root_token, _) = create_token(&cluster.client()?, token_request("plain")).await?;
         let code = cluster
             .node(0)?
-            .client_with_token(&plain)
+            .client_with_token(&non_root_token)
             .create_join_token(None)
             .await;
         let code = code.err().map(|error| error.code());
@@ -113,7 +114,7 @@ fn a_node_joins_by_token() {
         })?;
         cluster.unseal(new).await?;
         cluster.wait_converged().await?;
-        cluster.node(new)?.ensure_accepts(&plain).await?;
+        cluster.node(new)?.ensure_accepts(&non_root_token).await?;
         // A join token is not an API token.
         let token = created.token.clone();
         let used = cluster
@@ -145,7 +146,9 @@ fn wiped_node_rejoins_with_a_new_id() {
         cluster.wait_converged().await?;
         let members = cluster.members().await?.members;
         let new = cluster.member(victim).await?.node_id;
-        ensure(new > old, || format!("the node's new ID {new} is not above its old ID {old}"))?;
+        ensure(new > old, || {
+            format!("the node's new ID {new} is not above its old ID {old}")
+        })?;
         ensure(members.len() == 3, || format!("{} members", members.len()))?;
         ensure(members.iter().all(|member| member.node_id != old), || {
             "the old ID is still a member".into()
@@ -155,12 +158,12 @@ fn wiped_node_rejoins_with_a_new_id() {
         ledger.verify(&cluster, &[victim]).await?;
         // The rejoined node counts towards the quorum, so another node can fail.
         let active = cluster.wait_active().await?;
-        let gone = if active == victim {
+        let second_victim = if active == victim {
             (victim + 1) % 3
         } else {
             active
         };
-        cluster.node_mut(gone)?.kill();
+        cluster.node_mut(second_victim)?.kill();
         cluster.wait_active().await?;
         create_token(&cluster.client()?, token_request("after")).await?;
         Ok(())
@@ -172,13 +175,13 @@ fn wiped_node_rejoins_with_a_new_id() {
 fn removed_node_stops_serving() {
     run("membership::removed_node_stops_serving", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
-        let (plain, _) = create_token(&cluster.client()?, token_request("plain")).await?;
+        let (non_root_token, _) = create_token(&cluster.client()?, token_request("plain")).await?;
         let victim = cluster.standby().await?;
         let name = cluster.node(victim)?.name.clone();
         let peer = peer_by_name(&name);
         let denied = cluster
             .node(victim)?
-            .client_with_token(&plain)
+            .client_with_token(&non_root_token)
             .remove_peer(peer.clone())
             .await;
         let code = denied.err().map(|error| error.code());
@@ -189,7 +192,7 @@ fn removed_node_stops_serving() {
             .await
             .map_err(text)?;
         let members = cluster
-            .client_for_nodes(&others(victim))?
+            .client_for_nodes(&other_nodes_of(victim))?
             .cluster_status()
             .await
             .map_err(text)?;
@@ -197,7 +200,7 @@ fn removed_node_stops_serving() {
             format!("{} members", members.members.len())
         })?;
         let again = cluster
-            .client_for_nodes(&others(victim))?
+            .client_for_nodes(&other_nodes_of(victim))?
             .remove_peer(peer)
             .await;
         let code = again.err().map(|error| error.code());
@@ -205,7 +208,7 @@ fn removed_node_stops_serving() {
             format!("removed twice: {code:?}")
         })?;
         let (late, _) = create_token(
-            &cluster.client_for_nodes(&others(victim))?,
+            &cluster.client_for_nodes(&other_nodes_of(victim))?,
             token_request("late"),
         )
         .await?;
@@ -213,10 +216,10 @@ fn removed_node_stops_serving() {
             .node(victim)?
             .wait_health("tenure.ready", Health::NotServing)
             .await?;
-        let once = std::time::Duration::ZERO;
+        let no_retries = std::time::Duration::ZERO;
         let result = cluster
             .root_at(victim)?
-            .with_retry_window(once)
+            .with_retry_window(no_retries)
             .lookup_token(&late)
             .await;
         ensure(result.is_err(), || "the removed node serves reads".into())
@@ -254,7 +257,7 @@ fn peer_port_rejects_non_members() {
             let url = format!("https://{}", cluster.node(0)?.peer);
             let api = Client::builder()
                 .address(url)
-                .ca_pem(cluster.authority.pem())
+                .ca_pem(cluster.ca.pem())
                 .build();
             let client = api
                 .map_err(text)?
@@ -293,7 +296,7 @@ async fn call_as_non_member(
         node_id: 1,
         committed: false,
     };
-    let vote_request = wire::VoteRequest {
+    let attempt = wire::VoteRequest {
         vote: Some(vote),
         last_log_id: Some(wire::LogId {
             term: 1_000,
@@ -303,37 +306,27 @@ async fn call_as_non_member(
     };
     codes.push((
         "Vote",
-        raft.vote(vote_request)
-            .await
-            .map_or_else(code, |_| Code::Ok),
+        raft.vote(attempt).await.map_or_else(code, |_| Code::Ok),
     ));
     codes.push((
         "PreVote",
-        raft.pre_vote(vote_request)
-            .await
-            .map_or_else(code, |_| Code::Ok),
+        raft.pre_vote(attempt).await.map_or_else(code, |_| Code::Ok),
     ));
-    let vote_request = raft.read_index(wire::ReadIndexRequest {}).await;
-    codes.push(("ReadIndex", vote_request.map_or_else(code, |_| Code::Ok)));
-    let vote_request = raft.status(wire::PeerStatusRequest::default()).await;
-    codes.push(("Status", vote_request.map_or_else(code, |_| Code::Ok)));
-    let vote_request = raft
+    let attempt = raft.read_index(wire::ReadIndexRequest {}).await;
+    codes.push(("ReadIndex", attempt.map_or_else(code, |_| Code::Ok)));
+    let attempt = raft.status(wire::PeerStatusRequest::default()).await;
+    codes.push(("Status", attempt.map_or_else(code, |_| Code::Ok)));
+    let attempt = raft
         .request_hand_over(wire::HandOverRequest { node_id: 1 })
         .await;
-    codes.push((
-        "RequestHandOver",
-        vote_request.map_or_else(code, |_| Code::Ok),
-    ));
+    codes.push(("RequestHandOver", attempt.map_or_else(code, |_| Code::Ok)));
     let chunk = wire::SnapshotChunk {
         part: Some(wire::snapshot_chunk::Part::Header(
             wire::SnapshotHeader::default(),
         )),
     };
-    let vote_request = raft.install_snapshot(tokio_stream::once(chunk)).await;
-    codes.push((
-        "InstallSnapshot",
-        vote_request.map_or_else(code, |_| Code::Ok),
-    ));
+    let attempt = raft.install_snapshot(tokio_stream::once(chunk)).await;
+    codes.push(("InstallSnapshot", attempt.map_or_else(code, |_| Code::Ok)));
     let forward = wire::ForwardRequest {
         format: 1,
         method: "/tenure.v1.TokenService/LookupSelf".to_owned(),
@@ -342,8 +335,8 @@ async fn call_as_non_member(
         ..wire::ForwardRequest::default()
     };
     let mut forwarder = ForwardServiceClient::new(channel.clone());
-    let vote_request = forwarder.forward(forward).await;
-    codes.push(("Forward", vote_request.map_or_else(code, |_| Code::Ok)));
+    let attempt = forwarder.forward(forward).await;
+    codes.push(("Forward", attempt.map_or_else(code, |_| Code::Ok)));
     let request = wire::JoinRequest {
         format: 1,
         name: "stranger".into(),
@@ -357,15 +350,15 @@ async fn call_as_non_member(
         ..request.clone()
     };
     let mut join = JoinServiceClient::new(channel);
-    let vote_request = join.join(request).await;
+    let attempt = join.join(request).await;
     codes.push((
         "Join with a made up token",
-        vote_request.map_or_else(code, |_| Code::Ok),
+        attempt.map_or_else(code, |_| Code::Ok),
     ));
-    let vote_request = join.join(forwarded).await;
+    let attempt = join.join(forwarded).await;
     codes.push((
         "Join, pretending to be forwarded",
-        vote_request.map_or_else(code, |_| Code::Ok),
+        attempt.map_or_else(code, |_| Code::Ok),
     ));
     Ok(codes)
 }

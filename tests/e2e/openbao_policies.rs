@@ -7,7 +7,7 @@ use serde_json::json;
 use tenure_tests::server_cluster::Outcome;
 use tokio::time::{Instant, sleep};
 
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run, stable_cluster, text};
 
 /// The time until a rule expires, long enough to use it first.
@@ -17,7 +17,7 @@ const EXPIRY_GRACE: Duration = Duration::from_secs(15);
 
 /// Writes a policy and returns a token that has it.
 async fn token_with_policy(
-    rows: &mut Rows,
+    api: &mut RoundRobinHttp,
     root: &str,
     name: &str,
     policy: &str,
@@ -26,11 +26,11 @@ async fn token_with_policy(
         format!("sys/policies/acl/{name}"),
         json!({ "policy": policy }).to_string(),
     );
-    rows.with_token(root)
+    api.with_token(root)
         .check(("PUT", &path, &body, 204, ""))
         .await?;
     let request_body = json!({ "policies": [name], "ttl": "1h" }).to_string();
-    let created = rows.check(("POST", "auth/token/create", &request_body, 200, ""));
+    let created = api.check(("POST", "auth/token/create", &request_body, 200, ""));
     created.await?.text("/auth/client_token")
 }
 
@@ -41,19 +41,19 @@ fn openbao_restrictions_are_enforced() {
         async |scenario| {
             let cluster = stable_cluster(scenario).await?;
             let root = cluster.root().expose().to_owned();
-            let mut rows = Rows::connect(&cluster, &root).await?;
+            let mut api = RoundRobinHttp::connect(&cluster, &root).await?;
             let mount = ("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, "");
-            rows.check(mount).await?;
+            api.check(mount).await?;
             for name in ["a", "b", "c", "d/x"] {
                 let path = format!("kv/{name}");
-                rows.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
+                api.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
             }
 
             // Page size is capped and larger limits are denied. Paging with `after` returns every name.
-            let pages = r#"path "kv/" { capabilities = ["list"]
+            let pagination_policy = r#"path "kv/" { capabilities = ["list"]
  pagination_limit = 2 }"#;
-            let token = token_with_policy(&mut rows, &root, "pages", pages).await?;
-            rows.with_token(&token)
+            let token = token_with_policy(&mut api, &root, "pages", pagination_policy).await?;
+            api.with_token(&token)
                 .check_all(&[
                     ("LIST", "kv", "", 200, r#"{"data":{"keys":["a","b"]}}"#),
                     (
@@ -76,16 +76,16 @@ fn openbao_restrictions_are_enforced() {
                 .await?;
 
             // Names that the caller cannot read are filtered out.
-            let names = r#"path "kv/" {
+            let filter_policy = r#"path "kv/" {
   capabilities = ["list", "scan"]
   list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"
 }
 path "kv/b" { capabilities = ["read"] }
 path "kv/d/" { capabilities = ["list"] }"#;
-            let token = token_with_policy(&mut rows, &root, "names", names).await?;
+            let token = token_with_policy(&mut api, &root, "names", filter_policy).await?;
             let expected = r#"{"data":{"keys":["b","d/"]}}"#;
             let (first, second) = (r#"{"data":{"keys":["b"]}}"#, r#"{"data":{"keys":["d/"]}}"#);
-            rows.with_token(&token)
+            api.with_token(&token)
                 .check_all(&[
                     ("LIST", "kv", "", 200, expected),
                     // Filtered names do not count towards the limit.
@@ -97,21 +97,21 @@ path "kv/d/" { capabilities = ["list"] }"#;
 
             // A rule that requires MFA grants nothing, and neither does a group template for a token in
             // no group.
-            let others = r#"path "kv/a" { capabilities = ["read"]
+            let unsatisfiable_policy = r#"path "kv/a" { capabilities = ["read"]
  mfa_methods = ["totp"] }
 path "kv/{{identity.groups.names.ops.id}}" { capabilities = ["read"] }"#;
-            let token = token_with_policy(&mut rows, &root, "others", others).await?;
-            rows.with_token(&token)
+            let token = token_with_policy(&mut api, &root, "others", unsatisfiable_policy).await?;
+            api.with_token(&token)
                 .check_all(&[("GET", "kv/a", "", 403, ""), ("GET", "kv/b", "", 403, "")])
                 .await?;
 
             // A rule expires while its token is still valid.
             let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(text)?;
-            let end = (now + RULE_TTL).as_secs();
+            let expires_at = (now + RULE_TTL).as_secs();
             let expiring =
-                format!("path \"kv/a\" {{ capabilities = [\"read\"] expiration = {end} }}");
-            let token = token_with_policy(&mut rows, &root, "ends", &expiring).await?;
-            rows.with_token(&token)
+                format!("path \"kv/a\" {{ capabilities = [\"read\"] expiration = {expires_at} }}");
+            let token = token_with_policy(&mut api, &root, "ends", &expiring).await?;
+            api.with_token(&token)
                 .check(("GET", "kv/a", "", 200, ""))
                 .await?;
             let deadline = Instant::now() + RULE_TTL + EXPIRY_GRACE;
@@ -120,7 +120,7 @@ path "kv/{{identity.groups.names.ops.id}}" { capabilities = ["read"] }"#;
                 ensure(Instant::now() < deadline, || {
                     "the rule did not expire".to_owned()
                 })?;
-                match rows.send("GET", "kv/a", "").await?.status {
+                match api.send("GET", "kv/a", "").await?.status {
                     403 => denials += 1,
                     _ => sleep(Duration::from_millis(100)).await,
                 }

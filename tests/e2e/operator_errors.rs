@@ -6,10 +6,16 @@ use tenure_client::{Applied, Health, Peer};
 use tenure_tests::process::copy_dir;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use crate::{create_token, ensure, others, run, stable_cluster, text, three_nodes, token_request};
+use crate::{
+    create_token, ensure, other_nodes_of, run, stable_cluster, text, three_nodes, token_request,
+};
 
 /// Waits until a node's process fails with `message` in its log.
-async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) -> Outcome<()> {
+async fn wait_for_exit_with_message(
+    cluster: &mut ServerCluster,
+    index: usize,
+    message: &str,
+) -> Outcome<()> {
     let process = cluster.node_mut(index)?.process()?;
     let status = wait_until("the node stops", WAIT_TIMEOUT, async || {
         process.exited().ok_or("still running")
@@ -22,7 +28,11 @@ async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) ->
 }
 
 /// Waits until the leader reports a member with lost data, or no longer does.
-async fn wait_reported(cluster: &ServerCluster, leader: usize, expected: bool) -> Outcome<()> {
+async fn wait_for_lost_data_report(
+    cluster: &ServerCluster,
+    leader: usize,
+    expected: bool,
+) -> Outcome<()> {
     wait_until("the leader's problems", WAIT_TIMEOUT, async || {
         let problems = cluster.node(leader)?.status().await.map_err(text)?.problems;
         let found = problems
@@ -61,18 +71,18 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
             cluster.node_mut(follower)?.kill();
             replace_dir(&copy, &data)?;
             cluster.launch(follower)?;
-            fails_with(&mut cluster, follower, "is an older copy").await?;
-            wait_reported(&cluster, leader, true).await?;
+            wait_for_exit_with_message(&mut cluster, follower, "is an older copy").await?;
+            wait_for_lost_data_report(&cluster, leader, true).await?;
             create_token(&cluster.root_at(leader)?, token_request("still serving")).await?;
             // After another restart, the node still detects that it has lost data.
             cluster.launch(follower)?;
-            fails_with(&mut cluster, follower, "the Raft log is shorter").await?;
+            wait_for_exit_with_message(&mut cluster, follower, "the Raft log is shorter").await?;
 
             std::fs::remove_dir_all(&data).map_err(text)?;
             cluster.restart(follower).await?;
             cluster.unseal(follower).await?;
             cluster.node(follower)?.ensure_accepts(&token).await?;
-            wait_reported(&cluster, leader, false).await
+            wait_for_lost_data_report(&cluster, leader, false).await
         },
     );
 }
@@ -82,7 +92,7 @@ fn removing_a_member_that_the_quorum_needs_is_rejected() {
     run("operator_errors::removing_a_member", async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let leader = cluster.wait_active().await?;
-        let [dead, healthy] = others(leader);
+        let [dead, healthy] = other_nodes_of(leader);
         let (dead_member, healthy_member) =
             (cluster.member(dead).await?, cluster.member(healthy).await?);
         cluster.node_mut(dead)?.kill();
@@ -123,7 +133,7 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
             cluster.unseal(original).await?;
 
             cluster.launch(clone)?;
-            fails_with(&mut cluster, clone, "is already running at").await?;
+            wait_for_exit_with_message(&mut cluster, clone, "is already running at").await?;
             let (token, _) = create_token(
                 &cluster.root_at(original)?,
                 token_request("after the clone"),
@@ -144,7 +154,7 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
 
             // Now the first directory is the outdated copy.
             cluster.launch(original)?;
-            fails_with(&mut cluster, original, "is already running at").await?;
+            wait_for_exit_with_message(&mut cluster, original, "is already running at").await?;
             cluster.node(clone)?.ensure_accepts(&token).await
         },
     );

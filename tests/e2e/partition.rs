@@ -15,7 +15,7 @@ use tenure_tests::server_cluster::{
 
 use tokio::task::JoinSet;
 
-use crate::{ALL, create_token, ensure, others, run, start, text, token_request};
+use crate::{ALL_NODES, create_token, ensure, other_nodes_of, run, start, text, token_request};
 
 /// The longest acceptable write gap after the active node is isolated. Lease expiry and an election
 /// take about a second; the rest allows for a busy machine.
@@ -42,7 +42,7 @@ fn run_on_network(name: &str, body: impl AsyncFnOnce(&Scenario, &Network) -> Out
         return report_skipped(name, "network namespaces need root");
     }
     run(name, async |scenario| {
-        let network = Network::new(ALL.len())?;
+        let network = Network::new(ALL_NODES.len())?;
         body(scenario, &network).await
     });
 }
@@ -51,8 +51,8 @@ fn run_on_network(name: &str, body: impl AsyncFnOnce(&Scenario, &Network) -> Out
 type Link = (usize, usize);
 
 /// Returns all links to and from a node.
-fn both_ways(isolated: usize) -> [Link; 4] {
-    let [one, other] = others(isolated);
+fn all_links_of(isolated: usize) -> [Link; 4] {
+    let [one, other] = other_nodes_of(isolated);
     [
         (isolated, one),
         (one, isolated),
@@ -71,10 +71,10 @@ fn heal(network: &Network, links: &[Link]) -> Outcome<()> {
     links.try_for_each(|(from, to)| network.heal(*from, *to))
 }
 
-async fn three_on(scenario: &Scenario, network: &Network) -> Outcome<ServerCluster> {
+async fn start_cluster_on(scenario: &Scenario, network: &Network) -> Outcome<ServerCluster> {
     let options = ServerOptions {
         hosts: network.hosts().to_vec(),
-        ..ServerOptions::new(ALL.len())?
+        ..ServerOptions::new(ALL_NODES.len())?
     };
     start(scenario, options).await
 }
@@ -88,10 +88,12 @@ fn a_leader_cut_off_serves_nothing() {
     run_on_network(
         "partition::a_leader_cut_off_serves_nothing",
         async |scenario, network| {
-            let mut cluster = three_on(scenario, network).await?;
+            let mut cluster = start_cluster_on(scenario, network).await?;
             for round in 0..scale() {
                 let isolated = cluster.wait_active().await?;
-                let gap = cut_off(&mut cluster, isolated, network, &both_ways(isolated)).await?;
+                let gap =
+                    isolate_and_verify(&mut cluster, isolated, network, &all_links_of(isolated))
+                        .await?;
                 scenario.log(format!(
                     "round {round}: node {isolated} cut off, gap {gap:?}"
                 ));
@@ -108,14 +110,14 @@ fn leader_with_a_one_way_partition_serves_nothing() {
     run_on_network(
         "partition::leader_with_a_one_way_partition_serves_nothing",
         async |scenario, network| {
-            let mut cluster = three_on(scenario, network).await?;
+            let mut cluster = start_cluster_on(scenario, network).await?;
             for can_receive in [true, false] {
                 let isolated = cluster.wait_active().await?;
-                let links = others(isolated).map(|other| match can_receive {
+                let links = other_nodes_of(isolated).map(|other| match can_receive {
                     true => (isolated, other),
                     false => (other, isolated),
                 });
-                let gap = cut_off(&mut cluster, isolated, network, &links).await?;
+                let gap = isolate_and_verify(&mut cluster, isolated, network, &links).await?;
                 scenario.log(format!(
                     "node {isolated} can receive: {can_receive}; gap {gap:?}"
                 ));
@@ -133,7 +135,7 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
     run_on_network(
         "partition::conflict_on_an_isolated_leader_fails_promptly",
         async |scenario, network| {
-            let mut cluster = three_on(scenario, network).await?;
+            let mut cluster = start_cluster_on(scenario, network).await?;
             let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
             let isolated = cluster.wait_active().await?;
             // A node does not hold a request until there is an active node if the client has other
@@ -142,7 +144,7 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
             let minority = minority.with_token(token.clone()).map_err(text)?;
             let minority = minority.with_retry_window(Duration::ZERO);
             minority.renew_self(None).await.map_err(text)?;
-            cut(network, &both_ways(isolated))?;
+            cut(network, &all_links_of(isolated))?;
             let started = Instant::now();
             let mut calls = JoinSet::new();
             for _ in 0..2 {
@@ -151,14 +153,14 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
             }
             let mut took = Vec::new();
             while let Some(call) = calls.join_next().await {
-                let (renewed, after) = call.map_err(text)?;
+                let (renewed, elapsed) = call.map_err(text)?;
                 ensure(renewed.is_err(), || {
                     "a write was acknowledged without a quorum".into()
                 })?;
-                took.push(after);
+                took.push(elapsed);
             }
             scenario.log(format!("the calls took {took:?}"));
-            heal(network, &both_ways(isolated))?;
+            heal(network, &all_links_of(isolated))?;
             ensure(took[1] < LONG_DEADLINE / 2, || {
                 format!("a call waited for its deadline: {took:?}")
             })?;
@@ -169,7 +171,7 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
 
 /// Isolates the active node under load, checks both sides, heals the network and verifies all
 /// writes. Returns the write gap.
-async fn cut_off(
+async fn isolate_and_verify(
     cluster: &mut ServerCluster,
     isolated: usize,
     network: &Network,
@@ -179,8 +181,8 @@ async fn cut_off(
     let (valid, _) = create_token(&cluster.client()?, token_request("kept")).await?;
     let minority = cluster.root_at(isolated)?.with_retry_window(Duration::ZERO);
     // One load uses only the majority, and the other uses all nodes.
-    let majority = Traffic::start(cluster, &others(isolated), 2)?;
-    let everywhere = Traffic::start(cluster, &ALL, 2)?;
+    let majority = Traffic::start(cluster, &other_nodes_of(isolated), 2)?;
+    let everywhere = Traffic::start(cluster, &ALL_NODES, 2)?;
     majority.wait_acked(50).await?;
 
     let started = Instant::now();
@@ -197,9 +199,9 @@ async fn cut_off(
     .await?;
     majority.wait_acked(50).await?;
     let gap = majority.longest_gap(started);
-    let majority_client = cluster.client_for_nodes(&others(isolated))?;
+    let majority_client = cluster.client_for_nodes(&other_nodes_of(isolated))?;
     majority_client.revoke_token(&revoked).await.map_err(text)?;
-    serves_nothing(&minority, &revoked).await?;
+    check_serves_nothing(&minority, &revoked).await?;
     cluster
         .node(isolated)?
         .wait_health("tenure.active", tenure_client::Health::NotServing)
@@ -222,7 +224,7 @@ async fn cut_off(
     cluster.wait_converged().await?;
     for traffic in [majority, everywhere] {
         traffic.wait_acked(20).await?;
-        traffic.finish().await?.verify(cluster, &ALL).await?;
+        traffic.finish().await?.verify(cluster, &ALL_NODES).await?;
     }
     for node in &cluster.nodes {
         node.ensure_accepts(&valid).await?;
@@ -236,7 +238,7 @@ async fn cut_off(
 
 /// Checks that the isolated node acknowledges no write and neither accepts nor rejects a token. A
 /// rejection would also be a claim about state that it cannot verify.
-async fn serves_nothing(minority: &Client, revoked: &Secret) -> Outcome<()> {
+async fn check_serves_nothing(minority: &Client, revoked: &Secret) -> Outcome<()> {
     let minority = minority.with_deadline(SHORT_DEADLINE);
     let mut calls = JoinSet::new();
     for _ in 0..8 {

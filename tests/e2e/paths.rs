@@ -25,7 +25,7 @@ pub struct Shell {
 impl Shell {
     pub fn new(cluster: &ServerCluster, index: usize, dir: &Path) -> Outcome<Self> {
         let ca = dir.join("ca.pem");
-        std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
         Ok(Self {
             address: cluster.node(index)?.url(),
             ca: ca.display().to_string(),
@@ -104,8 +104,8 @@ fn the_generic_commands_reach_sys_and_auth() {
             let allowed =
                 shell.run_ok(&["token", "capabilities", token, "auth/token/lookup-self"])?;
             ensure(allowed.trim() == "read", || allowed)?;
-            let none = shell.run(&["write", "-force", "sys/none"], "")?;
-            ensure(none.status.code() == Some(2), || format!("{none:?}"))?;
+            let missing = shell.run(&["write", "-force", "sys/none"], "")?;
+            ensure(missing.status.code() == Some(2), || format!("{missing:?}"))?;
         }
         let shell = Shell::new(&cluster, 0, scenario.dir())?;
         shell.run_ok(&["secrets", "enable", "kv"])?;
@@ -116,17 +116,17 @@ fn the_generic_commands_reach_sys_and_auth() {
             let output = shell.run_ok(args)?;
             ensure(output.ends_with("\na\na/b/c\n"), || output)?;
         }
-        let none = shell.run(&["scan", "kv/none"], "")?;
-        ensure(none.status.code() == Some(2), || format!("{none:?}"))?;
+        let missing = shell.run(&["scan", "kv/none"], "")?;
+        ensure(missing.status.code() == Some(2), || format!("{missing:?}"))?;
         shell.run_ok(&["kv", "enable-versioning", "kv/"])?;
         shell.run_ok(&["kv", "put", "kv/a", "k=w"])?;
         shell.run_ok(&["patch", "kv/metadata/a", "max_versions=3"])?;
-        let known = shell.run_ok(&["kv", "metadata", "get", "kv/a"])?;
+        let metadata = shell.run_ok(&["kv", "metadata", "get", "kv/a"])?;
         ensure(
-            known
+            metadata
                 .lines()
                 .any(|line| line.starts_with("max_versions") && line.ends_with(" 3")),
-            || known,
+            || metadata,
         )?;
         let tree = shell.run_ok(&["token", "tree"])?;
         ensure(tree.lines().any(|line| line.starts_with("  token")), || {
@@ -142,10 +142,10 @@ fn cli_presents_a_client_certificate() {
         "paths::cli_presents_a_client_certificate",
         async |scenario| {
             let (api, peer) = (free_address(), free_address());
-            let (authority, dir) = (TestCa::new()?, scenario.dir().join("node"));
-            let (certificate, key) = authority.server(&dir, api.ip())?;
+            let (test_ca, dir) = (TestCa::new()?, scenario.dir().join("node"));
+            let (certificate, key) = test_ca.issue_server_certificate(&dir, api.ip())?;
             let ca = dir.join("ca.pem");
-            std::fs::write(&ca, authority.pem()).map_err(text)?;
+            std::fs::write(&ca, test_ca.pem()).map_err(text)?;
             let (certificate, key) = (certificate.display(), key.display());
             let config = format!(
                 "listener \"tcp\" {{\n  address = \"{api}\"\n  cluster_address = \"{peer}\"\n  \

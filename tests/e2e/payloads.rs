@@ -5,7 +5,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_client::proto::{CreateTokenRequest, LeaseEventKind, WatchRequest};
 
 use crate::http_client::Http;
-use crate::streams::{events, grant_lease, open_watch};
+use crate::streams::{grant_lease, open_watch, read_events};
 use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 const READER: &str = r#"
@@ -38,7 +38,7 @@ fn authorized_reader_receives_lease_payloads() {
             let id = grant_lease(&owner, &format!("db/{index}"), 3600).await?;
             let hidden = grant_lease(&owner, &format!("web/{index}"), 3600).await?;
 
-            let event = events(&mut watch, 1).await?.remove(0);
+            let event = read_events(&mut watch, 1).await?.remove(0);
             ensure(event.kind() == LeaseEventKind::Granted, || {
                 format!("{event:?}")
             })?;
@@ -70,7 +70,7 @@ fn authorized_reader_receives_lease_payloads() {
             ensure(payload == STANDARD.encode("a payload"), || payload)?;
 
             owner.revoke_lease(&id).await.map_err(text)?;
-            let event = events(&mut watch, 1).await?.remove(0);
+            let event = read_events(&mut watch, 1).await?.remove(0);
             ensure(event.kind() == LeaseEventKind::Revoked, || {
                 format!("{event:?}")
             })?;

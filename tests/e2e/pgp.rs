@@ -69,22 +69,22 @@ impl Holder {
     }
 
     /// Decrypts a share.
-    fn share(&self, message: &Value) -> Outcome<Vec<u8>> {
+    fn decrypt_share(&self, message: &Value) -> Outcome<Vec<u8>> {
         hex::decode(self.decrypt(message)?).map_err(text)
     }
 
-    fn token(&self, message: &Value) -> Outcome<Secret> {
+    fn decrypt_token(&self, message: &Value) -> Outcome<Secret> {
         let token = String::from_utf8(self.decrypt(message)?).map_err(text)?;
         Ok(Secret::new(token))
     }
 }
 
-fn shares(holders: &[Holder], messages: &Value) -> Outcome<Vec<Vec<u8>>> {
+fn decrypt_shares(holders: &[Holder], messages: &Value) -> Outcome<Vec<Vec<u8>>> {
     let messages = messages.as_array().ok_or("no messages")?;
     ensure(messages.len() == holders.len(), || format!("{messages:?}"))?;
     let pairs = holders.iter().zip(messages);
     pairs
-        .map(|(holder, message)| holder.share(message))
+        .map(|(holder, message)| holder.decrypt_share(message))
         .collect()
 }
 
@@ -109,7 +109,7 @@ fn shares_and_tokens_under_pgp_keys() {
         std::fs::write(&files[1], &holders[1].armored).map_err(text)?;
         std::fs::write(&files[2], holders[2].base64()).map_err(text)?;
         let ca = scenario.dir().join("ca.pem");
-        std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
         let address = cluster.node(0)?.url();
         let user = |token: Option<&Secret>| CliUser {
             home: scenario.dir(),
@@ -117,15 +117,15 @@ fn shares_and_tokens_under_pgp_keys() {
             ca: Some(ca.display().to_string()),
             token: token.map(|token| token.expose().to_owned()),
         };
-        let list = format!("-pgp-keys={}", files.join(","));
-        let anyone = user(None);
+        let pgp_keys_flag = format!("-pgp-keys={}", files.join(","));
+        let anonymous = user(None);
         for bad in ["-pgp-keys=keybase:somebody", "-pgp-keys=/nonexistent"] {
-            let code = anyone.exit_code(&["operator", "init", bad])?;
+            let code = anonymous.exit_code(&["operator", "init", bad])?;
             ensure(code == Some(1), || format!("{bad}: {code:?}"))?;
         }
-        let few = anyone.exit_code(&["operator", "init", "-n", "4", &list])?;
-        ensure(few == Some(2), || {
-            format!("four shares, three keys: {few:?}")
+        let exit_code = anonymous.exit_code(&["operator", "init", "-n", "4", &pgp_keys_flag])?;
+        ensure(exit_code == Some(2), || {
+            format!("four shares, three keys: {exit_code:?}")
         })?;
         let token_key_flag = format!("-root-token-pgp-key={}", files[1]);
         let init = [
@@ -135,14 +135,14 @@ fn shares_and_tokens_under_pgp_keys() {
             "3",
             "-t",
             "2",
-            &list,
+            &pgp_keys_flag,
             &token_key_flag,
             "-format=json",
         ];
-        let initialized: Value = serde_json::from_str(&anyone.run_ok(&init)?).map_err(text)?;
-        let root = holders[1].token(&initialized["root_token"])?;
+        let initialized: Value = serde_json::from_str(&anonymous.run_ok(&init)?).map_err(text)?;
+        let root = holders[1].decrypt_token(&initialized["root_token"])?;
         let keys = Keys {
-            shares: shares(&holders, &initialized["unseal_keys_b64"])?,
+            shares: decrypt_shares(&holders, &initialized["unseal_keys_b64"])?,
             threshold: 2,
             root: root.clone(),
         };
@@ -153,7 +153,7 @@ fn shares_and_tokens_under_pgp_keys() {
         scenario.log("unsealed with the decrypted shares");
 
         let admin = user(Some(&root));
-        let new = rekey(&admin, &keys, &holders, &list)?;
+        let new = rekey(&admin, &keys, &holders, &pgp_keys_flag)?;
         cluster.node_mut(0)?.kill();
         cluster.restart(0).await?;
         cluster.node(0)?.unseal(&new.shares[..2]).await?;
@@ -164,11 +164,26 @@ fn shares_and_tokens_under_pgp_keys() {
 }
 
 /// Rekeys through the CLI, with a backup.
-fn rekey(admin: &CliUser<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outcome<Keys> {
-    let none = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
-    ensure(none == Some(2), || format!("no backup yet: {none:?}"))?;
+fn rekey(
+    admin: &CliUser<'_>,
+    keys: &Keys,
+    holders: &[Holder],
+    pgp_keys_flag: &str,
+) -> Outcome<Keys> {
+    let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
+    ensure(retrieve_code == Some(2), || {
+        format!("no backup yet: {retrieve_code:?}")
+    })?;
     let started = [
-        "operator", "rekey", "-init", "-n", "3", "-t", "2", list, "-backup",
+        "operator",
+        "rekey",
+        "-init",
+        "-n",
+        "3",
+        "-t",
+        "2",
+        pgp_keys_flag,
+        "-backup",
     ];
     let started = admin.run_ok(&[&started[..], &["-format=json"]].concat())?;
     let started: Value = serde_json::from_str(&started).map_err(text)?;
@@ -179,15 +194,15 @@ fn rekey(admin: &CliUser<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Ou
     )?;
     let mut response = Value::Null;
     for share in keys.quorum() {
-        let none = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
-        ensure(none == Some(2), || {
-            format!("a backup exists before the rekey completed: {none:?}")
+        let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
+        ensure(retrieve_code == Some(2), || {
+            format!("a backup exists before the rekey completed: {retrieve_code:?}")
         })?;
         let submitted = ["operator", "rekey", "-format=json", "-"];
         let submitted = admin.run_ok_with_input(&submitted, &hex::encode(share))?;
         response = serde_json::from_str(&submitted).map_err(text)?;
     }
-    let new = shares(holders, &response["keys_base64"])?;
+    let new = decrypt_shares(holders, &response["keys_base64"])?;
     let backup = admin.run_ok(&["operator", "rekey", "-backup-retrieve", "-format=json"])?;
     let backup: Value = serde_json::from_str(&backup).map_err(text)?;
     ensure(backup["nonce"] == started["nonce"], || backup.to_string())?;
@@ -198,8 +213,10 @@ fn rekey(admin: &CliUser<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Ou
         })?;
     }
     admin.run_ok(&["operator", "rekey", "-backup-delete"])?;
-    let none = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
-    ensure(none == Some(2), || format!("deleted: {none:?}"))?;
+    let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
+    ensure(retrieve_code == Some(2), || {
+        format!("deleted: {retrieve_code:?}")
+    })?;
     Ok(Keys {
         shares: new,
         ..keys.clone()
@@ -210,10 +227,10 @@ fn rekey(admin: &CliUser<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Ou
 async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Outcome<()> {
     let mut http = Http::connect(cluster, 0, keys.root.expose()).await?;
     let valid_key = holders[0].base64();
-    let split = |more: Value| {
+    let rekey_body = |extra_fields: Value| {
         let mut body = json!({"secret_shares": 1, "secret_threshold": 1});
-        if let (Value::Object(body), Value::Object(more)) = (&mut body, more) {
-            body.extend(more);
+        if let (Value::Object(body), Value::Object(extra_fields)) = (&mut body, extra_fields) {
+            body.extend(extra_fields);
         }
         body.to_string()
     };
@@ -224,7 +241,7 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         json!({"pgp_keys": [STANDARD.encode(vec![0x99; 40_000])]}),
         json!({"backup": true}),
     ] {
-        let body = split(bad);
+        let body = rekey_body(bad);
         http.request("PUT", "sys/rotate/root/init", &body)
             .await?
             .must_be(400)?;
@@ -238,7 +255,8 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
     }
 
     let armored = String::from_utf8(holders[0].armored.clone()).map_err(text)?;
-    let body = split(json!({"pgp_keys": [armored], "backup": true, "require_verification": true}));
+    let body =
+        rekey_body(json!({"pgp_keys": [armored], "backup": true, "require_verification": true}));
     let started = http
         .request("PUT", "sys/rekey/init", &body)
         .await?
@@ -259,7 +277,7 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
     http.request("GET", "sys/rekey/backup", "")
         .await?
         .must_be(404)?;
-    let new = holders[0].share(&response["keys_base64"][0])?;
+    let new = holders[0].decrypt_share(&response["keys_base64"][0])?;
     let body = json!({"nonce": response["verification_nonce"], "key": hex::encode(&new)});
     let verified = http
         .request("PUT", "sys/rekey/verify", &body.to_string())
@@ -312,6 +330,6 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
     let created = http
         .request("PUT", "sys/generate-root/update", &body)
         .await?;
-    let token = holders[0].token(&created.must_be(200)?.json()["encoded_token"])?;
+    let token = holders[0].decrypt_token(&created.must_be(200)?.json()["encoded_token"])?;
     cluster.node(0)?.ensure_accepts(&token).await
 }

@@ -5,10 +5,10 @@ use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{CapabilitiesOf, Client, Code, Secret};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
 
-const READER: &str = r#"
+const READER_POLICY: &str = r#"
 # Comments are fine.
 path "sys/policies/acl/reader" { capabilities = ["read"] }
 path "sys/capabilities*" { capabilities = ["update"] }
@@ -46,11 +46,14 @@ fn policy_change_applies_immediately_on_every_node() {
             let (token, _) = token_with_policy(&cluster, "reader").await?;
             for round in 0..6 {
                 let writer = cluster.root_at(round % 3)?;
-                writer.write_policy("reader", READER).await.map_err(text)?;
+                writer
+                    .write_policy("reader", READER_POLICY)
+                    .await
+                    .map_err(text)?;
                 for node in &cluster.nodes {
                     let read = node.client_with_token(&token).read_policy("reader").await;
                     let read = read.map_err(|error| format!("{}: {error}", node.name))?;
-                    ensure(read == READER, || read)?;
+                    ensure(read == READER_POLICY, || read)?;
                 }
                 match round % 2 {
                     0 => writer.delete_policy("reader").await.map_err(text)?,
@@ -85,7 +88,7 @@ fn default_policy_allows_only_self_management() {
         ensure_denied("lookup", client.lookup_token(&other)).await?;
         ensure_denied("lookup by accessor", client.lookup_accessor(&accessor)).await?;
         ensure_denied("revoke", client.revoke_token(&other)).await?;
-        ensure_denied("write", client.write_policy("mine", READER)).await?;
+        ensure_denied("write", client.write_policy("mine", READER_POLICY)).await?;
         ensure_denied("list", client.list_policies()).await?;
         ensure_denied("members", client.cluster_status()).await?;
         ensure_denied("step down", client.step_down()).await?;
@@ -196,7 +199,7 @@ fn parameter_rules_see_the_original_request_on_every_node() {
             let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let (token, _) = token_with_policy(&cluster, "rule").await?;
-            let mut rows = Rows::connect(&cluster, token.expose()).await?;
+            let mut api = RoundRobinHttp::connect(&cluster, token.expose()).await?;
             let create = "auth/token/create";
             for (rule, path, body, passes) in [
                 (
@@ -273,7 +276,7 @@ fn parameter_rules_see_the_original_request_on_every_node() {
                     .await
                     .map_err(text)?;
                 for _ in &cluster.nodes {
-                    let response = rows.send("POST", path, body).await?;
+                    let response = api.send("POST", path, body).await?;
                     ensure((response.status != 403) == passes, || {
                         format!("{rule} {path} {body}: {response:?}")
                     })?;
@@ -292,7 +295,9 @@ fn invalid_policies_are_rejected() {
         async |scenario| {
             let cluster = stable_cluster(scenario).await?;
             let root = cluster.root_at(1)?;
-            root.write_policy("good", READER).await.map_err(text)?;
+            root.write_policy("good", READER_POLICY)
+                .await
+                .map_err(text)?;
             let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
             let large = "#".repeat(1 << 20);
             let bad = [
@@ -311,12 +316,14 @@ fn invalid_policies_are_rejected() {
                 ensure_write_rejected(&root, "good", policy, expected).await?;
             }
             let read = root.read_policy("good").await.map_err(text)?;
-            ensure(read == READER, || "a rejected policy was stored".to_owned())?;
+            ensure(read == READER_POLICY, || {
+                "a rejected policy was stored".to_owned()
+            })?;
             for name in ["", "  ", "a\0b", "ｒｏｏｔ", &"x".repeat(1_000)] {
-                ensure_write_rejected(&root, name, READER, "INVALID_ARGUMENT").await?;
+                ensure_write_rejected(&root, name, READER_POLICY, "INVALID_ARGUMENT").await?;
             }
             for name in ["root", " ROOT "] {
-                ensure_write_rejected(&root, name, READER, "POLICY_BUILT_IN").await?;
+                ensure_write_rejected(&root, name, READER_POLICY, "POLICY_BUILT_IN").await?;
             }
             let deleted = root.delete_policy("default").await;
             ensure(

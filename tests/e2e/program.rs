@@ -90,9 +90,11 @@ fn dev_server_works_with_the_cli() {
             },
         )
         .await??;
-        wait_until("the dev server has stored its root token", WAIT_TIMEOUT, async || {
-            user.run_ok(&["token", "lookup"]).map(drop)
-        })
+        wait_until(
+            "the dev server has stored its root token",
+            WAIT_TIMEOUT,
+            async || user.run_ok(&["token", "lookup"]).map(drop),
+        )
         .await?;
         let stdout = std::fs::read_to_string(server.stdout()).map_err(text)?;
         ensure(
@@ -154,7 +156,7 @@ fn cluster_can_be_operated_with_the_cli() {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
         let ca = scenario.dir().join("ca.pem");
-        std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
         let user_at = |index: usize, token: Option<&str>| -> Outcome<CliUser<'_>> {
             Ok(CliUser {
                 home: scenario.dir(),

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_un
 
 use crate::http_client::Http;
 use crate::program::CliUser;
-use crate::{ensure, others, run, text, three_nodes};
+use crate::{ensure, other_nodes_of, run, text, three_nodes};
 
 /// The time limit for detecting a lost quorum: three seconds of silence, plus a margin.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,12 +26,12 @@ fn lost_quorum_is_reported_over_every_protocol() {
         let active = cluster.wait_active().await?;
         // The survivor is first a follower, and then the leader.
         for survivor in [(active + 1) % 3, active] {
-            let dead = others(survivor);
+            let dead = other_nodes_of(survivor);
             for index in dead {
                 cluster.node_mut(index)?.kill();
             }
             check_reported_state(&cluster, survivor, false).await?;
-            lists_members(&cluster, survivor).await?;
+            check_lists_members(&cluster, survivor).await?;
             cluster.restart(dead[0]).await?;
             cluster.unseal(dead[0]).await?;
             check_reported_state(&cluster, survivor, true).await?;
@@ -43,12 +43,16 @@ fn lost_quorum_is_reported_over_every_protocol() {
                 "node {survivor} survived and reported the lost quorum"
             ));
             if cluster.wait_active().await? != active {
-                let now = cluster.wait_active().await?;
-                wait_until("the original leader is active again", WAIT_TIMEOUT, async || {
-                    let _ = cluster.root_at(now)?.step_down().await;
-                    let leads = cluster.wait_active().await? == active;
-                    ensure(leads, || "another node is active".into())
-                })
+                let current_active = cluster.wait_active().await?;
+                wait_until(
+                    "the original leader is active again",
+                    WAIT_TIMEOUT,
+                    async || {
+                        let _ = cluster.root_at(current_active)?.step_down().await;
+                        let leads = cluster.wait_active().await? == active;
+                        ensure(leads, || "another node is active".into())
+                    },
+                )
                 .await?;
             }
         }
@@ -71,7 +75,9 @@ async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: boo
             };
             ensure(ready == expected, || format!("tenure.ready: {ready:?}"))?;
             let live = node.health("").await.map_err(text)?;
-            ensure(live == Health::Serving, || format!("process liveness: {live:?}"))?;
+            ensure(live == Health::Serving, || {
+                format!("process liveness: {live:?}")
+            })?;
             let mut http = Http::connect(cluster, index, "").await?;
             let response = http.request("GET", "sys/health?standbyok=true", "").await?;
             let code = if serves { 200 } else { 503 };
@@ -86,7 +92,7 @@ async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: boo
         },
     )
     .await?;
-    let output = user(cluster, index)?.run_ok(&["status"])?;
+    let output = root_cli(cluster, index)?.run_ok(&["status"])?;
     ensure(output.contains("without a quorum") != serves, || output)
 }
 
@@ -95,10 +101,10 @@ fn has_problem(health: &Value, kind: &str) -> bool {
     problems.is_some_and(|all| all.iter().any(|problem| problem["kind"] == kind))
 }
 
-fn user(cluster: &ServerCluster, index: usize) -> Outcome<CliUser<'_>> {
+fn root_cli(cluster: &ServerCluster, index: usize) -> Outcome<CliUser<'_>> {
     let node = cluster.node(index)?;
     let ca = node.dir.join("ca.pem");
-    std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+    std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
     Ok(CliUser {
         home: &node.dir,
         address: node.url(),
@@ -108,7 +114,7 @@ fn user(cluster: &ServerCluster, index: usize) -> Outcome<CliUser<'_>> {
 }
 
 /// Checks that operators can list members without a quorum, and that an invalid token cannot.
-async fn lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn check_lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let path = "sys/storage/raft/configuration";
     let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
     let response = http.request("GET", path, "").await?.must_be(200)?.json();
@@ -126,12 +132,12 @@ async fn lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         .request("GET", path, "")
         .await?
         .must_be(403)?;
-    let peers = user(cluster, index)?.run_ok(&["operator", "raft", "list-peers"])?;
+    let peers = root_cli(cluster, index)?.run_ok(&["operator", "raft", "list-peers"])?;
     for node in &cluster.nodes {
         ensure(peers.contains(&node.name), || peers.clone())?;
     }
     let json = ["operator", "raft", "list-peers", "-format=json"];
-    let output = user(cluster, index)?.run_ok(&json)?;
+    let output = root_cli(cluster, index)?.run_ok(&json)?;
     ensure(output.contains("no quorum"), || output)
 }
 
@@ -145,7 +151,7 @@ fn removed_node_reports_its_removal() {
     run("quorum::removed_node_reports_its", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
-        let [one, other] = others(active);
+        let [one, other] = other_nodes_of(active);
         // Remove the stopped node first, because a two-node cluster needs both members to
         // remove one.
         for (removed, is_down) in [(one, true), (other, false)] {
@@ -195,6 +201,6 @@ async fn check_reports_removal(cluster: &ServerCluster, index: usize) -> Outcome
     .await?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
     node.wait_health("", Health::Serving).await?;
-    let output = user(cluster, index)?.run_ok(&["status"])?;
+    let output = root_cli(cluster, index)?.run_ok(&["status"])?;
     ensure(output.contains("removed from the cluster"), || output)
 }

@@ -13,16 +13,17 @@ use tonic::Status;
 use tonic_types::StatusExt;
 
 use crate::http_client::Http;
-use crate::http_rows::Rows;
+use crate::http_rows::RoundRobinHttp;
 use crate::{
-    ALL, create_token, ensure, raw, run, seconds, stable_cluster, text, three_nodes, token_request,
+    ALL_NODES, create_token, ensure, raw, run, seconds, stable_cluster, text, three_nodes,
+    token_request,
 };
 
-const LOOKUP: &str = "sys/policies/acl/default";
+const LIMITED_PATH: &str = "sys/policies/acl/default";
 /// A second local address.
 const OTHER_ADDRESS: [u8; 4] = [127, 0, 0, 2];
 
-fn limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
+fn rate_limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
     RateLimit {
         name: name.to_owned(),
         path: path.to_owned(),
@@ -35,7 +36,7 @@ fn limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
 /// Reads the limited path until a request is rejected, and returns how many succeeded.
 async fn count_until_limited(http: &mut Http) -> Outcome<u32> {
     for count in 0..100 {
-        match http.request("GET", LOOKUP, "").await? {
+        match http.request("GET", LIMITED_PATH, "").await? {
             response if response.status == 200 => {}
             response => {
                 response.must_be(429)?;
@@ -59,12 +60,12 @@ fn a_rate_limit_is_by_node_and_address() {
                 let writer = cluster.root_at(round)?;
                 // Only the quota with the longest matching path applies.
                 writer
-                    .write_rate_limit(limit("wide", "sys/policies", 1, 600))
+                    .write_rate_limit(rate_limit("wide", "sys/policies", 1, 600))
                     .await
                     .map_err(text)?;
-                let written = limit("narrow", "sys/policies/acl", rate.into(), 600);
+                let written = rate_limit("narrow", "sys/policies/acl", rate.into(), 600);
                 writer.write_rate_limit(written).await.map_err(text)?;
-                for index in ALL {
+                for index in ALL_NODES {
                     let reader = cluster.root_at(index)?;
                     // Reads are linearizable, so after this one the node has applied the change.
                     let actual = reader.read_rate_limit("narrow").await.map_err(text)?;
@@ -77,12 +78,14 @@ fn a_rate_limit_is_by_node_and_address() {
                     // A new connection from the same address is the same client. The limit applies
                     // before its token is checked.
                     let mut again = Http::connect(&cluster, index, "made-up").await?;
-                    again.request("GET", LOOKUP, "").await?.must_be(429)?;
+                    again.request("GET", LIMITED_PATH, "").await?.must_be(429)?;
                     let mut other =
                         Http::connect_from(&cluster, OTHER_ADDRESS, index, root.expose()).await?;
                     let count = count_until_limited(&mut other).await?;
-                    ensure(count == rate, || format!("node {index}, from the other address: {count}"))?;
-                    limited_over_grpc(&cluster, index).await?;
+                    ensure(count == rate, || {
+                        format!("node {index}, from the other address: {count}")
+                    })?;
+                    check_limited_over_grpc(&cluster, index).await?;
                     // Uncovered paths and always-exempt endpoints are not limited.
                     http.request("GET", "auth/token/lookup-self", "")
                         .await?
@@ -97,7 +100,7 @@ fn a_rate_limit_is_by_node_and_address() {
                 let gone = cluster.root_at(2)?.delete_rate_limit(name).await;
                 gone.map_err(text)?;
             }
-            for index in ALL {
+            for index in ALL_NODES {
                 let reader = cluster.root_at(index)?;
                 let none = reader.list_rate_limits().await.map_err(text)?;
                 ensure(none.is_empty(), || format!("{none:?}"))?;
@@ -108,7 +111,7 @@ fn a_rate_limit_is_by_node_and_address() {
     );
 }
 
-async fn limited_over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn check_limited_over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let path = "/tenure.v1.PolicyService/ReadPolicy";
     // Field 1, "default".
@@ -117,13 +120,15 @@ async fn limited_over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()>
     let result = raw::call(&channel, path, message, Some(root.expose())).await;
     let error: Status = result.err().ok_or("served over gRPC")?;
     let (reason, applied) = raw::details(&error)?;
-    let after = error.get_error_details().retry_info().cloned();
-    let after = after.and_then(|info| info.retry_delay);
+    let retry_delay = error.get_error_details().retry_info().cloned();
+    let retry_delay = retry_delay.and_then(|info| info.retry_delay);
     ensure(
         error.code() == Code::ResourceExhausted
             && reason == "RATE_LIMITED"
             && applied == "no"
-            && after.is_some_and(|after| !after.is_zero() && after <= Duration::from_secs(600)),
+            && retry_delay.is_some_and(|retry_delay| {
+                !retry_delay.is_zero() && retry_delay <= Duration::from_secs(600)
+            }),
         || format!("{error:?}"),
     )
 }
@@ -134,7 +139,7 @@ async fn check_exemptions_and_headers(cluster: &ServerCluster) -> Outcome<()> {
     root.write_quota_config(None, Some(true))
         .await
         .map_err(text)?;
-    let limited = limit("told", "auth/token/lookup-self", 2, 600);
+    let limited = rate_limit("told", "auth/token/lookup-self", 2, 600);
     root.write_rate_limit(limited).await.map_err(text)?;
     let reader = cluster.root_at(1)?;
     reader.read_quota_config().await.map_err(text)?;
@@ -165,7 +170,7 @@ async fn check_exemptions_and_headers(cluster: &ServerCluster) -> Outcome<()> {
     )
 }
 
-fn lease(path: &str) -> GrantLeaseRequest {
+fn lease_request(path: &str) -> GrantLeaseRequest {
     GrantLeaseRequest {
         path: path.to_owned(),
         ttl: seconds(3600),
@@ -178,7 +183,7 @@ fn lease(path: &str) -> GrantLeaseRequest {
 async fn grant_many(client: Client, path: &str, times: usize, allow_errors: bool) -> Outcome<u64> {
     let mut served = 0;
     for _ in 0..times {
-        match client.grant_lease(lease(path)).await {
+        match client.grant_lease(lease_request(path)).await {
             Ok(_) => served += 1,
             Err(error) if error.reason() == Some("QUOTA_EXCEEDED") => {
                 ensure(error.code() == Code::ResourceExhausted, || {
@@ -287,20 +292,20 @@ fn a_change_of_leader_loses_no_count() {
             wait_until_counted(&root, "fail").await?;
             let active = cluster.wait_active().await?;
             let mut tasks = tokio::task::JoinSet::new();
-            for index in ALL.into_iter().filter(|index| *index != active) {
+            for index in ALL_NODES.into_iter().filter(|index| *index != active) {
                 for _ in 0..3 {
                     let client = cluster.node(index)?.client_with_token(&owner);
                     tasks.spawn(grant_many(client, "fail/over", 30, true));
                 }
             }
-            let some = || async {
+            let has_ten_leases = || async {
                 match root.read_lease_count("fail").await {
                     Ok(quota) if quota.count >= 10 => Ok(()),
                     Ok(quota) => Err(format!("{quota:?}")),
                     Err(error) => Err(error.to_string()),
                 }
             };
-            wait_until("some are granted", WAIT_TIMEOUT, some).await?;
+            wait_until("some are granted", WAIT_TIMEOUT, has_ten_leases).await?;
             cluster.node_mut(active)?.kill();
             let mut served = 0;
             while let Some(task) = tasks.join_next().await {
@@ -335,14 +340,14 @@ fn leases_are_counted_by_owner_path_and_role() {
         grant_many(client_at(1, &few)?, "top/b", 2, false).await?;
         grant_many(client_at(2, &few)?, "topper", 1, false).await?;
         let standby = cluster.root_at(1)?;
-        let by = |prefix, by| standby.count_leases_by(prefix, by);
-        let (count, groups) = by("", CountLeasesBy::Token).await.map_err(text)?;
+        let count_by = |prefix, count_by| standby.count_leases_by(prefix, count_by);
+        let (count, groups) = count_by("", CountLeasesBy::Token).await.map_err(text)?;
         let first = groups.first().ok_or("no groups")?;
         ensure(
             (count, first.count) == (8, 5) && first.key == accessor && first.name == "token-many",
             || format!("{count} {groups:?}"),
         )?;
-        let (count, groups) = by("top", CountLeasesBy::Path).await.map_err(text)?;
+        let (count, groups) = count_by("top", CountLeasesBy::Path).await.map_err(text)?;
         let actual: Vec<_> = groups
             .iter()
             .map(|one| (one.key.as_str(), one.count))
@@ -370,7 +375,7 @@ fn leases_are_counted_by_owner_path_and_role() {
             )
             .await?;
         }
-        let (count, groups) = by("roles", CountLeasesBy::Role).await.map_err(text)?;
+        let (count, groups) = count_by("roles", CountLeasesBy::Role).await.map_err(text)?;
         let actual: Vec<_> = (groups.iter())
             .map(|one| (one.key.as_str(), one.name.as_str(), one.count))
             .collect();
@@ -378,8 +383,8 @@ fn leases_are_counted_by_owner_path_and_role() {
             format!("{count} {actual:?}")
         })?;
         root.revoke_prefix("roles").await.map_err(text)?;
-        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
-        rows.check_all(&[
+        let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
+        api.check_all(&[
             (
                 "GET",
                 "sys/leases/count?by=role&prefix=auth",

@@ -92,19 +92,19 @@ fn uses_are_counted_across_a_killed_leader() {
                     ..token_request("limited")
                 };
                 let (token, _) = create_token(&cluster.client()?, request).await?;
-                let killed = killed_race(&mut cluster, &token).await?;
-                scenario.log(format!("round {round}: {killed:?}"));
+                let outcome = race_and_kill_leader(&mut cluster, &token).await?;
+                scenario.log(format!("round {round}: {outcome:?}"));
                 let FailoverRace {
-                    before,
+                    served_before_kill: before,
                     served,
-                    unanswered,
+                    unknown_outcomes,
                     victim,
-                } = killed;
+                } = outcome;
                 ensure(served <= FAILOVER_USES, || {
                     format!("a token of {FAILOVER_USES} uses was used {served} times")
                 })?;
-                ensure(served + unanswered >= FAILOVER_USES, || {
-                    format!("{served} served and {unanswered} unanswered calls took all uses")
+                ensure(served + unknown_outcomes >= FAILOVER_USES, || {
+                    format!("{served} served and {unknown_outcomes} unanswered calls took all uses")
                 })?;
                 ensure(before < served, || {
                     "nothing was served after the kill".into()
@@ -125,31 +125,34 @@ fn uses_are_counted_across_a_killed_leader() {
 #[derive(Debug)]
 struct FailoverRace {
     /// Calls that were served before the kill.
-    before: u32,
+    served_before_kill: u32,
     /// Total number of calls served.
     served: u32,
     /// Calls with an unknown outcome.
-    unanswered: u32,
+    unknown_outcomes: u32,
     /// The index of the killed node.
     victim: usize,
 }
 
 /// Clients on all nodes use the token until it is rejected. The active node is killed after a
 /// quarter of the uses.
-async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<FailoverRace> {
+async fn race_and_kill_leader(
+    cluster: &mut ServerCluster,
+    token: &Secret,
+) -> Outcome<FailoverRace> {
     let victim = cluster.wait_active().await?;
-    let (served, unanswered) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let (served, unknown_outcomes) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
         // Each client starts at a different node, and moves to the next on failure.
         let order: Vec<usize> = (0..3).map(|step| (number + step) % 3).collect();
-        let mut single = Vec::new();
+        let mut node_clients = Vec::new();
         for index in order {
             let client = cluster.node(index)?.client_with_token(token);
-            single.push(client.with_retry_window(Duration::ZERO));
+            node_clients.push(client.with_retry_window(Duration::ZERO));
         }
-        let counters = (Arc::clone(&served), Arc::clone(&unanswered));
-        clients.spawn(use_up(single, counters));
+        let counters = (Arc::clone(&served), Arc::clone(&unknown_outcomes));
+        clients.spawn(use_until_rejected(node_clients, counters));
     }
     wait_until("a quarter of the uses is gone", WAIT_TIMEOUT, async || {
         let served = served.load(Ordering::SeqCst);
@@ -162,16 +165,19 @@ async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Fai
         client.map_err(text)??;
     }
     Ok(FailoverRace {
-        before,
+        served_before_kill: before,
         served: served.load(Ordering::SeqCst),
-        unanswered: unanswered.load(Ordering::SeqCst),
+        unknown_outcomes: unknown_outcomes.load(Ordering::SeqCst),
         victim,
     })
 }
 
 /// Uses the token until it is rejected, switching nodes on failure. Counts served and failed calls.
-async fn use_up(nodes: Vec<Client>, counters: (Arc<AtomicU32>, Arc<AtomicU32>)) -> Outcome<()> {
-    let (served, unanswered) = counters;
+async fn use_until_rejected(
+    nodes: Vec<Client>,
+    counters: (Arc<AtomicU32>, Arc<AtomicU32>),
+) -> Outcome<()> {
+    let (served, unknown_outcomes) = counters;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     for client in nodes.iter().cycle() {
         loop {
@@ -183,7 +189,7 @@ async fn use_up(nodes: Vec<Client>, counters: (Arc<AtomicU32>, Arc<AtomicU32>)) 
                     return Err(format!("calls keep failing: {error}"));
                 }
                 Err(_) => {
-                    unanswered.fetch_add(1, Ordering::SeqCst);
+                    unknown_outcomes.fetch_add(1, Ordering::SeqCst);
                     break;
                 }
             }
@@ -356,12 +362,13 @@ fn unseal_and_seal_raced() {
 /// repeatedly.
 async fn ensure_single_active(cluster: &ServerCluster, actives: &[usize]) -> Outcome<()> {
     for _ in 0..20 {
-        let mut still = 0;
+        let mut still_active = 0;
         for index in actives {
             let status = cluster.node(*index)?.status().await;
-            still += usize::from(status.is_ok_and(|status| status.ha.is_some_and(|ha| ha.active)));
+            still_active +=
+                usize::from(status.is_ok_and(|status| status.ha.is_some_and(|ha| ha.active)));
         }
-        if still < 2 {
+        if still_active < 2 {
             return Ok(());
         }
     }

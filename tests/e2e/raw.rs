@@ -12,7 +12,7 @@ use crate::text;
 
 /// Returns a TLS channel to one node.
 pub fn channel(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
-    let ca = Certificate::from_pem(cluster.authority.pem());
+    let ca = Certificate::from_pem(cluster.ca.pem());
     let endpoint = Endpoint::from_shared(cluster.node(index)?.url()).map_err(text)?;
     let endpoint = endpoint
         .tls_config(ClientTlsConfig::new().ca_certificate(ca))
@@ -43,14 +43,14 @@ pub async fn call_with(
     match call_once(channel, path, message.clone(), token, metadata.clone()).await {
         // A sealed node closes its connections with GOAWAY. Like other gRPC libraries, resend a
         // call that failed because of that.
-        Err(status) if met_go_away(&status) => {
+        Err(status) if is_go_away_error(&status) => {
             call_once(channel, path, message, token, metadata).await
         }
         result => result,
     }
 }
 
-fn met_go_away(status: &Status) -> bool {
+fn is_go_away_error(status: &Status) -> bool {
     let cause = format!("{:?}", std::error::Error::source(status));
     cause.contains("Canceled") || cause.contains("GoAway(b\"\", NO_ERROR, Remote)")
 }

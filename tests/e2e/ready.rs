@@ -33,7 +33,7 @@ fn a_node_that_becomes_active_reads_no_leases() {
                 let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
                 let options = ServerOptions::new(nodes)?;
                 let mut cluster = ServerCluster::start(&dir, &logs, options).await?;
-                fill(&cluster).await?;
+                grant_leases(&cluster).await?;
                 let rows = rows_read_on_activation(&mut cluster).await?;
                 scenario.log(format!("{nodes} nodes, {LEASES} leases: {rows} rows read"));
                 ensure(rows <= ROWS_MAX + LEASES as u64, || {
@@ -60,7 +60,9 @@ async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
     }
     // The node must die before it can clean this lease up itself.
     let root = cluster.client()?;
-    root.grant_lease(lease("due", 3)).await.map_err(text)?;
+    root.grant_lease(lease_request("due", 3))
+        .await
+        .map_err(text)?;
     cluster.node_mut(active)?.kill();
     let next = match cluster.nodes.len() {
         1 => {
@@ -99,19 +101,19 @@ pub(crate) async fn metric_value(node: &ServerNode, metric: &str) -> Outcome<u64
     Ok(values.next().unwrap_or(0))
 }
 
-async fn fill(cluster: &ServerCluster) -> Outcome<()> {
+async fn grant_leases(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.client()?;
     in_parallel((0..LEASES).collect(), WORKERS, |_| {
         let root = root.clone();
         async move {
-            let granted = root.grant_lease(lease("many", 3600)).await;
+            let granted = root.grant_lease(lease_request("many", 3600)).await;
             granted.map(drop).map_err(text)
         }
     })
     .await
 }
 
-fn lease(path: &str, ttl: i64) -> GrantLeaseRequest {
+fn lease_request(path: &str, ttl: i64) -> GrantLeaseRequest {
     GrantLeaseRequest {
         path: path.to_owned(),
         ttl: seconds(ttl),

@@ -46,7 +46,7 @@ fn survivor_recovers_as_the_only_member() {
         cluster.node_mut(survivor)?.kill();
         let majority = cluster.client_for_nodes(&lost)?;
         grant_lease(&majority, "lost", 3600).await?;
-        let seen = majority
+        let watched_revision = majority
             .list_leases("", 0, "")
             .await
             .map_err(text)?
@@ -63,9 +63,9 @@ fn survivor_recovers_as_the_only_member() {
         )?;
         cluster.node_mut(survivor)?.kill();
         ensure_fails_with(&recover(&cluster, survivor, &[])?, "Nothing was changed")?;
-        let done = recover(&cluster, survivor, &["-yes"])?;
-        let stdout = String::from_utf8_lossy(&done.stdout);
-        ensure(done.status.success(), || format!("{done:?}"))?;
+        let output = recover(&cluster, survivor, &["-yes"])?;
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        ensure(output.status.success(), || format!("{output:?}"))?;
         for fact in ["LOST", "Last write", &cluster.node(lost[0])?.name] {
             ensure(stdout.contains(fact), || {
                 format!("{fact:?} isn't in {stdout}")
@@ -80,7 +80,7 @@ fn survivor_recovers_as_the_only_member() {
         node.ensure_accepts(&token).await?;
         let (after, _) = create_token(&cluster.root_at(survivor)?, token_request("after")).await?;
         let mut resumed = cluster.root_at(survivor)?.watch(WatchRequest {
-            start_revision: Some(seen + 1),
+            start_revision: Some(watched_revision + 1),
             ..WatchRequest::default()
         });
         let outcome = resumed.next().await;
@@ -100,10 +100,10 @@ fn survivor_recovers_as_the_only_member() {
         }
         // Node IDs are never reused, so that old votes cannot count.
         let members = cluster.members().await?.members;
-        let known = members
+        let reused = members
             .iter()
             .filter(|member| ids.contains(&member.node_id));
-        ensure(members.len() == 3 && known.count() == 1, || {
+        ensure(members.len() == 3 && reused.count() == 1, || {
             format!("{ids:?} before, {members:?} now")
         })
     });

@@ -10,7 +10,7 @@ use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse
 
 use crate::{ensure, raw, run, start, text};
 
-const TOKENS: &str = "/tenure.v1.TokenService/";
+const TOKEN_SERVICE: &str = "/tenure.v1.TokenService/";
 
 /// A client without compiled descriptors uses reflection to create a token and look it up.
 #[test]
@@ -63,7 +63,7 @@ fn a_generic_client_uses_reflection() {
                 Value::List(vec![Value::String("default".into())]),
             );
             let root = cluster.root();
-            let path = format!("{TOKENS}CreateToken");
+            let path = format!("{TOKEN_SERVICE}CreateToken");
             let result = raw::call(
                 &channel,
                 &path,
@@ -84,7 +84,7 @@ fn a_generic_client_uses_reflection() {
                 .to_owned();
 
             let lookup = method("LookupSelf")?;
-            let path = format!("{TOKENS}LookupSelf");
+            let path = format!("{TOKEN_SERVICE}LookupSelf");
             let result = raw::call(&channel, &path, Vec::new(), Some(&token))
                 .await
                 .map_err(text)?;
@@ -163,9 +163,9 @@ async fn fetch_descriptors(
     pool: &mut DescriptorPool,
     symbol: &str,
 ) -> Outcome<()> {
-    let mut expected = vec![MessageRequest::FileContainingSymbol(symbol.to_owned())];
+    let mut pending_requests = vec![MessageRequest::FileContainingSymbol(symbol.to_owned())];
     let mut files: Vec<prost_types::FileDescriptorProto> = Vec::new();
-    while let Some(request) = expected.pop() {
+    while let Some(request) = pending_requests.pop() {
         let response = reflect(channel, request).await?;
         let Some(MessageResponse::FileDescriptorResponse(found)) = response.message_response else {
             return Err(format!("reflection doesn't know {symbol}: {response:?}"));
@@ -175,7 +175,7 @@ async fn fetch_descriptors(
             if files.iter().any(|known| known.name == file.name) {
                 continue;
             }
-            expected.extend(
+            pending_requests.extend(
                 file.dependency
                     .iter()
                     .cloned()

@@ -112,14 +112,14 @@ impl DevServer {
     }
 }
 
-fn contains(whole: impl ToString, part: &str) -> Outcome<()> {
+fn ensure_contains(whole: impl ToString, part: &str) -> Outcome<()> {
     let whole = whole.to_string();
     ensure(whole.contains(part), || {
         format!("{part:?} is not in {whole}")
     })
 }
 
-fn equal(found: &Value, expected: &Value) -> Outcome<()> {
+fn ensure_equal(found: &Value, expected: &Value) -> Outcome<()> {
     ensure(found == expected, || {
         format!("{found}, expected {expected}")
     })
@@ -195,18 +195,18 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
         ] {
             let message = format!("{field}: not supported");
             body[field] = value;
-            contains(
+            ensure_contains(
                 server.expect(400, "POST", path, body.clone()).await?,
                 &message,
             )?;
             let error = server.grpc_write(path, &body).await.err();
-            contains(error.ok_or(format!("gRPC accepted {field}"))?, &message)?;
+            ensure_contains(error.ok_or(format!("gRPC accepted {field}"))?, &message)?;
             server
                 .expect(404, "GET", read.unwrap_or(path), Value::Null)
                 .await?;
             body[field] = default;
             let written = server.grpc_write(path, &body).await.map_err(text)?;
-            equal(&json!(written.warnings), &json!([]))?;
+            ensure_equal(&json!(written.warnings), &json!([]))?;
         }
         let in_batch = json!({ "batch_input": [{ "plaintext": "YQ==", "nonce": "YQ==" }] });
         for (method, path, body, field) in [
@@ -248,7 +248,7 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
                 "exclude_deleted",
             ),
         ] {
-            contains(
+            ensure_contains(
                 server.expect(400, method, path, body).await?,
                 &format!("{field}: "),
             )?;
@@ -330,7 +330,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
                 .iter()
                 .map(|rest| format!("these {rest}"))
                 .collect();
-            equal(
+            ensure_equal(
                 &server.expect(200, method, path, body).await?["warnings"],
                 &json!(expected),
             )?;
@@ -353,14 +353,14 @@ fn ignored_fields_are_named_and_aliases_are_used() {
         let alias = server
             .expect(200, "POST", "identity/entity-alias", alias)
             .await?;
-        equal(&alias["data"]["canonical_id"], &json!(entity))?;
+        ensure_equal(&alias["data"]["canonical_id"], &json!(entity))?;
 
         let token = server
             .cli("token create -wrap-ttl=1m -field=wrapping_token")?
             .0;
         let path = format!("sys/wrapping/lookup?token={token}");
         let found = server.expect(200, "GET", &path, Value::Null).await?;
-        equal(&found["data"]["creation_path"], &json!("auth/token/create"))
+        ensure_equal(&found["data"]["creation_path"], &json!("auth/token/create"))
     });
 }
 
@@ -392,7 +392,7 @@ fn settings_read_back_as_they_were_written() {
             let over_http = server.expect(200, "GET", path, Value::Null).await?["data"].take();
             let over_grpc = server.cli(&format!("{group} list -format=json"))?.0;
             let over_grpc: Value = serde_json::from_str(&over_grpc).map_err(text)?;
-            equal(&over_http["http/"]["type"], &json!(kind))?;
+            ensure_equal(&over_http["http/"]["type"], &json!(kind))?;
             for mount in [
                 &over_http["http/"],
                 &over_http["cli/"],
@@ -401,9 +401,9 @@ fn settings_read_back_as_they_were_written() {
             ] {
                 flags
                     .iter()
-                    .try_for_each(|flag| equal(&mount[*flag], &json!(true)))?;
+                    .try_for_each(|flag| ensure_equal(&mount[*flag], &json!(true)))?;
                 for (name, value) in config.as_object().into_iter().flatten() {
-                    equal(&mount["config"][name], value)?;
+                    ensure_equal(&mount["config"][name], value)?;
                 }
             }
             // Terraform clears a list by sending one empty string.
@@ -416,7 +416,7 @@ fn settings_read_back_as_they_were_written() {
                 .expect(200, "GET", &format!("{path}/cli"), Value::Null)
                 .await?;
             let config = &tuned["config"];
-            equal(
+            ensure_equal(
                 &json!([
                     tuned["local"],
                     tuned["seal_wrap"],
@@ -435,7 +435,7 @@ fn settings_read_back_as_they_were_written() {
         let lookup = format!(
             "write -field=cidr_list auth/http/role/r/secret-id-accessor/lookup secret_id_accessor={accessor}"
         );
-        contains(server.cli(&lookup)?.0, "[10.1.2.3/16]")
+        ensure_contains(server.cli(&lookup)?.0, "[10.1.2.3/16]")
     });
 }
 
@@ -457,7 +457,7 @@ fn the_cli_prints_every_part_of_a_response() {
             let (out, err) = server.cli(&format!(
                 "write {flag} sys/wrapping/rewrap token={token} extra=1"
             ))?;
-            contains(format!("{out}{err}"), "were ignored: extra")?;
+            ensure_contains(format!("{out}{err}"), "were ignored: extra")?;
             let printed = out
                 .split([' ', '"', '\n'])
                 .find(|word| word.starts_with("hvs."));
@@ -465,7 +465,7 @@ fn the_cli_prints_every_part_of_a_response() {
                 .ok_or(format!("{flag} printed no token: {out}"))?
                 .to_owned();
         }
-        contains(server.cli(&format!("unwrap -field=k {token}"))?.0, "kept")?;
+        ensure_contains(server.cli(&format!("unwrap -field=k {token}"))?.0, "kept")?;
 
         for line in ["secrets enable transit", "kv put secret/a k=v"] {
             server.cli(line)?;
@@ -478,21 +478,21 @@ fn the_cli_prints_every_part_of_a_response() {
             "read FORMAT secret/data/a extra=1",
             "read FORMAT sys/mounts extra=1",
         ] {
-            contains(
+            ensure_contains(
                 server.cli(&line.replace("FORMAT", "-format=table"))?.1,
                 "ignored: extra",
             )?;
-            contains(
+            ensure_contains(
                 server.cli(&line.replace("FORMAT", "-format=yaml"))?.0,
                 "ignored: extra",
             )?;
             let out = server.cli(&line.replace("FORMAT", "-format=json"))?.0;
             let out: Value = serde_json::from_str(&out).map_err(text)?;
-            contains(&out["warnings"], "ignored: extra")?;
+            ensure_contains(&out["warnings"], "ignored: extra")?;
         }
         let (out, err) = server.cli("write -field=token auth/token/create extra=1")?;
-        contains(out, "hvs.")?;
-        contains(err, "ignored: extra")?;
+        ensure_contains(out, "hvs.")?;
+        ensure_contains(err, "ignored: extra")?;
 
         let batch = server.home.join("batch.json");
         std::fs::write(
@@ -502,8 +502,8 @@ fn the_cli_prints_every_part_of_a_response() {
         .map_err(text)?;
         let line = format!("write transit/encrypt/k @{}", batch.display());
         let (out, err) = server.cli_as(ROOT, 2, &line)?;
-        contains(out, "vault:v1:")?;
-        contains(err, "some items of the batch failed")
+        ensure_contains(out, "vault:v1:")?;
+        ensure_contains(err, "some items of the batch failed")
     });
 }
 
@@ -519,34 +519,34 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
         let token = server.cli("token create -policy=service -field=token")?.0;
         let grant = "write -field=lease_id sys/leases/grant/app ttl=1h";
         let other = server.cli(grant)?.0;
-        let own = server.cli_as(&token, 0, grant)?.0;
+        let own_lease = server.cli_as(&token, 0, grant)?.0;
 
-        contains(
+        ensure_contains(
             server.cli_as(&token, 0, "lease list app")?.1,
             "own leases were listed",
         )?;
-        contains(
+        ensure_contains(
             server.cli_as(&token, 0, "lease count app")?.1,
             "own leases were counted",
         )?;
         server.http.with_token(&token);
-        for (method, path, done) in [
+        for (method, path, verb) in [
             ("LIST", "sys/leases/lookup/app", "listed"),
             ("GET", "sys/leases/count", "counted"),
         ] {
             let response = server.expect(200, method, path, Value::Null).await?;
-            contains(&response["warnings"], &format!("own leases were {done}"))?;
+            ensure_contains(&response["warnings"], &format!("own leases were {verb}"))?;
         }
 
         let warning = "only the caller's own leases were revoked";
         let (out, err) = server.cli_as(&token, 0, "lease revoke -prefix app")?;
-        contains(&out, "only your own leases")?;
-        contains(err, warning)?;
-        server.cli_as(ROOT, 2, &format!("lease lookup {own}"))?;
+        ensure_contains(&out, "only your own leases")?;
+        ensure_contains(err, warning)?;
+        server.cli_as(ROOT, 2, &format!("lease lookup {own_lease}"))?;
         server.cli(&format!("lease lookup {other}"))?;
         let path = "sys/leases/revoke-prefix/app";
         for (status, body) in [(200, Value::Null), (202, json!({ "sync": false }))] {
-            contains(
+            ensure_contains(
                 &server.expect(status, "POST", path, body).await?["warnings"],
                 warning,
             )?;
@@ -554,13 +554,14 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
 
         server.http.with_token(ROOT);
         server.expect(204, "POST", path, Value::Null).await?;
-        let whole = server
+        let root_response = server
             .grpc
             .revoke_prefix_with_response("app")
             .await
             .map_err(text)?;
-        ensure(whole == proto::RevokePrefixResponse::default(), || {
-            format!("{whole:?}")
-        })
+        ensure(
+            root_response == proto::RevokePrefixResponse::default(),
+            || format!("{root_response:?}"),
+        )
     });
 }

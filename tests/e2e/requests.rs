@@ -27,8 +27,8 @@ fn concurrent_duplicates_are_applied_once() {
         let cluster = stable_cluster(scenario).await?;
         for round in 0..3 * scale() {
             let clients = (0..CLIENTS).map(|number| cluster.root_at(number % 3));
-            let storm = Storm::start(clients.collect::<Outcome<_>>()?, round);
-            storm.finish(&cluster).await?;
+            let senders = DuplicateSenders::start(clients.collect::<Outcome<_>>()?, round);
+            senders.finish(&cluster).await?;
         }
         Ok(())
     });
@@ -49,10 +49,10 @@ fn duplicates_are_applied_once_across_failover() {
                     .with_deadline(WAIT_TIMEOUT)
                     .with_retry_window(WAIT_TIMEOUT))
             });
-            let storm = Storm::start(clients.collect::<Outcome<_>>()?, round);
-            storm.wait_in_progress().await?;
+            let senders = DuplicateSenders::start(clients.collect::<Outcome<_>>()?, round);
+            senders.wait_in_progress().await?;
             cluster.node_mut(active)?.kill();
-            storm.finish(&cluster).await?;
+            senders.finish(&cluster).await?;
             cluster.restart(active).await?;
             cluster.unseal(active).await?;
             cluster.wait_converged().await?;
@@ -63,14 +63,14 @@ fn duplicates_are_applied_once_across_failover() {
 }
 
 /// Clients that send the same requests.
-struct Storm {
+struct DuplicateSenders {
     round: usize,
     clients: JoinSet<Outcome<Vec<String>>>,
     /// All clients reach this barrier after a quarter of their requests.
     in_progress: Arc<Barrier>,
 }
 
-impl Storm {
+impl DuplicateSenders {
     fn start(clients: Vec<Client>, round: usize) -> Self {
         let start = Arc::new(Barrier::new(clients.len()));
         let in_progress = Arc::new(Barrier::new(clients.len() + 1));
@@ -118,7 +118,10 @@ impl Storm {
             })?;
         }
         let client = cluster.client()?.with_retry_window(WAIT_TIMEOUT);
-        let leases = client.count_leases(&path(round)).await.map_err(text)?;
+        let leases = client
+            .count_leases(&lease_path(round))
+            .await
+            .map_err(text)?;
         ensure(leases == REQUESTS as u64 / 2, || {
             format!("round {round}: {leases} leases")
         })?;
@@ -130,7 +133,7 @@ impl Storm {
     }
 }
 
-fn path(round: usize) -> String {
+fn lease_path(round: usize) -> String {
     format!("storm/{round}")
 }
 
@@ -146,7 +149,7 @@ async fn send(client: &Client, round: usize, number: usize) -> Result<String, Er
         return Ok(auth.client_token);
     }
     let request = GrantLeaseRequest {
-        path: path(round),
+        path: lease_path(round),
         payload: b"storm".to_vec(),
         ttl: seconds(3600),
         request_id,
@@ -185,8 +188,10 @@ fn saved_response_is_authorized_by_current_policies() {
         ensure(child.expose() == again.expose(), || {
             "the request was applied twice".to_owned()
         })?;
-        let nothing = r#"path "none" { capabilities = ["deny"] }"#;
-        root.write_policy("service", nothing).await.map_err(text)?;
+        let deny_policy = r#"path "none" { capabilities = ["deny"] }"#;
+        root.write_policy("service", deny_policy)
+            .await
+            .map_err(text)?;
         match client.create_token(request).await {
             Err(error) if error.code() == Code::PermissionDenied => {}
             Err(error) => return Err(error.to_string()),

@@ -14,14 +14,15 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::{
-    ALL, create_token, ensure, others, run, text, three_nodes, token_request, write_service_policy,
+    ALL_NODES, create_token, ensure, other_nodes_of, run, text, three_nodes, token_request,
+    write_service_policy,
 };
 
 /// Number of concurrent calls when creating or checking tokens.
 const WORKERS: usize = 16;
 
 /// A token, and whether it must be accepted.
-type Expected = (Secret, bool);
+type ExpectedValidity = (Secret, bool);
 
 /// Tokens are revoked with and without their children, and all nodes are shut down at once. From
 /// its first response, each node rejects the revoked tokens and accepts the orphans.
@@ -50,14 +51,14 @@ fn revocations_survive_a_restart() {
             for index in 0..nodes {
                 cluster.unseal(index).await?;
                 // Check immediately, when this may be the only unsealed node.
-                check(&cluster, index, tokens.clone()).await?;
+                check_tokens(&cluster, index, tokens.clone()).await?;
             }
             cluster.wait_converged().await?;
             let deadline = Instant::now() + Duration::from_secs(3);
             let mut rounds = 0;
             while Instant::now() < deadline {
                 for index in 0..nodes {
-                    check(&cluster, index, tokens.clone()).await?;
+                    check_tokens(&cluster, index, tokens.clone()).await?;
                 }
                 rounds += 1;
             }
@@ -71,7 +72,7 @@ fn revocations_survive_a_restart() {
 
 /// Revokes one token with its children, and another without them. The revocations are the last
 /// calls.
-async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<Expected>> {
+async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<ExpectedValidity>> {
     let root = cluster.client()?;
     let (revoked, _) = create_token(&root, token_request("gone")).await?;
     let (orphaning, _) = create_token(&root, token_request("alone")).await?;
@@ -101,14 +102,18 @@ async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<Expected>> {
 }
 
 /// Checks each token on one node, both with `lookup-self` and as root.
-async fn check(cluster: &ServerCluster, index: usize, tokens: Vec<Expected>) -> Outcome<()> {
+async fn check_tokens(
+    cluster: &ServerCluster,
+    index: usize,
+    tokens: Vec<ExpectedValidity>,
+) -> Outcome<()> {
     let node = cluster.node(index)?;
     let (name, root) = (node.name.clone(), cluster.root_at(index)?);
     in_parallel(tokens, WORKERS, |(token, valid)| {
-        let own = node.client_with_token(&token);
+        let token_client = node.client_with_token(&token);
         let (name, root) = (name.clone(), root.clone());
         async move {
-            check_validity(&name, valid, || own.lookup_self()).await?;
+            check_validity(&name, valid, || token_client.lookup_self()).await?;
             check_validity(&name, valid, || root.lookup_token(&token)).await
         }
     })
@@ -213,7 +218,7 @@ async fn restart_and_unseal(
 /// The longest acceptable write gap for a failed leadership transfer. It covers waiting for the
 /// target (2 s to catch up and two leader leases to take over), an election, and a margin for a
 /// busy machine.
-const HAND_OVER_GAP: Duration = Duration::from_secs(10);
+const TRANSFER_GAP_MAX: Duration = Duration::from_secs(10);
 
 /// The active node steps down while its transfer target is paused, and then while the target is
 /// killed. Service resumes promptly and no acknowledged write is lost.
@@ -244,8 +249,8 @@ fn leadership_transfer_survives_a_failed_target() {
 /// equally up to date.
 async fn transfer_to_paused_target(cluster: &mut ServerCluster, round: usize) -> Outcome<Duration> {
     let active = cluster.wait_active().await?;
-    let paused = others(active)[round % 2];
-    let running = others(paused);
+    let paused = other_nodes_of(active)[round % 2];
+    let running = other_nodes_of(paused);
     let traffic = Traffic::start(cluster, &running, 4)?;
     traffic.wait_acked(50).await?;
     let started = Instant::now();
@@ -260,37 +265,40 @@ async fn transfer_to_paused_target(cluster: &mut ServerCluster, round: usize) ->
     let ledger = traffic.finish().await?;
     cluster.wait_active().await?;
     cluster.wait_converged().await?;
-    ledger.verify(cluster, &ALL).await?;
-    ensure(gap < HAND_OVER_GAP, || format!("a gap of {gap:?}"))?;
+    ledger.verify(cluster, &ALL_NODES).await?;
+    ensure(gap < TRANSFER_GAP_MAX, || format!("a gap of {gap:?}"))?;
     Ok(gap)
 }
 
 /// Kills the target as soon as the active node logs the transfer.
 async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usize, Duration)> {
     let active = cluster.wait_active().await?;
-    let traffic = Traffic::start(cluster, &ALL, 4)?;
+    let traffic = Traffic::start(cluster, &ALL_NODES, 4)?;
     traffic.wait_acked(50).await?;
     let mut ids = Vec::new();
-    for index in ALL {
+    for index in ALL_NODES {
         ids.push(cluster.member(index).await?.node_id);
     }
     let process = cluster.node_mut(active)?.process()?;
     let logs = [process.stdout().to_owned(), process.stderr().to_owned()];
-    let mut from = Vec::new();
+    let mut log_offsets = Vec::new();
     for log in &logs {
-        from.push(fs::metadata(log).map_err(text)?.len());
+        log_offsets.push(fs::metadata(log).map_err(text)?.len());
     }
     let step_down = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
     let started = Instant::now();
     let step_down = tokio::spawn(async move { step_down.step_down().await });
     let target = wait_until("the leader starts the transfer", WAIT_TIMEOUT, async || {
-        let found = logs.iter().zip(&from).find_map(|(log, from)| {
-            let new = read_from(log, *from).ok()?;
-            let line = new
-                .lines()
-                .find(|line| line.contains("transferring leadership to="))?;
-            parse_target(line)
-        });
+        let found = logs
+            .iter()
+            .zip(&log_offsets)
+            .find_map(|(log, log_offsets)| {
+                let new = read_from(log, *log_offsets).ok()?;
+                let line = new
+                    .lines()
+                    .find(|line| line.contains("transferring leadership to="))?;
+                parse_target(line)
+            });
         found.ok_or("the log does not mention a transfer")
     })
     .await?;
@@ -305,14 +313,14 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usiz
     cluster.unseal(victim).await?;
     cluster.wait_converged().await?;
     let ledger = traffic.finish().await?;
-    ledger.verify(cluster, &ALL).await?;
-    ensure(gap < HAND_OVER_GAP, || format!("a gap of {gap:?}"))?;
+    ledger.verify(cluster, &ALL_NODES).await?;
+    ensure(gap < TRANSFER_GAP_MAX, || format!("a gap of {gap:?}"))?;
     Ok((victim, gap))
 }
 
-fn read_from(log: &Path, from: u64) -> std::io::Result<String> {
+fn read_from(log: &Path, offset: u64) -> std::io::Result<String> {
     let mut file = fs::File::open(log)?;
-    file.seek(SeekFrom::Start(from))?;
+    file.seek(SeekFrom::Start(offset))?;
     let mut new = Vec::new();
     file.read_to_end(&mut new)?;
     Ok(String::from_utf8_lossy(&new).into_owned())

@@ -70,8 +70,8 @@ async fn check_rejects_all_methods(
             let status = result.err().ok_or_else(|| format!("{path} succeeded"))?;
             let (actual, applied) =
                 raw::details(&status).map_err(|error| format!("{path}: {error}"))?;
-            let join = path.ends_with("/Join");
-            let is_expected = if join {
+            let is_join = path.ends_with("/Join");
+            let is_expected = if is_join {
                 // `Join` is allowed on an uninitialized node, but this request has no addresses.
                 matches!(actual.as_str(), "INVALID_ARGUMENT" | "ALREADY_INITIALIZED")
             } else {
@@ -166,10 +166,11 @@ fn unsealing_step_by_step() {
             !unsealed.sealed && unsealed.cluster_name == "tenure-test",
             || format!("{unsealed:?}"),
         )?;
-        let still = client.unseal(&[1]).await.map_err(text)?;
-        ensure(!still.sealed && still.progress == 0, || {
-            format!("{still:?}")
-        })?;
+        let already_unsealed = client.unseal(&[1]).await.map_err(text)?;
+        ensure(
+            !already_unsealed.sealed && already_unsealed.progress == 0,
+            || format!("{already_unsealed:?}"),
+        )?;
         Ok(())
     });
 }

@@ -36,7 +36,7 @@ fn no_name_and_no_secret_on_disk_or_in_logs() {
             for share in keys.shares {
                 canaries.push(("a share", share));
             }
-            planted_canary_is_found(scenario)?;
+            check_scanner_finds_canaries(scenario)?;
             ensure_not_leaked(&mut cluster, scenario, &canaries)
         },
     );
@@ -64,9 +64,9 @@ pub fn ensure_not_leaked(
     for node in &cluster.nodes {
         list_files(&node.data, &mut files)?;
     }
-    let data = files.len();
-    ensure(data > 10, || {
-        format!("only {data} data files: the scan proves nothing")
+    let data_file_count = files.len();
+    ensure(data_file_count > 10, || {
+        format!("only {data_file_count} data files: the scan proves nothing")
     })?;
     list_files(&scenario.logs(), &mut files)?;
     let searched = Canaries::new(canaries);
@@ -96,17 +96,17 @@ async fn exercise_leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         ..GrantLeaseRequest::default()
     };
     let granted = root.grant_lease(request).await.map_err(text)?;
-    let elsewhere = cluster.root_at((index + 1) % 3)?;
-    let found = elsewhere.lookup_lease(&granted.lease_id).await;
+    let other_node = cluster.root_at((index + 1) % 3)?;
+    let found = other_node.lookup_lease(&granted.lease_id).await;
     let payload = found.map_err(text)?.payload;
     ensure(payload == Some(name("payload").into_bytes()), || {
         "the payload read back differs".into()
     })?;
-    let listed = elsewhere.list_leases(&path, 0, "").await.map_err(text)?;
+    let listed = other_node.list_leases(&path, 0, "").await.map_err(text)?;
     ensure(listed.leases.len() == 1, || {
         format!("{} leases", listed.leases.len())
     })?;
-    elsewhere
+    other_node
         .renew_lease(&granted.lease_id, None)
         .await
         .map_err(text)?;
@@ -179,7 +179,7 @@ async fn exercise_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 /// Sends canaries to mounts, both kv versions and the cubbyhole.
 async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let root = cluster.root_at(index)?;
-    let elsewhere = cluster.root_at((index + 1) % 3)?;
+    let other_node = cluster.root_at((index + 1) % 3)?;
     let name = |label: &str| format!("QZJXKsecret{label}{index}VWPTGH");
     let data = format!(r#"{{"{}":"{}"}}"#, name("key"), name("value"));
     let versioned = format!(r#"{{"data":{data},"{}":1}}"#, name("unknown"));
@@ -204,7 +204,7 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> 
             request_id: format!("{}{kind}", name("request")),
         };
         root.write(write(&path, &body)).await.map_err(text)?;
-        let read = elsewhere.read(&path, b"").await.map_err(text)?;
+        let read = other_node.read(&path, b"").await.map_err(text)?;
         let has_value = String::from_utf8_lossy(&read.data).contains(&name("value"));
         ensure(has_value, || "the secret read back differs".into())?;
         // Invalid input must not be logged either.
@@ -215,12 +215,12 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> 
             "invalid input was accepted".into()
         })?;
     }
-    let own = WriteRequest {
+    let cubbyhole_write = WriteRequest {
         path: format!("cubbyhole/{}", name("cubbyhole")),
         data: data.into_bytes(),
         ..WriteRequest::default()
     };
-    root.write(own).await.map(drop).map_err(text)
+    root.write(cubbyhole_write).await.map(drop).map_err(text)
 }
 
 /// Exercises generate-root and rekey. The canaries are valid and wrong shares, the root key, the
@@ -328,8 +328,10 @@ async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'stat
         exercise_leases(cluster, index).await?;
         exercise_http(cluster, index).await?;
         exercise_secrets(cluster, index).await?;
-        let (dead, dead_accessor) = create_token(&root, token_request("")).await?;
-        root.revoke_accessor(&dead_accessor).await.map_err(text)?;
+        let (revoked, revoked_accessor) = create_token(&root, token_request("")).await?;
+        root.revoke_accessor(&revoked_accessor)
+            .await
+            .map_err(text)?;
         // Invalid input must not be logged either.
         let wrong = Secret::new(other.clone());
         let all_rejected = root.lookup_token(&wrong).await.is_err()
@@ -345,25 +347,28 @@ async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'stat
                 .is_err()
             && cluster
                 .node(index)?
-                .client_with_token(&dead)
+                .client_with_token(&revoked)
                 .lookup_self()
                 .await
                 .is_err();
         ensure(all_rejected, || "a wrong token is accepted".into())?;
-        let minted = root.create_join_token(None).await.map_err(text)?;
+        let join_token = root.create_join_token(None).await.map_err(text)?;
         let _ = root
             .unseal(format!("QZJXKshare{index}VWPTGH").as_bytes())
             .await;
-        for (label, token) in [("a token", &child), ("a revoked token", &dead)] {
+        for (label, token) in [("a token", &child), ("a revoked token", &revoked)] {
             canaries.push((label, token.expose().as_bytes().to_vec()));
             // Also search for the random part without its prefix.
             let random = token.expose().rsplit('.').next().unwrap_or_default();
             canaries.push((label, random.as_bytes().to_vec()));
         }
-        for accessor in [accessor, child_accessor, dead_accessor] {
+        for accessor in [accessor, child_accessor, revoked_accessor] {
             canaries.push(("an accessor", accessor.into_bytes()));
         }
-        canaries.push(("a join token", minted.token.expose().as_bytes().to_vec()));
+        canaries.push((
+            "a join token",
+            join_token.token.expose().as_bytes().to_vec(),
+        ));
     }
     canaries.push(("a canary", b"QZJXK".to_vec()));
     canaries.push(("a canary", b"qzjxk".to_vec()));
@@ -407,12 +412,12 @@ impl Canaries {
         let mut bytes = fs::read(file).map_err(text)?;
         let len = bytes.len();
         bytes.extend_from_slice(file.to_string_lossy().as_bytes());
-        for (at, pair) in bytes.windows(2).enumerate() {
+        for (offset, pair) in bytes.windows(2).enumerate() {
             let start = usize::from(pair[0]) << 8 | usize::from(pair[1]);
             for (label, encoding, text) in &self.by_start[start] {
-                if bytes[at..].starts_with(text) {
+                if bytes[offset..].starts_with(text) {
                     return Err(format!(
-                        "{label} ({encoding}) is in {} at {at}",
+                        "{label} ({encoding}) is in {} at {offset}",
                         file.display()
                     ));
                 }
@@ -452,19 +457,19 @@ fn encodings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
 }
 
 /// Checks that the scanner finds a canary in every encoding.
-fn planted_canary_is_found(scenario: &Scenario) -> Outcome<()> {
+fn check_scanner_finds_canaries(scenario: &Scenario) -> Outcome<()> {
     let file = scenario.dir().join("planted");
     let canary: [(&'static str, Vec<u8>); 1] = [("planted", b"QZJXKplantedVWPTGH".to_vec())];
     let secret = &canary[0].1;
     for before in ["", "x", "xy", "xyz"] {
         let line = [before.as_bytes(), secret, b"tail"].concat();
-        let spelled: [Vec<u8>; 4] = [
+        let encoded_forms: [Vec<u8>; 4] = [
             line.clone(),
             hex::encode(&line).into_bytes(),
             STANDARD_NO_PAD.encode(&line).into_bytes(),
             URL_SAFE_NO_PAD.encode(&line).into_bytes(),
         ];
-        for bytes in spelled {
+        for bytes in encoded_forms {
             fs::write(&file, [b"noise ".as_slice(), &bytes, b" noise"].concat()).map_err(text)?;
             ensure(Canaries::new(&canary).scan(&file).is_err(), || {
                 "the scan misses a canary".into()

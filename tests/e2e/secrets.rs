@@ -44,35 +44,40 @@ fn ensure_reason<T>(result: Result<T, Error>, reason: &str) -> Outcome<()> {
 fn secrets_through_every_node() {
     run("secrets::secrets_through_every_node", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        for through in 0..3 {
-            let root = cluster.root_at(through)?;
-            let next = cluster.root_at((through + 1) % 3)?;
-            let (one, two) = (format!("one{through}"), format!("team/two{through}"));
-            mount(&root, &one, "kv").await?;
+        for first_node in 0..3 {
+            let root = cluster.root_at(first_node)?;
+            let next = cluster.root_at((first_node + 1) % 3)?;
+            let (kv1_mount, kv2_mount) =
+                (format!("one{first_node}"), format!("team/two{first_node}"));
+            mount(&root, &kv1_mount, "kv").await?;
             // Another node accepts a write to a mount that was just created.
-            let path = format!("{one}/a/b");
+            let path = format!("{kv1_mount}/a/b");
             let data = r#"{"n":12345678901234567890123,"z":1,"a":2}"#;
             write(&next, &path, data).await.map_err(text)?;
-            mount(&next, &two, "kv-v2").await?;
-            let versioned = format!("{two}/data/a");
+            mount(&next, &kv2_mount, "kv-v2").await?;
+            let versioned = format!("{kv2_mount}/data/a");
             let body = r#"{"data":{"k":"v"},"options":{"cas":0}}"#;
             write(&root, &versioned, body).await.map_err(text)?;
             ensure_reason(write(&next, &versioned, body).await, "CAS_MISMATCH")?;
             for index in 0..3 {
                 let node = cluster.root_at(index)?;
-                ensure(read(&node, &path).await? == data, || "the secret read back differs".into())?;
+                ensure(read(&node, &path).await? == data, || {
+                    "the secret read back differs".into()
+                })?;
                 let actual = read(&node, &versioned).await?;
                 ensure(actual.contains(r#""data":{"k":"v"}"#), || actual)?;
-                let listed = node.list(&one, 0, "").await.map_err(text)?;
+                let listed = node.list(&kv1_mount, 0, "").await.map_err(text)?;
                 ensure(listed.keys == ["a/"], || format!("{:?}", listed.keys))?;
                 let found = node.get_mount(&path).await.map_err(text)?;
-                ensure(found.path == format!("{one}/"), || found.path)?;
+                ensure(found.path == format!("{kv1_mount}/"), || found.path)?;
             }
-            let moved = format!("moved{through}");
-            next.remount(&one, &moved).await.map_err(text)?;
+            let moved = format!("moved{first_node}");
+            next.remount(&kv1_mount, &moved).await.map_err(text)?;
             ensure_reason(root.read(&path, b"").await, "MOUNT_NOT_FOUND")?;
-            let now = read(&root, &format!("{moved}/a/b")).await?;
-            ensure(now == data, || "the secret differs after the remount".into())?;
+            let moved_data = read(&root, &format!("{moved}/a/b")).await?;
+            ensure(moved_data == data, || {
+                "the secret differs after the remount".into()
+            })?;
             next.unmount(&moved).await.map_err(text)?;
             mount(&root, &moved, "kv").await?;
             let gone = next.read(&format!("{moved}/a/b"), b"").await;
@@ -91,8 +96,8 @@ fn cubbyhole_is_private_and_deleted_with_its_token() {
         let root = cluster.root_at(0)?;
         let (token, accessor) = create_token(&root, token_request("owner")).await?;
         let (other, _) = create_token(&root, token_request("other")).await?;
-        let own = cluster.node(1)?.client_with_token(&token);
-        write(&own, "cubbyhole/a", r#"{"k":"v"}"#)
+        let owner_client = cluster.node(1)?.client_with_token(&token);
+        write(&owner_client, "cubbyhole/a", r#"{"k":"v"}"#)
             .await
             .map_err(text)?;
         for index in 0..3 {
@@ -113,7 +118,7 @@ fn cubbyhole_is_private_and_deleted_with_its_token() {
         }
         ensure_reason(root.unmount("cubbyhole").await, "BUILT_IN_MOUNT")?;
         root.revoke_accessor(&accessor).await.map_err(text)?;
-        ensure_reason(own.read("cubbyhole/a", b"").await, "INVALID_TOKEN")
+        ensure_reason(owner_client.read("cubbyhole/a", b"").await, "INVALID_TOKEN")
     });
 }
 
@@ -139,11 +144,13 @@ fn a_change_of_leader_keeps_mounts_and_secrets() {
                 ensure(data.contains(&format!(r#"{{"n":{index}}}"#)), || data)?;
             }
             let listed = root.list("kv/metadata/", 2, "").await.map_err(text)?;
-            ensure(!listed.next_page_token.is_empty(), || "the list has only one page".into())?;
-            let rest = root.list("kv/metadata/", 2, &listed.next_page_token).await;
-            let rest = rest.map_err(text)?.keys.len();
-            ensure(rest + listed.keys.len() == 3, || {
-                format!("{rest} on page 2")
+            ensure(!listed.next_page_token.is_empty(), || {
+                "the list has only one page".into()
+            })?;
+            let second_page = root.list("kv/metadata/", 2, &listed.next_page_token).await;
+            let second_page = second_page.map_err(text)?.keys.len();
+            ensure(second_page + listed.keys.len() == 3, || {
+                format!("{second_page} on page 2")
             })
         },
     );
@@ -240,7 +247,9 @@ fn invalid_input_is_rejected() {
         ensure_reason(write(&root, "kv/a", &huge).await, "TOO_LARGE")?;
         let large = format!(r#"{{"k":"{}"}}"#, "x".repeat(1_000_000));
         write(&root, "kv/large", &large).await.map_err(text)?;
-        ensure(read(&root, "kv/large").await? == large, || "the secret was truncated".into())?;
+        ensure(read(&root, "kv/large").await? == large, || {
+            "the secret was truncated".into()
+        })?;
         ensure_reason(root.read("kv/a", b"").await, "SECRET_NOT_FOUND")?;
         for (path, kind, reason) in [
             ("kv", "kv", "MOUNT_PATH_IN_USE"),

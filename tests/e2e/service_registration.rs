@@ -10,9 +10,9 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::https_stub::{HttpsStub, header};
-use crate::kubernetes::AS_POD;
+use crate::kubernetes::POD_MOUNT_SCRIPT;
 use crate::partition::report_skipped;
-use crate::{ALL, ensure, run, text};
+use crate::{ALL_NODES, ensure, run, text};
 
 /// The fake API's state: the token that it accepts, and the labels of each pod.
 #[derive(Default)]
@@ -111,19 +111,22 @@ fn pod_labels_follow_the_node_state() {
              VAULT_K8S_POD_NAME=\"$(basename \"$(dirname \"${{2#-config=}}\")\")\" && {}",
             api.address.ip(),
             api.address.port(),
-            AS_POD.replace("{dir}", &account.display().to_string()),
+            POD_MOUNT_SCRIPT.replace("{dir}", &account.display().to_string()),
         );
         let options = ServerOptions {
             launcher: ["unshare", "-m", "sh", "-c", &script]
                 .map(str::to_owned)
                 .to_vec(),
-            top: "service_registration \"kubernetes\" { namespace = \"secrets\" }\n".to_owned(),
+            extra_config: "service_registration \"kubernetes\" { namespace = \"secrets\" }\n"
+                .to_owned(),
             ..ServerOptions::new(3)?
         };
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         wait_until("new pods are labelled", WAIT_TIMEOUT, async || {
             let pods = pods.lock().unwrap();
-            ALL.iter().try_for_each(|&at| pods.check(at, &["sealed"]))
+            ALL_NODES
+                .iter()
+                .try_for_each(|&at| pods.check(at, &["sealed"]))
         })
         .await?;
 
@@ -134,13 +137,13 @@ fn pod_labels_follow_the_node_state() {
         cluster.wait_converged().await?;
         wait_for_problem(&cluster, 0, true).await?;
         fs::write(account.join("token"), "second\n").map_err(text)?;
-        let active = wait_for_roles(&mut cluster, &pods, &ALL).await?;
+        let active = wait_for_roles(&mut cluster, &pods, &ALL_NODES).await?;
         wait_for_problem(&cluster, 0, false).await?;
 
         let process = cluster.node_mut(active)?.process()?;
         process.terminate();
         process.wait_exit(WAIT_TIMEOUT)?;
-        wait_for_roles(&mut cluster, &pods, &crate::others(active)).await?;
+        wait_for_roles(&mut cluster, &pods, &crate::other_nodes_of(active)).await?;
         let pods = pods.lock().unwrap();
         pods.check(active, &["initialized", "sealed"])
     });

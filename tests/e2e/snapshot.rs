@@ -15,7 +15,7 @@ use tenure_tests::server_cluster::{
 };
 use tokio::task::JoinHandle;
 
-use crate::{create_token, ensure, others, run, start, text, token_request};
+use crate::{create_token, ensure, other_nodes_of, run, start, text, token_request};
 
 /// The entries that may remain after a snapshot: `trailing_logs`, plus slack for purging in batches
 /// of 256.
@@ -89,8 +89,10 @@ fn a_running_node_is_sent_a_snapshot() {
             let lookup_clients = LookupClients::start(&cluster, lagging, &family)?;
             cluster.node_mut(lagging)?.process()?.resume();
             wait_until("a snapshot is installed", WAIT_TIMEOUT, async || {
-                let now = generation(&cluster, lagging)?;
-                ensure(now != old_generation, || "the same generation".into())
+                let current_generation = generation(&cluster, lagging)?;
+                ensure(current_generation != old_generation, || {
+                    "the same generation".into()
+                })
             })
             .await?;
             family.check_revocations(&cluster, lagging).await?;
@@ -101,13 +103,17 @@ fn a_running_node_is_sent_a_snapshot() {
             ledger.verify(&cluster, &[lagging]).await?;
             family.check_revocations(&cluster, lagging).await?;
             // The node can also become the leader with the installed state.
-            wait_until("the formerly lagging node is active", WAIT_TIMEOUT, async || {
-                let active = cluster.wait_active().await?;
-                if active != lagging {
-                    let _ = cluster.root_at(active)?.step_down().await;
-                }
-                ensure(active == lagging, || format!("node {active} is active"))
-            })
+            wait_until(
+                "the formerly lagging node is active",
+                WAIT_TIMEOUT,
+                async || {
+                    let active = cluster.wait_active().await?;
+                    if active != lagging {
+                        let _ = cluster.root_at(active)?.step_down().await;
+                    }
+                    ensure(active == lagging, || format!("node {active} is active"))
+                },
+            )
             .await?;
             let (late, _) = create_token(&cluster.root_at(lagging)?, token_request("late")).await?;
             for node in &cluster.nodes {
@@ -123,7 +129,7 @@ fn a_running_node_is_sent_a_snapshot() {
 struct TokenFamily {
     parent: Secret,
     child: Secret,
-    lone_parent: Secret,
+    orphaning_parent: Secret,
     orphan: Secret,
 }
 
@@ -142,27 +148,27 @@ impl TokenFamily {
             }
             tokens.extend([parent, child]);
         }
-        let [parent, child, lone_parent, orphan] = tokens
+        let [parent, child, orphaning_parent, orphan] = tokens
             .try_into()
             .map_err(|_| "expected two parents and their children".to_owned())?;
         Ok(Self {
             parent,
             child,
-            lone_parent,
+            orphaning_parent,
             orphan,
         })
     }
 
     async fn revoke(&self, client: &Client) -> Outcome<()> {
         client.revoke_token(&self.parent).await.map_err(text)?;
-        let revoked = client.revoke_orphan(&self.lone_parent).await;
+        let revoked = client.revoke_orphan(&self.orphaning_parent).await;
         revoked.map(drop).map_err(text)
     }
 
     async fn check_revocations(&self, cluster: &ServerCluster, index: usize) -> Outcome<()> {
         let node = cluster.node(index)?;
-        for gone in [&self.child, &self.parent, &self.lone_parent] {
-            node.ensure_rejects(gone).await?;
+        for revoked in [&self.child, &self.parent, &self.orphaning_parent] {
+            node.ensure_rejects(revoked).await?;
         }
         node.ensure_accepts(&self.orphan).await
     }
@@ -176,17 +182,21 @@ async fn leave_behind(
     family: &TokenFamily,
     delay: Duration,
 ) -> Outcome<Traffic> {
-    let rest = cluster.client_for_nodes(&others(lagging))?;
-    let traffic = Traffic::start(cluster, &others(lagging), 8)?;
+    let majority = cluster.client_for_nodes(&other_nodes_of(lagging))?;
+    let traffic = Traffic::start(cluster, &other_nodes_of(lagging), 8)?;
     tokio::time::sleep(delay).await;
-    family.revoke(&rest).await?;
-    let last = rest.cluster_status().await.map_err(text)?.committed_index;
+    family.revoke(&majority).await?;
+    let last = majority
+        .cluster_status()
+        .await
+        .map_err(text)?
+        .committed_index;
     let goal = last + TRAILING_ENTRIES;
     wait_until(
         "snapshots cover the missing entries",
         WAIT_TIMEOUT * 2,
         async || {
-            for index in others(lagging) {
+            for index in other_nodes_of(lagging) {
                 let covered = snapshot_index(&cluster.node(index)?.data);
                 ensure(covered >= goal, || format!("{covered} of {goal}"))?;
             }
@@ -196,7 +206,7 @@ async fn leave_behind(
     .await?;
     // The leader retains entries that it is trying to replicate to the lagging node. A new leader
     // does not.
-    rest.step_down().await.map_err(text)?;
+    majority.step_down().await.map_err(text)?;
     cluster.wait_active_except(&[lagging]).await?;
     Ok(traffic)
 }

@@ -7,7 +7,7 @@ use tenure_tests::server_cluster::WAIT_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::streams::grant_lease;
-use crate::{create_token, ensure, others, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, other_nodes_of, run, seconds, text, three_nodes, token_request};
 
 const PERIOD_SECONDS: i64 = 6;
 
@@ -16,7 +16,7 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
     run("stale::a_watch_survives_a_pause", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let leader = cluster.wait_active().await?;
-        let [paused, _] = others(leader);
+        let [paused, _] = other_nodes_of(leader);
         let periodic = || CreateTokenRequest {
             ttl: None,
             period: seconds(PERIOD_SECONDS),
@@ -24,14 +24,14 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
         };
         let (token, _) = create_token(&cluster.root_at(leader)?, periodic()).await?;
         let renewer = cluster.node(leader)?.client_with_token(&token);
-        let at_paused = cluster.node(paused)?.client_with_token(&token);
-        let mut own = at_paused.watch(WatchRequest::default());
+        let paused_client = cluster.node(paused)?.client_with_token(&token);
+        let mut own_watch = paused_client.watch(WatchRequest::default());
         // Like an agent, also watch this token from another token's stream.
-        let mut named = cluster.root_at(paused)?.watch(WatchRequest {
+        let mut watch_by_token = cluster.root_at(paused)?.watch(WatchRequest {
             tokens: vec![token.expose().to_owned()],
             ..WatchRequest::default()
         });
-        for watch in [&mut own, &mut named] {
+        for watch in [&mut own_watch, &mut watch_by_token] {
             watch.next().await.map_err(text)?;
         }
 
@@ -43,8 +43,8 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
         }
         cluster.node_mut(paused)?.process()?.resume();
         let lease = Subject::LeaseId(grant_lease(&renewer, "after", 60).await?);
-        let follow = async {
-            for watch in [&mut own, &mut named] {
+        let wait_for_lease_event = async {
+            for watch in [&mut own_watch, &mut watch_by_token] {
                 loop {
                     let message = watch.next().await.map_err(text)?;
                     ensure(message.tokens.is_empty(), || {
@@ -68,7 +68,7 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
             }
         };
         tokio::select! {
-            outcome = timeout(WAIT_TIMEOUT, follow) => outcome.map_err(text)?,
+            outcome = timeout(WAIT_TIMEOUT, wait_for_lease_event) => outcome.map_err(text)?,
             outcome = renew => outcome,
         }
     });

@@ -6,7 +6,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffi
 use tenure_tests::starve::{CpuQuotas, Stutter};
 use tenure_tests::{Scenario, scale};
 
-use crate::{ALL, ensure, run, start, three_nodes};
+use crate::{ALL_NODES, ensure, run, start, three_nodes};
 
 /// How long the nodes are starved.
 const STARVATION_TIME: Duration = Duration::from_secs(20);
@@ -18,7 +18,7 @@ fn no_election_while_nodes_are_paused_repeatedly() {
     run("starved::no_election_while_nodes_are", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let mut pids = Vec::new();
-        for index in ALL {
+        for index in ALL_NODES {
             pids.push(cluster.node_mut(index)?.process()?.pid());
         }
         let (stopped, every) = (Duration::from_millis(100), Duration::from_millis(300));
@@ -49,7 +49,7 @@ fn no_election_with_a_quarter_of_a_core() {
         };
         let mut cluster = start(scenario, options).await?;
         let result = check_leader_is_stable(scenario, &mut cluster, || None).await;
-        for index in ALL {
+        for index in ALL_NODES {
             cluster.node_mut(index)?.kill();
         }
         quotas.clean();
@@ -64,7 +64,7 @@ async fn check_leader_is_stable(
 ) -> Outcome<()> {
     let active = cluster.wait_active().await?;
     let before = cluster.members().await?.term;
-    let traffic = Traffic::start(cluster, &ALL, 4)?;
+    let traffic = Traffic::start(cluster, &ALL_NODES, 4)?;
     traffic.wait_acked(20).await?;
     let starving = starve();
     tokio::time::sleep(STARVATION_TIME * scale() as u32).await;
@@ -73,7 +73,7 @@ async fn check_leader_is_stable(
     let ledger = traffic.finish().await?;
     let after = cluster.members().await?.term;
     scenario.log(format!("{acked} writes, terms {before} to {after}"));
-    ledger.verify(cluster, &ALL).await?;
+    ledger.verify(cluster, &ALL_NODES).await?;
     ensure(after == before, || {
         format!("{} unnecessary elections", after - before)
     })?;

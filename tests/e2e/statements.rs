@@ -49,23 +49,26 @@ fn token_ttl_renewal_and_revocation_basics() {
                 || response.to_string(),
             )?;
             let data = &response["data"];
-            let left = data["ttl"].as_i64().unwrap_or_default();
+            let ttl = data["ttl"].as_i64().unwrap_or_default();
             ensure(
-                data["renewable"] == true && (2_591_900..=2_592_000).contains(&left),
+                data["renewable"] == true && (2_591_900..=2_592_000).contains(&ttl),
                 || response.to_string(),
             )?;
             http.request("POST", "auth/token/renew-self", "{}")
                 .await?
                 .must_be(200)?;
-            let in_the_path = format!("auth/token/lookup/{}", tokens[0]);
-            admin.request("GET", &in_the_path, "").await?.must_be(404)?;
+            let token_in_path = format!("auth/token/lookup/{}", tokens[0]);
+            admin
+                .request("GET", &token_in_path, "")
+                .await?
+                .must_be(404)?;
 
             // The root token never expires and is not renewable.
-            let own = admin.request("GET", "auth/token/lookup-self", "").await?;
-            let own = own.must_be(200)?.json();
+            let root_info = admin.request("GET", "auth/token/lookup-self", "").await?;
+            let root_info = root_info.must_be(200)?.json();
             ensure(
-                own["data"]["expire_time"] == Value::Null && own["data"]["ttl"] == 0,
-                || own.to_string(),
+                root_info["data"]["expire_time"] == Value::Null && root_info["data"]["ttl"] == 0,
+                || root_info.to_string(),
             )?;
             let rejected = admin.request("POST", "auth/token/renew-self", "{}").await?;
             let rejected = rejected.must_be(400)?;
@@ -100,7 +103,7 @@ fn revoking_an_auth_path_revokes_its_tokens_and_leases() {
         let mut admin = Http::connect(&cluster, 0, root.expose()).await?;
         let user = r#"{"password":"right","token_policies":"service"}"#;
         let credentials = r#"{"password":"right"}"#;
-        let mut all = Vec::new();
+        let mut issued = Vec::new();
         for method in ["people", "staff"] {
             let (mount, path) = (
                 format!("sys/auth/{method}"),
@@ -130,12 +133,12 @@ fn revoking_an_auth_path_revokes_its_tokens_and_leases() {
                 ensure(own["data"]["orphan"] == is_orphan, || own.to_string())?;
                 let granted = http.request("PUT", "sys/leases/grant/app", r#"{"ttl":"1h"}"#);
                 let lease = granted.await?.must_be(200)?.text("/lease_id")?;
-                all.push((method, token, lease));
+                issued.push((method, token, lease));
             }
         }
         let revoke = "sys/leases/revoke-prefix/auth/people";
         admin.request("POST", revoke, "").await?.must_be(204)?;
-        for (method, token, lease) in &all {
+        for (method, token, lease) in &issued {
             let (own, lease_status) = match *method {
                 "people" => (403, 400),
                 _ => (200, 200),

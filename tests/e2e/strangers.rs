@@ -19,7 +19,7 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
 
-use crate::auto_unseal::{init_auto_unsealed, with_key_file};
+use crate::auto_unseal::{init_auto_unsealed, static_seal_options};
 use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 /// Number of clients that continuously submit invalid shares.
@@ -96,8 +96,8 @@ fn invalid_shares_do_not_disturb_unsealing() {
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
             cluster.init(5, 3).await?;
-            let made_up = cluster.node(0)?.client().unseal(&[7; 33]).await;
-            let code = made_up.err().map(|error| error.code());
+            let invalid_share = cluster.node(0)?.client().unseal(&[7; 33]).await;
+            let code = invalid_share.err().map(|error| error.code());
             ensure(code == Some(Code::InvalidArgument), || format!("{code:?}"))?;
             unseal_during_flood(&cluster, 0).await?;
             scenario.log("the first node is unsealed");
@@ -162,14 +162,14 @@ fn duplicate_name_does_not_evict_a_live_member() {
             let status = client.seal_status().await.map_err(text)?;
             ensure(status.join_error.contains(&name), || format!("{status:?}"))?;
             let members = cluster.members().await?.members;
-            let stays = members
+            let is_still_member = members
                 .iter()
                 .any(|member| member.node_id == before.node_id);
-            ensure(members.len() == 3 && stays, || {
+            ensure(members.len() == 3 && is_still_member, || {
                 format!("{before:?} isn't among {members:?}")
             })?;
-            let victim_at = cluster.node(victim)?;
-            victim_at
+            let victim_node = cluster.node(victim)?;
+            victim_node
                 .wait_health("tenure.ready", Health::Serving)
                 .await?;
             create_token(
@@ -186,20 +186,28 @@ fn duplicate_name_does_not_evict_a_live_member() {
 
             cluster.node_mut(victim)?.kill();
             cluster.unseal(copy).await?;
-            wait_until("the new node replaces the dead one", WAIT_TIMEOUT, async || {
-                let members = cluster.members().await?.members;
-                let is_gone = members
-                    .iter()
-                    .all(|member| member.node_id != before.node_id);
-                ensure(is_gone && members.len() == 3, || format!("{members:?}"))
-            })
+            wait_until(
+                "the new node replaces the dead one",
+                WAIT_TIMEOUT,
+                async || {
+                    let members = cluster.members().await?.members;
+                    let is_gone = members
+                        .iter()
+                        .all(|member| member.node_id != before.node_id);
+                    ensure(is_gone && members.len() == 3, || format!("{members:?}"))
+                },
+            )
             .await
         },
     );
 }
 
 /// Requests a join challenge as a non-member, and decrypts it with the seal provider's key.
-async fn challenge(scenario: &Scenario, cluster: &ServerCluster, index: usize) -> Outcome<RootKey> {
+async fn decrypt_join_challenge(
+    scenario: &Scenario,
+    cluster: &ServerCluster,
+    index: usize,
+) -> Outcome<RootKey> {
     let dir = scenario.dir().join(format!("stranger{index}"));
     std::fs::create_dir_all(&dir).map_err(text)?;
     let key = Arc::new(NodeKey::load_or_create(&dir).map_err(text)?);
@@ -226,14 +234,14 @@ fn join_challenge_does_not_reveal_the_root_key() {
     run(
         "strangers::join_challenge_does_not_reveal",
         async |scenario| {
-            let options = with_key_file(scenario.dir(), 2)?;
+            let options = static_seal_options(scenario.dir(), 2)?;
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
             init_auto_unsealed(&mut cluster).await?;
             cluster.wait_converged().await?;
             let challenge_data = [
-                challenge(scenario, &cluster, 0).await?,
-                challenge(scenario, &cluster, 1).await?,
+                decrypt_join_challenge(scenario, &cluster, 0).await?,
+                decrypt_join_challenge(scenario, &cluster, 1).await?,
             ];
             ensure(challenge_data[0] != challenge_data[1], || {
                 "both nodes returned the same key".into()

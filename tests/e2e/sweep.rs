@@ -32,7 +32,7 @@ fn every_field_of_every_rpc() {
         unprivileged.no_default_policy = true;
         unprivileged.no_parent = true;
         let (unprivileged, _) = create_token(&cluster.client()?, unprivileged).await?;
-        let mut faults = Vec::new();
+        let mut failures = Vec::new();
         let mut calls = 0;
         for index in [active, standby] {
             let channel = raw::channel(&cluster, index)?;
@@ -52,16 +52,16 @@ fn every_field_of_every_rpc() {
                     let root = root.await;
                     let unprivileged =
                         raw::call(&channel, &path, bytes, Some(unprivileged.expose())).await;
-                    faults.extend(check_denied(&path, &label, &root, &unprivileged).err());
-                    faults.extend(check_no_server_error(&label, &root).err());
+                    failures.extend(check_denied(&path, &label, &root, &unprivileged).err());
+                    failures.extend(check_no_server_error(&label, &root).err());
                 }
             }
             check_responds(&channel).await?;
         }
         ensure(calls > 1_000, || format!("only {calls} messages"))?;
-        ensure(faults.is_empty(), || {
-            faults.truncate(40);
-            faults.join("\n")
+        ensure(failures.is_empty(), || {
+            failures.truncate(40);
+            failures.join("\n")
         })?;
         for node in &mut cluster.nodes {
             ensure(node.is_running(), || format!("{} died", node.name))?;
@@ -127,9 +127,10 @@ fn check_denied(
         return Ok(());
     }
     let code = |result: &Result<Bytes, Status>| result.as_ref().err().map(Status::code);
-    let is_wrong = code(root) == Some(Code::InvalidArgument) && code(unprivileged) == code(root);
+    let is_invalid_for_both =
+        code(root) == Some(Code::InvalidArgument) && code(unprivileged) == code(root);
     ensure(
-        is_wrong || code(unprivileged) == Some(Code::PermissionDenied),
+        is_invalid_for_both || code(unprivileged) == Some(Code::PermissionDenied),
         || format!("{label}, without a policy: {:?}", code(unprivileged)),
     )
 }

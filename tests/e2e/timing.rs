@@ -44,7 +44,7 @@ fn timing_does_not_reveal_existence() {
             };
             client.mount(mount).await.map_err(text)?;
             let data = format!(r#"{{"k":"{}"}}"#, "v".repeat(50_000));
-            let secret = write("known/aaaaaaaa", &data);
+            let secret = write_request("known/aaaaaaaa", &data);
             client.write(secret).await.map_err(text)?;
             let (_, accessor) = create_token(&client, token_request("somebody")).await?;
             let (unauthorized, _) = create_token(&client, token_request("stranger")).await?;
@@ -73,7 +73,7 @@ fn timing_does_not_reveal_existence() {
     );
 }
 
-fn write(path: &str, data: &str) -> WriteRequest {
+fn write_request(path: &str, data: &str) -> WriteRequest {
     WriteRequest {
         path: path.to_owned(),
         data: data.as_bytes().to_vec(),
@@ -93,15 +93,15 @@ fn pairs(accessor: &str) -> Vec<Pair> {
     const WRITE: &str = "/tenure.v1.SecretsService/Write";
     const LOOKUP: &str = "/tenure.v1.TokenService/LookupAccessor";
     let (present, absent) = (read("known/aaaaaaaa"), read("known/bbbbbbbb"));
-    let elsewhere = read("other/aaaaaaaa");
+    let unknown_mount = read("other/aaaaaaaa");
     vec![
         pair("a secret, read", READ, &present, &absent),
-        pair("a mount, read", READ, &present, &elsewhere),
+        pair("a mount, read", READ, &present, &unknown_mount),
         pair(
             "a secret, written",
             WRITE,
-            &write("known/aaaaaaaa", "{}"),
-            &write("known/bbbbbbbb", "{}"),
+            &write_request("known/aaaaaaaa", "{}"),
+            &write_request("known/bbbbbbbb", "{}"),
         ),
         pair(
             "an accessor",

@@ -13,7 +13,7 @@ const PAGE: &str = include_str!("../../docs/token-commands.md");
 /// `make compare` sets this variable to the path of OpenBao's binary.
 const BAO: &str = "TENURE_TEST_BAO";
 /// The page's wildcard for output that changes between runs.
-const ANY: char = '…';
+const WILDCARD: char = '…';
 
 /// A command from the page, with its expected output.
 struct Step<'a> {
@@ -29,14 +29,14 @@ fn token_commands_match_the_documented_output() {
     run(
         "token_commands::token_commands_match_the",
         async |scenario| {
-            let steps = steps(PAGE)?;
+            let steps = parse_steps(PAGE)?;
             ensure(steps.len() > 35, || format!("{} commands", steps.len()))?;
-            differences_have_reasons(&steps)?;
+            check_differences_are_explained(&steps)?;
             let program = tenure_binary()?;
-            follow(&steps, &program, &scenario.dir().join("tenure"), false).await?;
+            run_steps(&steps, &program, &scenario.dir().join("tenure"), false).await?;
             if let Some(bao) = std::env::var_os(BAO) {
                 let dir = scenario.dir().join("openbao");
-                follow(&steps, &PathBuf::from(bao), &dir, true).await?;
+                run_steps(&steps, &PathBuf::from(bao), &dir, true).await?;
                 scenario.log("OpenBao's output matches too");
             }
             Ok(())
@@ -45,7 +45,7 @@ fn token_commands_match_the_documented_output() {
 }
 
 /// The commands in the ```` ```diff ```` blocks of a page.
-fn steps(page: &str) -> Outcome<Vec<Step<'_>>> {
+fn parse_steps(page: &str) -> Outcome<Vec<Step<'_>>> {
     let blocks = page.split("```diff\n").skip(1);
     let lines = blocks.flat_map(|rest| rest.split("```").next().unwrap_or_default().lines());
     let mut steps: Vec<Step<'_>> = Vec::new();
@@ -67,7 +67,7 @@ fn steps(page: &str) -> Outcome<Vec<Step<'_>>> {
     Ok(steps)
 }
 
-fn differences_have_reasons(steps: &[Step<'_>]) -> Outcome<()> {
+fn check_differences_are_explained(steps: &[Step<'_>]) -> Outcome<()> {
     let reasons = PAGE.split_once("\n## Differences\n").ok_or("no reasons")?.1;
     for line in steps.iter().flat_map(|step| &step.lines) {
         let word = line
@@ -82,7 +82,12 @@ fn differences_have_reasons(steps: &[Step<'_>]) -> Outcome<()> {
 }
 
 /// Runs the commands against a dev server that `program` starts.
-async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_openbao: bool) -> Outcome<()> {
+async fn run_steps(
+    steps: &[Step<'_>],
+    program: &Path,
+    home: &Path,
+    is_openbao: bool,
+) -> Outcome<()> {
     std::fs::create_dir_all(home).map_err(text)?;
     let address = free_address();
     let mut server = tenure_tests::command(program);
@@ -123,20 +128,21 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_openbao: boo
             .lines()
             .filter(|line| !line.trim().is_empty())
             .collect();
-        let wrong = |reason: &str| format!("$ {}\n{}\n{reason}", step.command, printed.join("\n"));
+        let describe_mismatch =
+            |reason: &str| format!("$ {}\n{}\n{reason}", step.command, printed.join("\n"));
         let code = output.status.code();
         ensure(code == Some(step.exit), || {
-            wrong(&format!("exits {code:?}"))
+            describe_mismatch(&format!("exits {code:?}"))
         })?;
         for line in &printed {
             let mut words = line.split_whitespace();
-            let at = match words.next() {
+            let variable_index = match words.next() {
                 Some("token" | "id") => 0,
                 Some("token_accessor" | "accessor") => 1,
                 _ => continue,
             };
             if let Some(value) = words.next().filter(|value| *value != "n/a") {
-                variables[at].1 = value.to_owned();
+                variables[variable_index].1 = value.to_owned();
             }
         }
         // OpenBao's error messages differ, so compare only the exit code.
@@ -154,11 +160,11 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_openbao: boo
             })
             .collect();
         ensure(expected.len() == printed.len(), || {
-            wrong("has a different number of lines")
+            describe_mismatch("has a different number of lines")
         })?;
         for (expected, line) in expected.iter().zip(&printed) {
             ensure(matches_pattern(expected, line), || {
-                wrong(&format!("does not match {expected:?}"))
+                describe_mismatch(&format!("does not match {expected:?}"))
             })?;
         }
     }
@@ -175,7 +181,7 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_openbao: boo
 fn for_openbao(line: &str) -> String {
     let line = line.replace("hvs.", "s.").replace("hvb.", "b.");
     match line.split_once(" ttl ").or_else(|| line.split_once("ttl ")) {
-        Some(("", rest)) if rest.contains(ANY) => format!("ttl {ANY}"),
+        Some(("", rest)) if rest.contains(WILDCARD) => format!("ttl {WILDCARD}"),
         _ => line,
     }
 }
@@ -184,7 +190,7 @@ fn for_openbao(line: &str) -> String {
 fn matches_pattern(expected: &str, line: &str) -> bool {
     let normalize = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (expected, line) = (normalize(expected), normalize(line));
-    let mut parts = expected.split(ANY);
+    let mut parts = expected.split(WILDCARD);
     let Some(mut rest) = parts.next().and_then(|start| line.strip_prefix(start)) else {
         return false;
     };

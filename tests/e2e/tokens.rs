@@ -10,11 +10,11 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
 use crate::{
-    ALL, create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes,
+    ALL_NODES, create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes,
     token_request,
 };
 
-fn batch(name: &str) -> CreateTokenRequest {
+fn batch_request(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
         r#type: TokenType::Batch.into(),
         ..token_request(name)
@@ -46,60 +46,67 @@ async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool
 fn batch_token_lifecycle_on_every_node() {
     run("tokens::batch_token_lifecycle_on", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
-        for index in ALL {
+        for index in ALL_NODES {
             let root = cluster.root_at(index)?;
             let (parent, _) = create_token(&root, token_request("parent")).await?;
-            let maker = cluster.node(index)?.client_with_token(&parent);
-            let (child, accessor) = create_token(&maker, batch("child")).await?;
-            ensure(accessor.is_empty(), || "the batch token has an accessor".into())?;
+            let parent_client = cluster.node(index)?.client_with_token(&parent);
+            let (child, accessor) = create_token(&parent_client, batch_request("child")).await?;
+            ensure(accessor.is_empty(), || {
+                "the batch token has an accessor".into()
+            })?;
             let orphan = CreateTokenRequest {
                 orphan: true,
-                ..batch("orphan")
+                ..batch_request("orphan")
             };
             let (orphan, _) = create_token(&root, orphan).await?;
             check_on_all_nodes(&cluster, &child, true).await?;
             check_on_all_nodes(&cluster, &orphan, true).await?;
             // The batch token can write through another node.
-            let elsewhere = cluster.node((index + 1) % 3)?.client_with_token(&child);
+            let batch_client = cluster.node((index + 1) % 3)?.client_with_token(&child);
             let grant = || GrantLeaseRequest {
                 path: format!("batch/{index}"),
                 ttl: seconds(36_000),
                 request_id: "once".to_owned(),
                 ..GrantLeaseRequest::default()
             };
-            let lease = elsewhere.grant_lease(grant()).await.map_err(text)?;
-            let again = elsewhere.grant_lease(grant()).await.map_err(text)?;
+            let lease = batch_client.grant_lease(grant()).await.map_err(text)?;
+            let again = batch_client.grant_lease(grant()).await.map_err(text)?;
             ensure(again.lease_id == lease.lease_id, || "granted twice".into())?;
             let ttl = lease.lease_duration.map_or(0, |ttl| ttl.seconds);
             ensure(ttl <= 3600, || format!("a lease of {ttl} s"))?;
-            let failed = Code::FailedPrecondition;
+            let precondition = Code::FailedPrecondition;
             for (label, response) in [
-                ("renewal", elsewhere.renew_self(None).await.map(drop)),
-                ("revocation", elsewhere.revoke_self().await.map(drop)),
+                ("renewal", batch_client.renew_self(None).await.map(drop)),
+                ("revocation", batch_client.revoke_self().await.map(drop)),
                 ("revoke-orphan", root.revoke_orphan(&child).await.map(drop)),
             ] {
-                ensure_error(label, failed, "BATCH_TOKEN", response)?;
+                ensure_error(label, precondition, "BATCH_TOKEN", response)?;
             }
-            let response = elsewhere.create_token(token_request("grandchild")).await;
-            ensure_error("a child", failed, "BATCH_PARENT", response)?;
+            let response = batch_client.create_token(token_request("grandchild")).await;
+            ensure_error("a child", precondition, "BATCH_PARENT", response)?;
             let write = WriteRequest {
                 path: "cubbyhole/a".to_owned(),
                 data: b"{\"a\":1}".to_vec(),
                 ..WriteRequest::default()
             };
-            let written = elsewhere.write(write).await;
-            ensure_error("cubbyhole", failed, "BATCH_TOKEN", written)?;
+            let written = batch_client.write(write).await;
+            ensure_error("cubbyhole", precondition, "BATCH_TOKEN", written)?;
             root.revoke_token(&parent).await.map_err(text)?;
             check_on_all_nodes(&cluster, &child, false).await?;
             check_on_all_nodes(&cluster, &orphan, true).await?;
-            for node in ALL {
+            for node in ALL_NODES {
                 let lookup = cluster.root_at(node)?.lookup_lease(&lease.lease_id).await;
-                ensure_error("the batch token's lease", Code::NotFound, "LEASE_NOT_FOUND", lookup)?;
+                ensure_error(
+                    "the batch token's lease",
+                    Code::NotFound,
+                    "LEASE_NOT_FOUND",
+                    lookup,
+                )?;
             }
         }
         // A batch token is not stored, but survives a restart of every node.
-        let (batch_token, _) = create_token(&cluster.client()?, batch("kept")).await?;
-        for index in ALL {
+        let (batch_token, _) = create_token(&cluster.client()?, batch_request("kept")).await?;
+        for index in ALL_NODES {
             cluster.restart(index).await?;
             cluster.unseal(index).await?;
         }
@@ -114,7 +121,7 @@ fn forged_batch_token_is_rejected() {
     run("tokens::forged_batch_token_is_rejected", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
-        let (token, _) = create_token(&cluster.client()?, batch("good")).await?;
+        let (token, _) = create_token(&cluster.client()?, batch_request("good")).await?;
         let good = token.expose().to_owned();
         let mut http = Http::connect(&cluster, 0, root.expose()).await?;
         let flipped = |at: usize| {
@@ -132,22 +139,22 @@ fn forged_batch_token_is_rejected() {
             format!("hvb.{}", "A".repeat(4_000)),
         ];
         bad.extend([4, 5, 20, 40, good.len() / 2, good.len() - 1].map(flipped));
-        let mut texts = Vec::new();
+        let mut error_bodies = Vec::new();
         for token in bad {
             let response = http
                 .with_token(&token)
                 .request("GET", "auth/token/lookup-self", "")
                 .await?;
-            texts.push(response.must_be(403)?.body);
+            error_bodies.push(response.must_be(403)?.body);
         }
         http.with_token("hvs.unknown");
         let unknown = http.request("GET", "auth/token/lookup-self", "").await?;
-        texts.push(unknown.must_be(403)?.body);
-        texts.dedup();
-        ensure(texts.len() == 1, || format!("{texts:?}"))?;
+        error_bodies.push(unknown.must_be(403)?.body);
+        error_bodies.dedup();
+        ensure(error_bodies.len() == 1, || format!("{error_bodies:?}"))?;
         http.with_token(&good);
-        let own = http.request("GET", "auth/token/lookup-self", "").await?;
-        let data = own.must_be(200)?.json();
+        let self_lookup = http.request("GET", "auth/token/lookup-self", "").await?;
+        let data = self_lookup.must_be(200)?.json();
         ensure(
             data["data"]["type"] == "batch" && data["data"]["accessor"] == "",
             || data.to_string(),
@@ -169,7 +176,7 @@ fn cidr_bound_token_works_only_from_its_network() {
                 ..token_request("bound")
             };
             let (token, _) = create_token(&cluster.client()?, bound).await?;
-            for index in ALL {
+            for index in ALL_NODES {
                 for (from, read, write) in [(inside, 200, 200), (outside, 403, 403)] {
                     let mut http =
                         Http::connect_from(&cluster, from, index, token.expose()).await?;
@@ -209,8 +216,8 @@ fn a_source_path_is_revoked_in_one_commit() {
         let (batch_token, _) =
             create_token(&client, role_request("sealed", TokenType::Batch)).await?;
         let (other, _) = create_token(&client, token_request("other")).await?;
-        let weak = cluster.node(0)?.client_with_token(&other);
-        let result = weak.revoke_prefix("auth/token/create/ci").await;
+        let unprivileged = cluster.node(0)?.client_with_token(&other);
+        let result = unprivileged.revoke_prefix("auth/token/create/ci").await;
         ensure_error(
             "without sudo",
             Code::PermissionDenied,
@@ -218,8 +225,8 @@ fn a_source_path_is_revoked_in_one_commit() {
             result,
         )?;
         let standby = cluster.standby().await?;
-        let through = cluster.root_at(standby)?;
-        through
+        let standby_client = cluster.root_at(standby)?;
+        standby_client
             .revoke_prefix("auth/token/create/ci")
             .await
             .map_err(text)?;
@@ -230,7 +237,7 @@ fn a_source_path_is_revoked_in_one_commit() {
             check_on_all_nodes(&cluster, &later, true).await?;
             check_on_all_nodes(&cluster, &other, true).await?;
             if round == 0 {
-                for index in ALL {
+                for index in ALL_NODES {
                     cluster.restart(index).await?;
                     cluster.unseal(index).await?;
                 }
@@ -246,12 +253,12 @@ fn a_source_path_is_revoked_in_one_commit() {
 fn roles_lists_and_tuning_are_the_same_on_every_node() {
     run("tokens::roles_lists_and_tuning", async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        let at = |index: usize| -> Outcome<Client> { cluster.root_at(index % 3) };
+        let root_at = |index: usize| -> Outcome<Client> { cluster.root_at(index % 3) };
         let names = |names: &[&str]| {
             let values = names.iter().map(|name| (*name).to_owned()).collect();
             Some(Texts { values })
         };
-        for index in ALL {
+        for index in ALL_NODES {
             let name = format!("role-{index}");
             let role = WriteTokenRoleRequest {
                 name: name.clone(),
@@ -260,8 +267,11 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 orphan: Some(true),
                 ..WriteTokenRoleRequest::default()
             };
-            at(index)?.write_token_role(role).await.map_err(text)?;
-            let actual = at(index + 1)?.read_token_role(&name).await.map_err(text)?;
+            root_at(index)?.write_token_role(role).await.map_err(text)?;
+            let actual = root_at(index + 1)?
+                .read_token_role(&name)
+                .await
+                .map_err(text)?;
             ensure(
                 actual.allowed_policies == ["service"] && actual.orphan,
                 || format!("{actual:?}"),
@@ -270,28 +280,38 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 role: name.clone(),
                 ..token_request("of-role")
             };
-            let auth = at(index + 2)?.create_token(request).await.map_err(text)?;
+            let auth = root_at(index + 2)?
+                .create_token(request)
+                .await
+                .map_err(text)?;
             let token = Secret::new(auth.client_token);
             let client = cluster.node(index)?.client_with_token(&token);
-            let own = client.lookup_self().await.map_err(text)?;
+            let self_lookup = client.lookup_self().await.map_err(text)?;
             ensure(
-                own.role == name && own.ttl.is_some_and(|ttl| ttl.seconds <= 600),
-                || format!("{own:?}"),
+                self_lookup.role == name && self_lookup.ttl.is_some_and(|ttl| ttl.seconds <= 600),
+                || format!("{self_lookup:?}"),
             )?;
             let filter = ListAccessorsRequest {
                 role: name.clone(),
                 ..ListAccessorsRequest::default()
             };
-            let found = at(index)?.list_tokens(filter).await.map_err(text)?.tokens;
+            let found = root_at(index)?
+                .list_tokens(filter)
+                .await
+                .map_err(text)?
+                .tokens;
             ensure(
                 found.len() == 1 && found[0].accessor == auth.accessor,
                 || format!("{found:?}"),
             )?;
             let prefix = format!("auth/token/create/{name}");
-            let leases = at(index + 1)?.list_leases(&prefix, 0, "").await;
+            let leases = root_at(index + 1)?.list_leases(&prefix, 0, "").await;
             let leases = leases.map_err(text)?.leases;
             ensure(leases.len() == 1, || format!("{leases:?}"))?;
-            at(index)?.delete_token_role(&name).await.map_err(text)?;
+            root_at(index)?
+                .delete_token_role(&name)
+                .await
+                .map_err(text)?;
             let renewed = client.renew_self(None).await;
             ensure_error(
                 "renewal after the role was deleted",
@@ -300,26 +320,29 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 renewed,
             )?;
             let lease = &leases[0].lease_id;
-            let renewed = at(index + 2)?.renew_lease(lease, None).await;
+            let renewed = root_at(index + 2)?.renew_lease(lease, None).await;
             ensure_error(
                 "renewal of the token's lease",
                 Code::FailedPrecondition,
                 "LEASE_OF_TOKEN",
                 renewed,
             )?;
-            at(index + 2)?.revoke_lease(lease).await.map_err(text)?;
+            root_at(index + 2)?
+                .revoke_lease(lease)
+                .await
+                .map_err(text)?;
             check_on_all_nodes(&cluster, &token, false).await?;
         }
         let tuning = TuneTokensRequest {
             default_lease_ttl: seconds(60),
             max_lease_ttl: seconds(120),
         };
-        at(1)?.tune_tokens(tuning).await.map_err(text)?;
-        for index in ALL {
-            let current = at(index)?.token_tuning().await.map_err(text)?;
+        root_at(1)?.tune_tokens(tuning).await.map_err(text)?;
+        for index in ALL_NODES {
+            let current = root_at(index)?.token_tuning().await.map_err(text)?;
             let max = current.max_lease_ttl.map(|max| max.seconds);
             ensure(max == Some(120), || format!("{current:?}"))?;
-            let auth = at(index)?
+            let auth = root_at(index)?
                 .create_token(token_request("short"))
                 .await
                 .map_err(text)?;
@@ -327,17 +350,17 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             ensure(life == Some(120) && auth.warnings.len() == 1, || {
                 format!("{auth:?}")
             })?;
-            let (weak, _) = create_token(&at(index)?, token_request("weak")).await?;
-            let weak = cluster.node(index)?.client_with_token(&weak);
+            let (unprivileged, _) = create_token(&root_at(index)?, token_request("weak")).await?;
+            let unprivileged = cluster.node(index)?.client_with_token(&unprivileged);
             let denied = "PERMISSION_DENIED";
             ensure_error(
                 "tidy",
                 Code::PermissionDenied,
                 denied,
-                weak.tidy_tokens().await,
+                unprivileged.tidy_tokens().await,
             )?;
-            at(index)?.tidy_tokens().await.map_err(text)?;
-            at(index)?.tidy_leases().await.map_err(text)?;
+            root_at(index)?.tidy_tokens().await.map_err(text)?;
+            root_at(index)?.tidy_leases().await.map_err(text)?;
         }
         Ok(())
     });

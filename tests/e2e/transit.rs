@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_u
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, guides, others, run, stable_cluster, start, text, three_nodes};
+use crate::{ensure, guides, other_nodes_of, run, stable_cluster, start, text, three_nodes};
 
 /// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
@@ -115,18 +115,20 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
             let created = admin.request("POST", &path, &body.to_string()).await?;
             created.must_be(200)?;
         }
-        let before = LocalClient::connect(&cluster, paused)
+        let earlier_ciphertext = LocalClient::connect(&cluster, paused)
             .await?
             .use_keys()
             .await?;
 
         cluster.node_mut(paused)?.process()?.pause();
         let active = cluster.wait_active_except(&[paused]).await?;
-        let standby = others(paused).into_iter().find(|index| *index != active);
+        let standby = other_nodes_of(paused)
+            .into_iter()
+            .find(|index| *index != active);
         let standby = standby.ok_or("no standby is left")?;
         let forwarded_before = forwarded_count(&cluster, standby).await?;
         let mut local = LocalClient::connect(&cluster, standby).await?;
-        local.decrypt(&before).await?;
+        local.decrypt(&earlier_ciphertext).await?;
         let ciphertext = local.use_keys().await?;
         // Key changes still need the active node, and forwarding them is counted.
         let rotate = "keys/aes/rotate";
@@ -163,7 +165,7 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
 fn a_key_that_is_due_is_rotated_by_the_active_node() {
     run("transit::a_key_that_is_due", async |scenario| {
         let options = ServerOptions {
-            clocks: true,
+            adjustable_clocks: true,
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
@@ -177,8 +179,8 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
                 200,
             ),
         ] {
-            let done = admin.request("POST", path, body).await?;
-            done.must_be(status)?;
+            let response = admin.request("POST", path, body).await?;
+            response.must_be(status)?;
         }
         cluster.simulate_outage(2 * 3_600_000).await?;
         wait_until("the key is rotated", ROTATION_TIMEOUT, async || {
@@ -207,8 +209,8 @@ fn many_concurrent_signatures_succeed() {
             ("sys/mounts/transit", r#"{"type":"transit"}"#, 204),
             ("transit/keys/k", r#"{"type":"rsa-4096"}"#, 200),
         ] {
-            let done = admin.request("POST", path, body).await?;
-            done.must_be(status)?;
+            let response = admin.request("POST", path, body).await?;
+            response.must_be(status)?;
         }
         let mut clients = Vec::new();
         for _ in 0..SIGNERS {

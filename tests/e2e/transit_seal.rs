@@ -98,7 +98,7 @@ impl TransitServer {
     /// Starts an uninitialized node that uses this server as its seal.
     async fn spawn_node(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
         let mut options = ServerOptions::new(1)?;
-        options.top = self.stanza("unseal")?;
+        options.extra_config = self.stanza("unseal")?;
         ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await
     }
 }

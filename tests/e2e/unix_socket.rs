@@ -17,7 +17,7 @@ fn clients_are_served_over_a_unix_socket() {
     run("unix_socket::clients_are_served_over_a", async |scenario| {
         let file = scenario.dir().join("socket");
         let options = ServerOptions {
-            top: format!(
+            extra_config: format!(
                 "listener \"unix\" {{\n  address = \"{}\"\n  socket_mode = \"0640\"\n  tls_disable = \
                  true\n}}\n",
                 file.display()

@@ -7,7 +7,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_un
 use tokio::task::JoinSet;
 
 use crate::http_client::Http;
-use crate::{ensure, others, run, text, three_nodes};
+use crate::{ensure, other_nodes_of, run, text, three_nodes};
 
 /// Number of concurrent writers.
 const CLIENTS: usize = 16;
@@ -24,13 +24,13 @@ fn calls_wait_for_the_next_active_node() {
             let mut cluster = three_nodes(scenario).await?;
             mount(&cluster).await?;
             let active = cluster.wait_active().await?;
-            let through = others(active);
-            let mut clients = connect_clients(&cluster, &through).await?;
+            let node_indexes = other_nodes_of(active);
+            let mut clients = connect_clients(&cluster, &node_indexes).await?;
             cluster.node_mut(active)?.kill();
             // The calls start after the kill, so none can have an unknown outcome. First make a
             // status call to each standby, which gives it time to notice that its connection to the
             // dead node was closed.
-            for index in through {
+            for index in node_indexes {
                 cluster.node(index)?.status().await.map_err(text)?;
             }
             let (took, in_doubt) = write_all(&mut clients, "killed").await?;
@@ -78,10 +78,10 @@ async fn mount(cluster: &ServerCluster) -> Outcome<()> {
 }
 
 /// Opens the client connections before the leader change.
-async fn connect_clients(cluster: &ServerCluster, through: &[usize]) -> Outcome<Vec<Http>> {
+async fn connect_clients(cluster: &ServerCluster, node_indexes: &[usize]) -> Outcome<Vec<Http>> {
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
-        let index = through[number % through.len()];
+        let index = node_indexes[number % node_indexes.len()];
         let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
         http.request("GET", "auth/token/lookup-self", "")
             .await?
@@ -112,9 +112,9 @@ async fn write_all(clients: &mut Vec<Http>, path: &str) -> Outcome<(Duration, Ve
     }
     let (mut slowest, mut in_doubt) = (Duration::ZERO, Vec::new());
     while let Some(call) = calls.join_next().await {
-        let (took, doubt) = call.map_err(|error| error.to_string())??;
+        let (took, unknown_outcome) = call.map_err(|error| error.to_string())??;
         slowest = slowest.max(took);
-        in_doubt.extend(doubt);
+        in_doubt.extend(unknown_outcome);
     }
     Ok((slowest, in_doubt))
 }
@@ -143,7 +143,7 @@ fn wait_for_an_active_node_is_bounded() {
         let mut cluster = three_nodes(scenario).await?;
         let survivor = cluster.standby().await?;
         let root = cluster.root_at(survivor)?.with_retry_window(Duration::ZERO);
-        for index in others(survivor) {
+        for index in other_nodes_of(survivor) {
             cluster.node_mut(index)?.kill();
         }
         for (deadline, least, most) in [(2_000, 1_000, 2_000), (30_000, 8_000, 14_000)] {

@@ -12,7 +12,7 @@ use crate::http_client::{Http, HttpResponse};
 use crate::{ensure, guides, raw, run, stable_cluster, text, three_nodes};
 
 /// Sends a request as root and asks for a wrapped response.
-async fn wrapped(
+async fn send_wrapped(
     cluster: &ServerCluster,
     index: usize,
     (method, path, body): (&str, &str, &str),
@@ -47,7 +47,7 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             let secret = r#"{"n":12345678901234567890,"k":"canary"}"#;
             root.request("POST", "kv/a", secret).await?.must_be(204)?;
 
-            let read = wrapped(&cluster, standby, ("GET", "kv/a", ""))
+            let read = send_wrapped(&cluster, standby, ("GET", "kv/a", ""))
                 .await?
                 .must_be(200)?;
             ensure(!read.body.contains("canary"), || read.body.clone())?;
@@ -66,7 +66,7 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             })?;
             // A lookup does not consume the token, so wrapping its response would create tokens
             // without limit.
-            wrapped(&cluster, active, ("POST", "sys/wrapping/lookup", &lookup))
+            send_wrapped(&cluster, active, ("POST", "sys/wrapping/lookup", &lookup))
                 .await?
                 .must_be(400)?;
             let unwrapped = unwrap(&cluster, standby, &token).await?.must_be(200)?;
@@ -79,16 +79,16 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             }
 
             // Empty responses and errors are not wrapped.
-            wrapped(&cluster, standby, ("POST", "kv/b", secret))
+            send_wrapped(&cluster, standby, ("POST", "kv/b", secret))
                 .await?
                 .must_be(204)?;
-            wrapped(&cluster, standby, ("GET", "kv/none", ""))
+            send_wrapped(&cluster, standby, ("GET", "kv/none", ""))
                 .await?
                 .must_be(404)?;
             // Shares and root tokens cannot be requested again, so they must not depend on a second
             // commit. The request is rejected before an attempt starts.
             let attempt = "sys/generate-root/attempt";
-            wrapped(&cluster, active, ("POST", attempt, "{}"))
+            send_wrapped(&cluster, active, ("POST", attempt, "{}"))
                 .await?
                 .must_be(400)?;
             let mut http = Http::connect(&cluster, active, cluster.root().expose()).await?;
@@ -99,7 +99,7 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
 
             // A join token, which a node generates in memory, can be wrapped too.
             let join = ("POST", "sys/storage/raft/join-token", "{}");
-            let created = wrapped(&cluster, standby, join).await?.must_be(200)?;
+            let created = send_wrapped(&cluster, standby, join).await?.must_be(200)?;
             ensure(created.json()["data"].is_null(), || created.body.clone())?;
             let token = created.text("/wrap_info/token")?;
             let unwrapped = unwrap(&cluster, standby, &token).await?.must_be(200)?;
@@ -108,7 +108,8 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             })?;
 
             // A wrapped response survives failover.
-            let created = wrapped(&cluster, standby, ("POST", "auth/token/create", "{}")).await?;
+            let created =
+                send_wrapped(&cluster, standby, ("POST", "auth/token/create", "{}")).await?;
             let accessor = created.text("/wrap_info/wrapped_accessor")?;
             cluster.node_mut(active)?.kill();
             let new = cluster.wait_active_except(&[active]).await?;
@@ -116,14 +117,14 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             ensure(unwrapped.text("/auth/accessor")? == accessor, || {
                 unwrapped.body.clone()
             })?;
-            over_grpc(&cluster, standby).await?;
+            check_wrapping_over_grpc(&cluster, standby).await?;
             check_unwrappable_response(&cluster, standby).await
         },
     );
 }
 
 /// Over gRPC, the response message is empty and the wrap info is in the metadata.
-async fn over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn check_wrapping_over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     let request = v1::ReadRequest {

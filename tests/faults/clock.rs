@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 const DAY_MS: i64 = 24 * 3_600_000;
 /// The allowed difference between cluster time and the median of the clocks.
 const TOLERANCE_MS: u64 = 3_000;
@@ -29,10 +29,10 @@ fn check_cluster_time(cluster: &Cluster, last: &mut [u64; 3], label: &str) {
         for (node, index) in cluster.nodes.iter().zip(0..) {
             let text = eventually("cluster time", WAIT_TIMEOUT, || node.call("time"));
             let time: u64 = text.parse().unwrap();
-            let off = time.abs_diff(now_ms());
+            let error_ms = time.abs_diff(now_ms());
             assert!(
-                off < TOLERANCE_MS,
-                "{label}: {} reports {time}, off by {off} ms",
+                error_ms < TOLERANCE_MS,
+                "{label}: {} reports {time}, off by {error_ms} ms",
                 node.name
             );
             let newest = last.iter().max().copied().unwrap_or(0);
@@ -50,8 +50,8 @@ fn check_cluster_time(cluster: &Cluster, last: &mut [u64; 3], label: &str) {
 fn cluster_time_ignores_one_skewed_clock() {
     let scenario = Scenario::new("cluster_time_ignores_one_skewed_clock");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 2, "clock", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 2, "clock", &mut random);
     let mut last = [0; 3];
     check_cluster_time(&cluster, &mut last, "correct clocks");
     for days in [1, -1] {

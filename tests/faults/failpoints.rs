@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Random, Scenario, eventually, scale};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
 /// Failpoints that every write passes.
-const WRITING: &[&str] = &[
+const WRITE_FAILPOINTS: &[&str] = &[
     "append::before_sync",
     "append::after_sync",
     "marker::before_sync",
@@ -17,7 +17,7 @@ const WRITING: &[&str] = &[
     "apply::after",
 ];
 /// Failpoints that building a snapshot passes.
-const SNAPSHOT: &[&str] = &[
+const SNAPSHOT_FAILPOINTS: &[&str] = &[
     "snapshot::build",
     "flush::before",
     "flush::after",
@@ -26,14 +26,14 @@ const SNAPSHOT: &[&str] = &[
     "purge::after",
 ];
 /// Failpoints that saving a vote passes.
-const VOTE: &[&str] = &["vote::before_sync", "vote::after_sync"];
+const VOTE_FAILPOINTS: &[&str] = &["vote::before_sync", "vote::after_sync"];
 
 fn options(nodes: usize) -> ClusterOptions {
     ClusterOptions {
         snapshot_log_bytes: 512 << 10,
         // Retain few entries, so that purges happen during the test.
         trailing_entries: 40,
-        ..ClusterOptions::new(NODE, nodes)
+        ..ClusterOptions::new(RAFT_NODE_BINARY, nodes)
     }
 }
 
@@ -54,7 +54,7 @@ fn wait_for_crash(
     cluster: &mut Cluster,
     index: usize,
     failpoint: &str,
-    mut nudge: impl FnMut(&Cluster),
+    mut trigger: impl FnMut(&Cluster),
 ) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while cluster.nodes[index].is_running() {
@@ -63,7 +63,7 @@ fn wait_for_crash(
             "{failpoint} was not reached\n{}",
             cluster.nodes[index].log_tail()
         );
-        nudge(cluster);
+        trigger(cluster);
         std::thread::sleep(Duration::from_millis(20));
     }
     let killed = cluster.process(index).was_killed();
@@ -75,14 +75,14 @@ fn wait_for_crash(
 }
 
 /// Makes a node crash at `failpoint`, after passing it `skip` times.
-fn arm(cluster: &Cluster, index: usize, failpoint: &str, skip: u64) {
+fn arm_failpoint(cluster: &Cluster, index: usize, failpoint: &str, skip: u64) {
     let actions = format!("{skip}*off->panic");
     // The node may die before it responds.
     let _ = cluster.nodes[index].call(&format!("arm {failpoint} {actions}"));
 }
 
-fn skips(failpoint: &str, random: &mut Random) -> u64 {
-    if WRITING.contains(&failpoint) {
+fn random_skip_count(failpoint: &str, random: &mut Random) -> u64 {
+    if WRITE_FAILPOINTS.contains(&failpoint) {
         random.between(1, 40)
     } else {
         random.between(1, 2)
@@ -94,13 +94,18 @@ fn killed_at_every_failpoint_single_node() {
     let scenario = Scenario::new("killed_at_every_failpoint_single_node");
     let mut random = scenario.random();
     let mut cluster = start(&scenario, 1);
-    let load = Load::start(&cluster.controls(), 8, "points", &mut random);
+    let load = Load::start(&cluster.control_addresses(), 8, "points", &mut random);
     for _ in 0..scale() {
-        for failpoint in WRITING.iter().chain(SNAPSHOT) {
+        for failpoint in WRITE_FAILPOINTS.iter().chain(SNAPSHOT_FAILPOINTS) {
             load.wait_acked(20, WAIT_TIMEOUT);
-            arm(&cluster, 0, failpoint, skips(failpoint, &mut random));
+            arm_failpoint(
+                &cluster,
+                0,
+                failpoint,
+                random_skip_count(failpoint, &mut random),
+            );
             wait_for_crash(&mut cluster, 0, failpoint, |cluster| {
-                if SNAPSHOT.contains(failpoint) {
+                if SNAPSHOT_FAILPOINTS.contains(failpoint) {
                     let _ = cluster.nodes[0].call("snapshot");
                 }
             });
@@ -108,7 +113,7 @@ fn killed_at_every_failpoint_single_node() {
             cluster.wait_active();
             scenario.log(format!("{failpoint}: {} acknowledged", load.acked()));
         }
-        for failpoint in VOTE {
+        for failpoint in VOTE_FAILPOINTS {
             load.wait_acked(20, WAIT_TIMEOUT);
             cluster.kill(0);
             die_at_start(&mut cluster, 0, failpoint);
@@ -124,13 +129,13 @@ fn killed_at_every_failpoint_single_node() {
 
 /// Starts a node that dies at `failpoint` soon after.
 fn die_at_start(cluster: &mut Cluster, index: usize, failpoint: &str) {
-    let usual = cluster.nodes[index].environment.clone();
+    let original_environment = cluster.nodes[index].environment.clone();
     cluster.nodes[index]
         .environment
         .insert("FAILPOINTS".into(), format!("{failpoint}=panic"));
     cluster.spawn(index);
     wait_for_crash(cluster, index, failpoint, |_| {});
-    cluster.nodes[index].environment = usual;
+    cluster.nodes[index].environment = original_environment;
 }
 
 #[test]
@@ -138,9 +143,13 @@ fn killed_at_every_failpoint_three_nodes() {
     let scenario = Scenario::new("killed_at_every_failpoint_three_nodes");
     let mut random = scenario.random();
     let mut cluster = start(&scenario, 3);
-    let load = Load::start(&cluster.controls(), 8, "points", &mut random);
+    let load = Load::start(&cluster.control_addresses(), 8, "points", &mut random);
     for round in 0..scale() {
-        for (nth, failpoint) in WRITING.iter().chain(SNAPSHOT).enumerate() {
+        for (nth, failpoint) in WRITE_FAILPOINTS
+            .iter()
+            .chain(SNAPSHOT_FAILPOINTS)
+            .enumerate()
+        {
             load.wait_acked(20, WAIT_TIMEOUT);
             let leader = cluster.wait_active();
             // Alternate between the leader and a follower. The next round swaps them.
@@ -149,9 +158,14 @@ fn killed_at_every_failpoint_three_nodes() {
             } else {
                 (leader + 1) % 3
             };
-            arm(&cluster, victim, failpoint, skips(failpoint, &mut random));
+            arm_failpoint(
+                &cluster,
+                victim,
+                failpoint,
+                random_skip_count(failpoint, &mut random),
+            );
             wait_for_crash(&mut cluster, victim, failpoint, |cluster| {
-                if SNAPSHOT.contains(failpoint) {
+                if SNAPSHOT_FAILPOINTS.contains(failpoint) {
                     let _ = cluster.nodes[victim].call("snapshot");
                 }
             });
@@ -168,13 +182,13 @@ fn killed_at_every_failpoint_three_nodes() {
                 load.acked()
             ));
         }
-        for failpoint in VOTE {
+        for failpoint in VOTE_FAILPOINTS {
             load.wait_acked(20, WAIT_TIMEOUT);
             // Arm both followers. The first to vote, for itself or the other, dies while saving its
             // vote.
             let leader = cluster.wait_active();
             for index in (0..3).filter(|&index| index != leader) {
-                arm(&cluster, index, failpoint, 0);
+                arm_failpoint(&cluster, index, failpoint, 0);
             }
             cluster.kill(leader);
             let dead = eventually("a voter dies", WAIT_TIMEOUT, || {
@@ -209,7 +223,7 @@ fn killed_while_the_log_is_truncated() {
     let scenario = Scenario::new("killed_while_the_log_is_truncated");
     let mut random = scenario.random();
     let mut cluster = start(&scenario, 3);
-    let load = Load::start(&cluster.controls(), 4, "truncate", &mut random);
+    let load = Load::start(&cluster.control_addresses(), 4, "truncate", &mut random);
     load.wait_acked(50, WAIT_TIMEOUT);
     let ledger = load.finish();
     let leader = cluster.wait_active();
@@ -238,7 +252,7 @@ fn killed_while_the_log_is_truncated() {
         cluster.restart(index);
     }
     let load = {
-        let mut load = Load::start(&cluster.controls(), 4, "truncate2", &mut random);
+        let mut load = Load::start(&cluster.control_addresses(), 4, "truncate2", &mut random);
         load.continue_from(ledger);
         load
     };
@@ -264,30 +278,30 @@ fn killed_while_the_log_is_truncated() {
 #[test]
 fn killed_while_writing_its_identity() {
     let scenario = Scenario::new("killed_while_writing_its_identity");
-    let point = "identity::before_rename";
+    let failpoint = "identity::before_rename";
     let mut cluster = Cluster::unstarted(&scenario, options(2));
     for index in 0..2 {
         // The key and the certificate are written at the first start.
         for skip in 0..2 {
-            let failpoints = format!("{point}={skip}*off->panic");
+            let failpoints = format!("{failpoint}={skip}*off->panic");
             cluster.nodes[index]
                 .environment
                 .insert("FAILPOINTS".into(), failpoints);
             cluster.spawn(index);
-            wait_for_crash(&mut cluster, index, point, |_| {});
+            wait_for_crash(&mut cluster, index, failpoint, |_| {});
         }
         cluster.nodes[index].environment.clear();
         cluster.restart(index);
-        arm(&cluster, index, point, 0);
+        arm_failpoint(&cluster, index, failpoint, 0);
         if index == 0 {
             let _ = cluster.nodes[0].call("bootstrap");
-            wait_for_crash(&mut cluster, 0, point, |_| {});
+            wait_for_crash(&mut cluster, 0, failpoint, |_| {});
             cluster.bootstrap();
             continue;
         }
         let token = cluster.create_join_token(60_000);
         let _ = cluster.join_with(1, &token);
-        wait_for_crash(&mut cluster, 1, point, |_| {});
+        wait_for_crash(&mut cluster, 1, failpoint, |_| {});
         cluster.restart(1);
         // The same node can reuse its token, and gets the same ID.
         cluster.join_with(1, &token).unwrap();

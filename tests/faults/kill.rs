@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, scale};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
 /// A single node is killed repeatedly during writes.
 #[test]
 fn single_node_killed_under_load() {
     let scenario = Scenario::new("single_node_killed_under_load");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 1));
-    let load = Load::start(&cluster.controls(), 8, "one", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 1));
+    let load = Load::start(&cluster.control_addresses(), 8, "one", &mut random);
     for round in 0..10 * scale() {
         load.wait_acked(random.between(1, 200), WAIT_TIMEOUT);
         cluster.kill(0);
@@ -32,8 +32,8 @@ fn single_node_killed_under_load() {
 fn leader_killed_under_load() {
     let scenario = Scenario::new("leader_killed_under_load");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 8, "leader", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 8, "leader", &mut random);
     for round in 0..5 * scale() {
         load.wait_acked(random.between(20, 300), WAIT_TIMEOUT);
         let leader = cluster.wait_active();
@@ -62,8 +62,8 @@ fn leader_killed_under_load() {
 fn followers_killed_under_load() {
     let scenario = Scenario::new("followers_killed_under_load");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 8, "follower", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 8, "follower", &mut random);
     for _ in 0..scale() {
         for index in 0..3 {
             if index == cluster.wait_active() {
@@ -85,8 +85,8 @@ fn followers_killed_under_load() {
 fn all_nodes_killed_at_once() {
     let scenario = Scenario::new("all_nodes_killed_at_once");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 8, "all", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 8, "all", &mut random);
     for round in 0..8 * scale() {
         load.wait_acked(random.between(1, 200), WAIT_TIMEOUT);
         cluster.kill_all();
@@ -105,15 +105,15 @@ fn all_nodes_killed_at_once() {
 fn transfer_target_dies() {
     let scenario = Scenario::new("transfer_target_dies");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 4, "handover", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 4, "handover", &mut random);
     for round in 0..4 * scale() {
         load.wait_acked(50, WAIT_TIMEOUT);
         let leader = cluster.wait_active();
         let target = (0..3).find(|&index| index != leader).unwrap();
         let id = cluster.nodes[target].status().unwrap().id;
-        let voting = round % 2 == 0;
-        if voting {
+        let dies_while_voting = round % 2 == 0;
+        if dies_while_voting {
             let point = *random.pick(&["vote::before_sync", "vote::after_sync"]);
             let armed = format!("arm {point} panic");
             cluster.nodes[target].call(&armed).unwrap();
@@ -124,7 +124,7 @@ fn transfer_target_dies() {
         let started = Instant::now();
         let mut control = cluster.nodes[leader].connect().unwrap();
         let transfer = std::thread::spawn(move || control.call(&format!("transfer {id}")));
-        if voting {
+        if dies_while_voting {
             let exit = cluster.process(target).wait_exit(WAIT_TIMEOUT);
             exit.expect("the target never started an election");
             assert!(cluster.process(target).was_killed());
@@ -150,8 +150,8 @@ fn transfer_target_dies() {
 fn leadership_transfer_under_load() {
     let scenario = Scenario::new("leadership_transfer_under_load");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 8, "handover", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 8, "handover", &mut random);
     for round in 0..3 * scale() {
         load.wait_acked(50, WAIT_TIMEOUT);
         let leader = cluster.wait_active();
@@ -165,8 +165,8 @@ fn leadership_transfer_under_load() {
             "round {round}: to {target} in {:?}",
             started.elapsed()
         ));
-        let now = cluster.wait_active();
-        let after = cluster.nodes[now].status().unwrap();
+        let new_leader = cluster.wait_active();
+        let after = cluster.nodes[new_leader].status().unwrap();
         assert!(after.term > before.term, "{before:?} {after:?}");
     }
     let ledger = load.finish();

@@ -13,11 +13,11 @@ use tenure_tests::control::parse_value;
 use tenure_tests::linear::{Action, Operation, linearizable};
 use tenure_tests::{CallError, Cluster, ClusterOptions, Control, Random, Scenario, scale};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 /// The longest that a paused node can block a client.
 const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// A range of pause durations in milliseconds, all longer than the maximum election timeout.
-const PAST_ELECTION: (u64, u64) = (900, 2_200);
+const PAUSE_RANGE_MS: (u64, u64) = (900, 2_200);
 const REGISTERS: u64 = 4;
 const HISTORY_OPERATIONS: u64 = 500;
 
@@ -28,14 +28,14 @@ struct Client {
     controls: Vec<SocketAddr>,
     connections: Vec<Option<Control>>,
     leader: usize,
-    reads: &'static [&'static str],
+    read_commands: &'static [&'static str],
     random: Random,
     began: Instant,
     histories: Histories,
     /// Number of operations recorded by all clients.
     recorded: Arc<AtomicU64>,
-    seen: BTreeMap<String, u64>,
-    written: u64,
+    last_seen_values: BTreeMap<String, u64>,
+    write_count: u64,
 }
 
 impl Client {
@@ -58,14 +58,14 @@ impl Client {
     fn step(&mut self) {
         let round = self.recorded.load(Ordering::Relaxed) / (REGISTERS * HISTORY_OPERATIONS);
         let key = format!("r/{round}/{}", self.random.below(REGISTERS));
-        let any = self.random.below(self.controls.len() as u64) as usize;
-        self.written += 1;
-        let new = (self.number << 40) | self.written;
+        let random_node = self.random.below(self.controls.len() as u64) as usize;
+        self.write_count += 1;
+        let new = (self.number << 40) | self.write_count;
         let called = self.now();
         match self.random.below(10) {
             0..=5 => {
-                let command = *self.random.pick(self.reads);
-                if let Some(Ok(response)) = self.call(any, &format!("{command} {key}")) {
+                let command = *self.random.pick(self.read_commands);
+                if let Some(Ok(response)) = self.call(random_node, &format!("{command} {key}")) {
                     let value = parse_value(&response).and_then(|text| text.parse().ok());
                     self.record(&key, Action::Read(value), called, true);
                 }
@@ -74,7 +74,7 @@ impl Client {
                 // Write mostly to the leader, and sometimes to a node that may wrongly believe it
                 // leads.
                 let target = if self.random.below(4) == 0 {
-                    any
+                    random_node
                 } else {
                     self.leader
                 };
@@ -83,7 +83,7 @@ impl Client {
             }
             _ => {
                 let target = self.leader;
-                let expected = self.seen.get(&key).copied();
+                let expected = self.last_seen_values.get(&key).copied();
                 let text = expected.map_or("-".to_owned(), |value| value.to_string());
                 let response = self.call(target, &format!("cas {key} {text} {new}"));
                 // A failed compare-and-set is a read of the current value.
@@ -128,7 +128,7 @@ impl Client {
             Action::Write(value) | Action::Swap(_, value) => Some(value),
         };
         if let (true, Some(value)) = (completed, value) {
-            self.seen.insert(key.to_owned(), value);
+            self.last_seen_values.insert(key.to_owned(), value);
         }
         self.recorded.fetch_add(1, Ordering::Relaxed);
         let history = self.histories.entry(key.to_owned()).or_default();
@@ -151,7 +151,7 @@ struct Clients {
 
 fn start_clients(
     cluster: &Cluster,
-    reads: &'static [&'static str],
+    read_commands: &'static [&'static str],
     random: &mut Random,
 ) -> Clients {
     let stop = Arc::new(AtomicBool::new(false));
@@ -159,19 +159,19 @@ fn start_clients(
     let started = Instant::now();
     let threads = (1..=12)
         .map(|number| {
-            let controls = cluster.controls();
+            let controls = cluster.control_addresses();
             let mut client = Client {
                 number,
                 connections: controls.iter().map(|_| None).collect(),
                 controls,
                 leader: 0,
-                reads,
+                read_commands,
                 random: random.fork(),
                 began: started,
                 histories: Histories::new(),
                 recorded: Arc::clone(&recorded),
-                seen: BTreeMap::new(),
-                written: 0,
+                last_seen_values: BTreeMap::new(),
+                write_count: 0,
             };
             let stop = Arc::clone(&stop);
             thread::spawn(move || {
@@ -223,13 +223,13 @@ fn check_histories(histories: &Histories) -> Result<(), String> {
 fn reads_are_linearizable_under_faults() {
     let scenario = Scenario::new("reads_are_linearizable_under_faults");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
     let clients = start_clients(&cluster, &["get", "getri"], &mut random);
     let deadline = Instant::now() + Duration::from_secs(20 * scale() as u64);
     // A slow machine needs longer to record enough operations.
-    let give_up = deadline + Duration::from_secs(120);
+    let hard_deadline = deadline + Duration::from_secs(120);
     let has_too_few = || clients.recorded.load(Ordering::Relaxed) <= OPERATIONS_MIN;
-    while Instant::now() < deadline || (has_too_few() && Instant::now() < give_up) {
+    while Instant::now() < deadline || (has_too_few() && Instant::now() < hard_deadline) {
         let leader = cluster.wait_active();
         let other = (leader + 1 + random.below(2) as usize) % 3;
         let fault = random.below(5);
@@ -237,7 +237,7 @@ fn reads_are_linearizable_under_faults() {
             0 | 1 => {
                 cluster.process(leader).pause();
                 thread::sleep(Duration::from_millis(
-                    random.between(PAST_ELECTION.0, PAST_ELECTION.1),
+                    random.between(PAUSE_RANGE_MS.0, PAUSE_RANGE_MS.1),
                 ));
                 cluster.process(leader).resume();
             }
@@ -249,7 +249,7 @@ fn reads_are_linearizable_under_faults() {
             3 => {
                 cluster.process(other).pause();
                 thread::sleep(Duration::from_millis(
-                    random.between(PAST_ELECTION.0, PAST_ELECTION.1),
+                    random.between(PAUSE_RANGE_MS.0, PAUSE_RANGE_MS.1),
                 ));
                 cluster.process(other).resume();
             }
@@ -287,13 +287,13 @@ fn reads_are_linearizable_under_faults() {
 fn checker_detects_stale_local_reads() {
     let scenario = Scenario::new("checker_detects_stale_local_reads");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
     for round in 0..10 {
         let clients = start_clients(&cluster, &["getlocal"], &mut random);
         thread::sleep(Duration::from_millis(300));
         let leader = cluster.wait_active();
         cluster.process(leader).pause();
-        thread::sleep(Duration::from_millis(PAST_ELECTION.1));
+        thread::sleep(Duration::from_millis(PAUSE_RANGE_MS.1));
         cluster.process(leader).resume();
         thread::sleep(Duration::from_millis(300));
         if check_histories(&clients.finish()).is_err() {
@@ -342,7 +342,7 @@ fn call_paused_leader(cluster: &mut Cluster, key: &str, round: u64, line: &str) 
 #[test]
 fn a_paused_leader_is_never_stale() {
     let scenario = Scenario::new("a_paused_leader_is_never_stale");
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
     for round in 0..2 * scale() as u64 {
         for command in ["get", "getri"] {
             let resumed =

@@ -19,15 +19,15 @@ use tenure_tests::ports::free_address;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually};
 use tonic::Code;
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
 /// A fourth node joins with a token under load, and becomes a voter.
 #[test]
 fn a_new_node_joins_under_load() {
     let scenario = Scenario::new("a_new_node_joins_under_load");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 4, "join", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 4, "join", &mut random);
     load.wait_acked(50, WAIT_TIMEOUT);
     let index = cluster.add("n4", "n4");
     cluster.restart(index);
@@ -54,8 +54,8 @@ fn a_new_node_joins_under_load() {
 fn a_wiped_node_replaces_its_old_id() {
     let scenario = Scenario::new("a_wiped_node_replaces_its_old_id");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 4, "wiped", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 4, "wiped", &mut random);
     load.wait_acked(50, WAIT_TIMEOUT);
     for index in [1, 2, 0] {
         let old = cluster.nodes[index].status().unwrap().id;
@@ -81,8 +81,8 @@ fn a_wiped_node_replaces_its_old_id() {
 fn nodes_that_move_find_each_other() {
     let scenario = Scenario::new("nodes_that_move_find_each_other");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 4, "moved", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 4, "moved", &mut random);
     load.wait_acked(50, WAIT_TIMEOUT);
     cluster.kill_all();
     // Each node takes another node's previous address.
@@ -115,7 +115,7 @@ fn nodes_that_move_find_each_other() {
 #[test]
 fn join_tokens_are_single_node_and_expire() {
     let scenario = Scenario::new("join_tokens_are_single_node_and_expire");
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 1));
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 1));
     let first = cluster.add("n2", "n2");
     let second = cluster.add("n3", "n3");
     cluster.restart(first);
@@ -176,8 +176,8 @@ fn join_tokens_are_single_node_and_expire() {
 fn removed_node_cannot_read_or_disrupt() {
     let scenario = Scenario::new("removed_node_cannot_read_or_disrupt");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 4));
-    let load = Load::start(&cluster.controls(), 4, "removed", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 4));
+    let load = Load::start(&cluster.control_addresses(), 4, "removed", &mut random);
     load.wait_acked(50, WAIT_TIMEOUT);
     let leader = cluster.wait_active();
     let victim = (leader + 1) % 4;
@@ -221,7 +221,7 @@ fn removed_node_cannot_read_or_disrupt() {
 #[test]
 fn removed_node_id_is_not_reused() {
     let scenario = Scenario::new("removed_node_id_is_not_reused");
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
     let index = cluster.add("n4", "n4");
     cluster.restart(index);
     let token = cluster.create_join_token(300_000);
@@ -242,7 +242,11 @@ fn removed_node_id_is_not_reused() {
             fs::remove_file(path).unwrap();
         }
     }
-    assert_eq!(cluster.restart(index).id, 0, "the wiped node still has an ID");
+    assert_eq!(
+        cluster.restart(index).id,
+        0,
+        "the wiped node still has an ID"
+    );
     let error = cluster.join_with(index, &token).unwrap_err();
     assert!(
         format!("{error:?}").contains("the cluster rejected the join"),
@@ -259,10 +263,10 @@ fn removed_node_id_is_not_reused() {
 #[test]
 fn every_peer_rpc_rejects_non_members() {
     let scenario = Scenario::new("every_peer_rpc_rejects_non_members");
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let before = cluster.nodes[0].status().unwrap();
-    let cluster_id = hex(&cluster.nodes[0].call("cluster-id").unwrap());
+    let cluster_id = parse_cluster_id(&cluster.nodes[0].call("cluster-id").unwrap());
     for index in 0..3 {
         let address = cluster.nodes[index].peer;
         let dir = scenario.dir().join(format!("stranger{index}"));
@@ -331,7 +335,10 @@ async fn call_as_non_member(
     };
     let hand_over = wire::HandOverRequest { node_id: 1 };
     let mut codes = vec![
-        ("Append", status_code(raft.append(tokio_once(append)).await)),
+        (
+            "Append",
+            status_code(raft.append(single_message_stream(append)).await),
+        ),
         ("Vote", status_code(raft.vote(vote_request).await)),
         ("PreVote", status_code(raft.pre_vote(vote_request).await)),
         (
@@ -340,7 +347,7 @@ async fn call_as_non_member(
         ),
         (
             "InstallSnapshot",
-            status_code(raft.install_snapshot(tokio_once(chunk)).await),
+            status_code(raft.install_snapshot(single_message_stream(chunk)).await),
         ),
         (
             "ReadIndex",
@@ -379,7 +386,9 @@ async fn call_as_non_member(
     codes
 }
 
-fn tokio_once<T: Send + 'static>(message: T) -> impl tonic::IntoStreamingRequest<Message = T> {
+fn single_message_stream<T: Send + 'static>(
+    message: T,
+) -> impl tonic::IntoStreamingRequest<Message = T> {
     tokio_stream::once(message)
 }
 
@@ -398,7 +407,7 @@ fn check_plaintext_is_rejected(address: SocketAddr) {
     assert!(response.is_empty() || response[0] == 21, "{response:?}");
 }
 
-fn hex(text: &str) -> [u8; 16] {
+fn parse_cluster_id(text: &str) -> [u8; 16] {
     let byte = |n: usize| u8::from_str_radix(&text[2 * n..2 * n + 2], 16).unwrap();
     std::array::from_fn(byte)
 }

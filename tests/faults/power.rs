@@ -7,7 +7,7 @@ use tenure_tests::lostwrite::Disk;
 use tenure_tests::process::copy_dir;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
 fn options(nodes: usize) -> ClusterOptions {
     // Syncs are slow enough that power is sometimes lost during one.
@@ -18,7 +18,7 @@ fn options(nodes: usize) -> ClusterOptions {
     ClusterOptions {
         disk,
         snapshot_log_bytes: 256 << 10,
-        ..ClusterOptions::new(NODE, nodes)
+        ..ClusterOptions::new(RAFT_NODE_BINARY, nodes)
     }
 }
 
@@ -29,12 +29,12 @@ fn ignore_syncs(cluster: &mut Cluster, paths: &[&str]) {
     }
 }
 
-fn power_cuts(name: &str, nodes: usize, rounds: usize) {
+fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
     let scenario = Scenario::new(name);
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, options(nodes));
     let mut lost_bytes = 0;
-    let mut load = Load::start(&cluster.controls(), 8, "power", &mut random);
+    let mut load = Load::start(&cluster.control_addresses(), 8, "power", &mut random);
     for round in 0..rounds {
         load.wait_acked(random.between(1, 300), WAIT_TIMEOUT);
         if round % 3 == 2 {
@@ -56,7 +56,7 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
             let ledger = load.finish();
             cluster.verify(&ledger).unwrap();
             load = Load::start(
-                &cluster.controls(),
+                &cluster.control_addresses(),
                 8,
                 &format!("power{round}"),
                 &mut random,
@@ -75,12 +75,12 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
 
 #[test]
 fn power_cut_of_a_single_node() {
-    power_cuts("power_cut_of_a_single_node", 1, 12 * scale());
+    run_power_cuts("power_cut_of_a_single_node", 1, 12 * scale());
 }
 
 #[test]
 fn power_cut_of_all_nodes() {
-    power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
+    run_power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
 }
 
 /// As a control, syncs of the log and of its marker file, which records the last durable index, are
@@ -94,7 +94,7 @@ fn ignored_syncs_are_detected() {
     cluster.cut_power(None);
     ignore_syncs(&mut cluster, &["log/", "marker", "state/"]);
     cluster.restart_all();
-    let load = Load::start(&cluster.controls(), 8, "planted", &mut random);
+    let load = Load::start(&cluster.control_addresses(), 8, "planted", &mut random);
     load.wait_acked(200, WAIT_TIMEOUT);
     cluster.cut_power(None);
     let ledger = load.finish();
@@ -118,12 +118,12 @@ fn lost_log_syncs_prevent_startup() {
     cluster.cut_power(None);
     ignore_syncs(&mut cluster, &["log/"]);
     cluster.restart_all();
-    let load = Load::start(&cluster.controls(), 4, "planted", &mut random);
+    let load = Load::start(&cluster.control_addresses(), 4, "planted", &mut random);
     load.wait_acked(100, WAIT_TIMEOUT);
     cluster.cut_power(None);
     drop(load);
     ignore_syncs(&mut cluster, &[]);
-    refuses_to_start(&mut cluster, 0);
+    check_refuses_to_start(&mut cluster, 0);
 }
 
 /// A node also refuses to start if its log was replaced with an older copy, as when a disk is
@@ -132,8 +132,8 @@ fn lost_log_syncs_prevent_startup() {
 fn older_log_prevents_startup() {
     let scenario = Scenario::new("older_log_prevents_startup");
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
-    let load = Load::start(&cluster.controls(), 4, "older", &mut random);
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let load = Load::start(&cluster.control_addresses(), 4, "older", &mut random);
     load.wait_acked(50, WAIT_TIMEOUT);
     let victim = (0..3)
         .find(|&index| index != cluster.wait_active())
@@ -149,7 +149,7 @@ fn older_log_prevents_startup() {
     cluster.kill(victim);
     fs::remove_dir_all(&log).unwrap();
     copy_dir(&backup, &log).unwrap();
-    refuses_to_start(&mut cluster, victim);
+    check_refuses_to_start(&mut cluster, victim);
     // The others keep serving, and the wiped node rejoins with a new ID.
     load.wait_acked(50, WAIT_TIMEOUT);
     let old_id = {
@@ -174,7 +174,7 @@ fn older_log_prevents_startup() {
     cluster.verify(&ledger).unwrap();
 }
 
-fn refuses_to_start(cluster: &mut Cluster, index: usize) {
+fn check_refuses_to_start(cluster: &mut Cluster, index: usize) {
     cluster.spawn(index);
     let exit = cluster
         .process(index)

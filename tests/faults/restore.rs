@@ -8,9 +8,9 @@ use serde_json::Value;
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Scenario, eventually};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 /// The failpoints that a node passes while it replaces its state with the restored one.
-const SWAP: &[&str] = &[
+const RESTORE_FAILPOINTS: &[&str] = &[
     "swap::before",
     "swap::tables",
     "swap::ingested",
@@ -20,7 +20,7 @@ const SWAP: &[&str] = &[
 
 type State = BTreeMap<String, String>;
 
-fn state(cluster: &Cluster, index: usize) -> State {
+fn dump_state(cluster: &Cluster, index: usize) -> State {
     let dumped = eventually("the node responds", WAIT_TIMEOUT, || {
         cluster.nodes[index].call("dump")
     });
@@ -42,7 +42,7 @@ fn put(cluster: &mut Cluster, key: &str, value: &str) {
 #[test]
 fn killed_at_each_step_of_a_restore() {
     let scenario = Scenario::new("killed_at_each_step_of_a_restore");
-    let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(NODE, 3));
+    let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
     cluster.bootstrap();
     for index in 1..3 {
         cluster.spawn(index);
@@ -57,10 +57,10 @@ fn killed_at_each_step_of_a_restore() {
     let file = file.display();
     let active = cluster.wait_active();
     cluster.nodes[active].call(&format!("save {file}")).unwrap();
-    let saved = state(&cluster, active);
+    let saved = dump_state(&cluster, active);
     assert_eq!(saved.len(), 40);
 
-    for (round, failpoint) in SWAP.iter().enumerate() {
+    for (round, failpoint) in RESTORE_FAILPOINTS.iter().enumerate() {
         for victim_leads in [true, false] {
             put(
                 &mut cluster,
@@ -70,7 +70,7 @@ fn killed_at_each_step_of_a_restore() {
             put(&mut cluster, "k/later", "x");
             cluster.wait_caught_up();
             let active = cluster.wait_active();
-            let before = state(&cluster, active);
+            let before = dump_state(&cluster, active);
             let victim = if victim_leads {
                 active
             } else {
@@ -83,12 +83,15 @@ fn killed_at_each_step_of_a_restore() {
             cluster.restart(victim);
             cluster.wait_active();
             cluster.wait_caught_up();
-            let now = state(&cluster, victim);
+            let after = dump_state(&cluster, victim);
             // The restore entry was committed before any node applied it.
-            assert!(now == saved, "{failpoint}: not the saved state");
-            assert_ne!(now, before);
+            assert!(after == saved, "{failpoint}: not the saved state");
+            assert_ne!(after, before);
             for index in 0..3 {
-                assert!(state(&cluster, index) == saved, "{failpoint}: node {index}");
+                assert!(
+                    dump_state(&cluster, index) == saved,
+                    "{failpoint}: node {index}"
+                );
             }
             scenario.log(format!("{failpoint}, on the leader: {victim_leads}"));
         }
@@ -99,7 +102,7 @@ fn killed_at_each_step_of_a_restore() {
 #[test]
 fn killed_while_chunks_are_staged() {
     let scenario = Scenario::new("killed_while_chunks_are_staged");
-    let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(NODE, 1));
+    let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 1));
     cluster.bootstrap();
     let active = cluster.wait_active();
     cluster.nodes[active].call("fill 40 65536").unwrap();
@@ -113,7 +116,7 @@ fn killed_while_chunks_are_staged() {
     wait_for_crash(&mut cluster, 0, "apply::after");
     cluster.restart(0);
     cluster.wait_active();
-    assert_eq!(state(&cluster, 0)["k/0"], "later");
+    assert_eq!(dump_state(&cluster, 0)["k/0"], "later");
     eventually(
         "the staged chunks are deleted",
         WAIT_TIMEOUT,
@@ -124,7 +127,7 @@ fn killed_while_chunks_are_staged() {
     );
     cluster.nodes[0].call(&format!("restore {file}")).unwrap();
     cluster.wait_active();
-    assert_eq!(state(&cluster, 0)["k/0"], "saved");
+    assert_eq!(dump_state(&cluster, 0)["k/0"], "saved");
 }
 
 fn wait_for_crash(cluster: &mut Cluster, index: usize, failpoint: &str) {

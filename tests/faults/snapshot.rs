@@ -6,13 +6,13 @@ use std::process::ExitStatus;
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
 
-const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
+const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
-fn unstarted(scenario: &Scenario, nodes: usize) -> Cluster {
+fn unstarted_cluster(scenario: &Scenario, nodes: usize) -> Cluster {
     let options = ClusterOptions {
         snapshot_log_bytes: 1 << 20,
         trailing_entries: 40,
-        ..ClusterOptions::new(NODE, nodes)
+        ..ClusterOptions::new(RAFT_NODE_BINARY, nodes)
     };
     Cluster::unstarted(scenario, options)
 }
@@ -45,10 +45,10 @@ fn wait_purged(cluster: &Cluster, below: u64) {
 fn learner_catches_up_by_snapshot_under_load() {
     let scenario = Scenario::new("learner_catches_up_by_snapshot_under_load");
     let mut random = scenario.random();
-    let mut cluster = unstarted(&scenario, 2);
+    let mut cluster = unstarted_cluster(&scenario, 2);
     cluster.bootstrap();
     cluster.nodes[0].call("fill 4000 2000").unwrap();
-    let load = Load::start(&cluster.controls()[..1], 4, "learner", &mut random);
+    let load = Load::start(&cluster.control_addresses()[..1], 4, "learner", &mut random);
     load.wait_acked(100, WAIT_TIMEOUT);
     wait_purged(&cluster, 0);
     cluster.restart(1);
@@ -73,7 +73,7 @@ fn learner_catches_up_by_snapshot_under_load() {
 
 /// Makes a node lag until it needs a snapshot, and waits for it to die at the failpoint. Retries if
 /// the leader still had the missing entries.
-fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> ExitStatus {
+fn crash_during_install(cluster: &mut Cluster, victim: usize, failpoint: &str) -> ExitStatus {
     let failpoints = format!("{failpoint}=panic");
     for _ in 0..8 {
         let before = cluster.nodes[victim].status().unwrap();
@@ -88,16 +88,20 @@ fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> Exit
         let environment = &mut cluster.nodes[victim].environment;
         environment.insert("FAILPOINTS".into(), failpoints.clone());
         cluster.spawn(victim);
-        let exit = eventually("the follower dies, or catches up from the log", WAIT_TIMEOUT, || {
-            if let Some(exit) = cluster.process(victim).exited() {
-                return Ok(Some(exit));
-            }
-            match cluster.nodes[victim].status() {
-                Ok(status) if status.applied >= goal => Ok(None),
-                Ok(status) => Err(format!("{status:?}")),
-                Err(error) => Err(error.to_string()),
-            }
-        });
+        let exit = eventually(
+            "the follower dies, or catches up from the log",
+            WAIT_TIMEOUT,
+            || {
+                if let Some(exit) = cluster.process(victim).exited() {
+                    return Ok(Some(exit));
+                }
+                match cluster.nodes[victim].status() {
+                    Ok(status) if status.applied >= goal => Ok(None),
+                    Ok(status) => Err(format!("{status:?}")),
+                    Err(error) => Err(error.to_string()),
+                }
+            },
+        );
         if let Some(exit) = exit {
             return exit;
         }
@@ -111,14 +115,14 @@ fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> Exit
 fn killed_while_a_snapshot_is_installed() {
     let scenario = Scenario::new("killed_while_a_snapshot_is_installed");
     let mut random = scenario.random();
-    let mut cluster = unstarted(&scenario, 3);
+    let mut cluster = unstarted_cluster(&scenario, 3);
     cluster.bootstrap();
     for index in 1..3 {
         cluster.restart(index);
         cluster.join(index);
     }
     cluster.wait_voters(3);
-    let load = Load::start(&cluster.controls(), 4, "install", &mut random);
+    let load = Load::start(&cluster.control_addresses(), 4, "install", &mut random);
     for _ in 0..scale() {
         for failpoint in ["install::before_swap", "install::after_swap"] {
             let leader = cluster.wait_active();
@@ -136,7 +140,7 @@ fn killed_while_a_snapshot_is_installed() {
                     Err(format!("{status:?}"))
                 }
             });
-            let exit = die_installing(&mut cluster, victim, failpoint);
+            let exit = crash_during_install(&mut cluster, victim, failpoint);
             let killed = cluster.process(victim).was_killed();
             assert!(
                 killed,

@@ -38,18 +38,18 @@ fn fuzz_targets_pass_on_seeds_and_mutations() {
 
 fn mutate(seed: &[u8], seeds: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
     let mut bytes = seed.to_vec();
-    for _ in 0..=below(random, 4) {
-        let at = below(random, bytes.len() + 1);
-        match below(random, 6) {
-            0 if at < bytes.len() => bytes[at] ^= 1 << below(random, 8),
-            1 if at < bytes.len() => bytes[at] = u8::try_from(below(random, 256)).unwrap(),
+    for _ in 0..=random_below(random, 4) {
+        let at = random_below(random, bytes.len() + 1);
+        match random_below(random, 6) {
+            0 if at < bytes.len() => bytes[at] ^= 1 << random_below(random, 8),
+            1 if at < bytes.len() => bytes[at] = u8::try_from(random_below(random, 256)).unwrap(),
             2 => bytes.truncate(at),
-            3 => bytes.insert(at, b" /.{}\"\\\n*+0-\x00\xff"[below(random, 14)]),
+            3 => bytes.insert(at, b" /.{}\"\\\n*+0-\x00\xff"[random_below(random, 14)]),
             4 => bytes.extend_from_within(..at),
             _ => {
-                let other = &seeds[below(random, seeds.len())];
+                let other = &seeds[random_below(random, seeds.len())];
                 bytes.truncate(at);
-                bytes.extend_from_slice(&other[below(random, other.len() + 1)..]);
+                bytes.extend_from_slice(&other[random_below(random, other.len() + 1)..]);
             }
         }
         bytes.truncate(BYTES_MAX);
@@ -57,6 +57,6 @@ fn mutate(seed: &[u8], seeds: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-fn below(random: &mut Random, bound: usize) -> usize {
+fn random_below(random: &mut Random, bound: usize) -> usize {
     usize::try_from(random.below(bound as u64)).unwrap()
 }

@@ -159,8 +159,8 @@ pub fn archive(bytes: &[u8]) {
     let unpacked = |size| {
         let mut unpacker = Unpacker::default();
         let mut file = Vec::new();
-        for some in bytes.chunks(size) {
-            unpacker.push(some);
+        for input_chunk in bytes.chunks(size) {
+            unpacker.push(input_chunk);
             while let Some(chunk) = unpacker.next_chunk()? {
                 file.extend_from_slice(&chunk);
             }
@@ -173,13 +173,13 @@ pub fn archive(bytes: &[u8]) {
 
 /// A PROXY header parses the same whatever follows it, and a truncated one is never accepted.
 pub fn proxy_header(bytes: &[u8]) {
-    let read = proxy::parse_header(bytes);
-    if let proxy::ParsedHeader::Complete { length, .. } = read {
+    let parsed = proxy::parse_header(bytes);
+    if let proxy::ParsedHeader::Complete { length, .. } = parsed {
         assert!(length > 0 && length <= bytes.len());
-        assert_eq!(proxy::parse_header(&bytes[..length]), read);
-        let part = proxy::parse_header(&bytes[..length - 1]);
+        assert_eq!(proxy::parse_header(&bytes[..length]), parsed);
+        let truncated = proxy::parse_header(&bytes[..length - 1]);
         assert!(matches!(
-            part,
+            truncated,
             proxy::ParsedHeader::Incomplete | proxy::ParsedHeader::Invalid
         ));
     }

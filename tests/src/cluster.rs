@@ -290,14 +290,15 @@ impl Cluster {
 
     /// Simulates power loss: kills all nodes and discards their unsynced data. With `torn_writes`,
     /// each file keeps a random prefix of its unsynced data.
-    pub fn cut_power(&mut self, mut torn: Option<&mut Random>) -> LostData {
+    pub fn cut_power(&mut self, mut torn_writes: Option<&mut Random>) -> LostData {
         self.kill_all();
         let mut lost = LostData::default();
         for node in &self.nodes {
-            let part = lostwrite::cut_power(&node.data, &node.mirror, torn.as_deref_mut());
-            let part = part.expect("failed to simulate the power cut");
-            lost.bytes += part.bytes;
-            lost.files += part.files;
+            let node_loss =
+                lostwrite::cut_power(&node.data, &node.mirror, torn_writes.as_deref_mut());
+            let node_loss = node_loss.expect("failed to simulate the power cut");
+            lost.bytes += node_loss.bytes;
+            lost.files += node_loss.files;
         }
         lost
     }
@@ -351,16 +352,16 @@ impl Cluster {
     /// Waits until a node is active.
     pub fn wait_active(&self) -> usize {
         eventually("an active node", WAIT_TIMEOUT, || {
-            self.active().ok_or_else(|| self.states())
+            self.active().ok_or_else(|| self.describe_nodes())
         })
     }
 
     /// Waits until a node other than `excluded` is active.
-    pub fn wait_other_active(&self, not: usize) -> usize {
+    pub fn wait_other_active(&self, excluded: usize) -> usize {
         eventually("another active node", WAIT_TIMEOUT, || {
             self.active()
-                .filter(|&index| index != not)
-                .ok_or_else(|| self.states())
+                .filter(|&index| index != excluded)
+                .ok_or_else(|| self.describe_nodes())
         })
     }
 
@@ -373,7 +374,7 @@ impl Cluster {
                     || !status.learners.is_empty()
                     || status.leader.is_none()
                 {
-                    return Err(self.states());
+                    return Err(self.describe_nodes());
                 }
             }
             Ok(())
@@ -396,12 +397,12 @@ impl Cluster {
     }
 
     /// Returns the control addresses of all nodes.
-    pub fn controls(&self) -> Vec<SocketAddr> {
+    pub fn control_addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.control).collect()
     }
 
     /// Describes the status of each node, for failure messages.
-    pub fn states(&self) -> String {
+    pub fn describe_nodes(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
             let state = match node.quick_status() {
@@ -432,7 +433,7 @@ impl Cluster {
                 .map_err(|text| format!("{}: {text}", node.name))?;
             match &first {
                 None => first = Some((node.name.clone(), records)),
-                Some((name, same)) if *same != records => {
+                Some((name, first_records)) if *first_records != records => {
                     return Err(format!("{name} and {} differ", node.name));
                 }
                 Some(_) => {}

@@ -111,17 +111,17 @@ impl Control {
         if n == 0 || !response.ends_with('\n') {
             return Err(CallError::Unknown("connection closed".to_owned()));
         }
-        parse(response.trim_end())
+        parse_response(response.trim_end())
     }
 
     /// Writes a key unconditionally.
     pub fn put(&mut self, key: &str, value: &str) -> Result<u64, CallError> {
-        number(self.call(&format!("put {key} {value}"))?)
+        parse_number(self.call(&format!("put {key} {value}"))?)
     }
 
     /// Writes `new` if the key holds `expected`. `None` requires the key to be absent.
     pub fn cas(&mut self, key: &str, expected: Option<&str>, new: &str) -> Result<u64, CallError> {
-        number(self.call(&format!("cas {key} {} {new}", expected.unwrap_or("-")))?)
+        parse_number(self.call(&format!("cas {key} {} {new}", expected.unwrap_or("-")))?)
     }
 
     /// Reads a key. `command` is `get` (leader lease), `getri` (ReadIndex) or `getlocal` (local
@@ -181,12 +181,12 @@ pub fn parse_value(response: &str) -> Option<String> {
         .map(|(_revision, value)| value.to_owned())
 }
 
-fn number(text: String) -> Result<u64, CallError> {
+fn parse_number(text: String) -> Result<u64, CallError> {
     text.parse()
         .map_err(|_| CallError::Unknown(format!("not a number: {text}")))
 }
 
-fn parse(response: &str) -> Result<String, CallError> {
+fn parse_response(response: &str) -> Result<String, CallError> {
     let (head, rest) = response.split_once(' ').unwrap_or((response, ""));
     if head == "ok" {
         return Ok(rest.to_owned());

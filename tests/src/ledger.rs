@@ -82,12 +82,14 @@ impl Ledger {
                 self.revision()
             ));
         }
-        for (key, (value, at)) in &self.acked {
+        for (key, (value, acked_revision)) in &self.acked {
             match records.get(key) {
-                None => violations.push(format!("acknowledged write lost: {key} (revision {at})")),
-                Some((found, mod_revision)) if found != value || mod_revision != at => {
+                None => violations.push(format!(
+                    "acknowledged write lost: {key} (revision {acked_revision})"
+                )),
+                Some((found, mod_revision)) if found != value || mod_revision != acked_revision => {
                     violations.push(format!(
-                        "acknowledged write changed: {key}: {at} {mod_revision}"
+                        "acknowledged write changed: {key}: {acked_revision} {mod_revision}"
                     ));
                 }
                 Some(_) => {}

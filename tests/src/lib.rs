@@ -36,7 +36,7 @@ pub use control::{CallError, Control, Status};
 pub use isolation::{command, redirect};
 pub use ledger::Ledger;
 pub use load::Load;
-pub use process::{Process, installed};
+pub use process::{Process, ensure_installed};
 pub use random::Random;
 pub use scenario::{Scenario, scale};
 pub use wait::{eventually, try_eventually};

@@ -72,9 +72,9 @@ struct Search<'a> {
     /// The index in `events` of each operation's return, or `END` if it never returned.
     returns: Vec<usize>,
     /// The number of completed operations that are not linearized yet.
-    unplaced: usize,
+    pending_returns: usize,
     /// A bit set of the operations that are linearized.
-    placed: Vec<u64>,
+    linearized: Vec<u64>,
 }
 
 impl<'a> Search<'a> {
@@ -97,32 +97,32 @@ impl<'a> Search<'a> {
         let mut calls = vec![END; history.len()];
         let mut returns = vec![END; history.len()];
         for (_, is_return, operation) in order {
-            let at = events.len();
-            events[at - 1].next = at;
+            let event_index = events.len();
+            events[event_index - 1].next = event_index;
             events.push(Event {
                 operation,
                 is_return,
-                previous: at - 1,
+                previous: event_index - 1,
                 next: END,
             });
             if is_return {
-                returns[operation] = at
+                returns[operation] = event_index
             } else {
-                calls[operation] = at
+                calls[operation] = event_index
             }
         }
-        let unplaced = history
+        let pending_returns = history
             .iter()
             .filter(|operation| operation.returned.is_some())
             .count();
-        let placed = vec![0; history.len().div_ceil(64)];
+        let linearized = vec![0; history.len().div_ceil(64)];
         Self {
             history,
             events,
             calls,
             returns,
-            unplaced,
-            placed,
+            pending_returns,
+            linearized,
         }
     }
 
@@ -130,22 +130,22 @@ impl<'a> Search<'a> {
         let mut tried: HashSet<(Vec<u64>, Option<u64>)> = HashSet::new();
         let mut path: Vec<(usize, Option<u64>)> = Vec::new();
         let mut value = None;
-        let mut at = self.events[0].next;
-        while self.unplaced > 0 {
-            if at != END && !self.events[at].is_return {
-                let operation = self.events[at].operation;
-                if let Some(after) = step(value, self.history[operation].action) {
-                    self.flip(operation);
-                    if tried.insert((self.placed.clone(), after)) {
+        let mut event_index = self.events[0].next;
+        while self.pending_returns > 0 {
+            if event_index != END && !self.events[event_index].is_return {
+                let operation = self.events[event_index].operation;
+                if let Some(after) = apply_action(value, self.history[operation].action) {
+                    self.toggle_linearized(operation);
+                    if tried.insert((self.linearized.clone(), after)) {
                         path.push((operation, value));
                         value = after;
-                        self.take_out(operation);
-                        at = self.events[0].next;
+                        self.remove_events(operation);
+                        event_index = self.events[0].next;
                         continue;
                     }
-                    self.flip(operation);
+                    self.toggle_linearized(operation);
                 }
-                at = self.events[at].next;
+                event_index = self.events[event_index].next;
                 continue;
             }
             // This operation returned before it was linearized, so backtrack.
@@ -153,52 +153,58 @@ impl<'a> Search<'a> {
                 return false;
             };
             value = before;
-            self.put_back(operation);
-            self.flip(operation);
-            at = self.events[self.calls[operation]].next;
+            self.restore_events(operation);
+            self.toggle_linearized(operation);
+            event_index = self.events[self.calls[operation]].next;
         }
         true
     }
 
-    fn flip(&mut self, operation: usize) {
-        self.placed[operation / 64] ^= 1 << (operation % 64);
+    fn toggle_linearized(&mut self, operation: usize) {
+        self.linearized[operation / 64] ^= 1 << (operation % 64);
     }
 
-    fn take_out(&mut self, operation: usize) {
+    fn remove_events(&mut self, operation: usize) {
         self.unlink(self.calls[operation]);
         if self.returns[operation] != END {
             self.unlink(self.returns[operation]);
-            self.unplaced -= 1;
+            self.pending_returns -= 1;
         }
     }
 
-    fn put_back(&mut self, operation: usize) {
+    fn restore_events(&mut self, operation: usize) {
         if self.returns[operation] != END {
             self.relink(self.returns[operation]);
-            self.unplaced += 1;
+            self.pending_returns += 1;
         }
         self.relink(self.calls[operation]);
     }
 
-    fn unlink(&mut self, at: usize) {
-        let (previous, next) = (self.events[at].previous, self.events[at].next);
+    fn unlink(&mut self, event_index: usize) {
+        let (previous, next) = (
+            self.events[event_index].previous,
+            self.events[event_index].next,
+        );
         self.events[previous].next = next;
         if next != END {
             self.events[next].previous = previous;
         }
     }
 
-    fn relink(&mut self, at: usize) {
-        let (previous, next) = (self.events[at].previous, self.events[at].next);
-        self.events[previous].next = at;
+    fn relink(&mut self, event_index: usize) {
+        let (previous, next) = (
+            self.events[event_index].previous,
+            self.events[event_index].next,
+        );
+        self.events[previous].next = event_index;
         if next != END {
-            self.events[next].previous = at;
+            self.events[next].previous = event_index;
         }
     }
 }
 
 /// Returns the register's value after `action`, or `None` if `action` is impossible with `value`.
-fn step(value: Option<u64>, action: Action) -> Option<Option<u64>> {
+fn apply_action(value: Option<u64>, action: Action) -> Option<Option<u64>> {
     match action {
         Action::Read(seen) => (seen == value).then_some(value),
         Action::Write(new) => Some(Some(new)),

@@ -65,7 +65,7 @@ pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::R
     let survived = root.with_extension("survived");
     copy_dir(mirror, &survived)?;
     let mut lost = LostData::default();
-    compare(root, &survived, &mut lost, torn)?;
+    count_losses_and_tear(root, &survived, &mut lost, torn)?;
     fs::remove_dir_all(root)?;
     fs::rename(&survived, root)?;
     fs::remove_dir_all(mirror)?;
@@ -73,7 +73,7 @@ pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::R
     Ok(lost)
 }
 
-fn compare(
+fn count_losses_and_tear(
     root: &Path,
     survived: &Path,
     lost: &mut LostData,
@@ -84,7 +84,7 @@ fn compare(
         let counterpart = survived.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             if counterpart.is_dir() {
-                compare(&entry.path(), &counterpart, lost, torn.as_deref_mut())?;
+                count_losses_and_tear(&entry.path(), &counterpart, lost, torn.as_deref_mut())?;
             } else {
                 lost.files += 1;
             }
@@ -101,15 +101,15 @@ fn compare(
             && let Some(random) = torn.as_deref_mut()
         {
             let keep = random.below(size - synced.len());
-            append_part(&entry.path(), &counterpart, synced.len(), keep)?;
+            append_range(&entry.path(), &counterpart, synced.len(), keep)?;
         }
     }
     Ok(())
 }
 
-fn append_part(from: &Path, to: &Path, at: u64, bytes: u64) -> io::Result<()> {
+fn append_range(from: &Path, to: &Path, offset: u64, bytes: u64) -> io::Result<()> {
     let mut source = File::open(from)?;
-    source.seek(SeekFrom::Start(at))?;
+    source.seek(SeekFrom::Start(offset))?;
     let mut part = Vec::new();
     source.take(bytes).read_to_end(&mut part)?;
     OpenOptions::new().append(true).open(to)?.write_all(&part)

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::process::Process;
 use crate::server_cluster::Outcome;
-use crate::{installed, ports, try_eventually};
+use crate::{ensure_installed, ports, try_eventually};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -24,7 +24,7 @@ def client(name):
 
 /// Creates an administrator with an access key, a role that anyone in the account can assume, a
 /// bucket and a KMS key.
-const ACCOUNT: &str = r#"
+const ACCOUNT_SETUP_SCRIPT: &str = r#"
 iam, everything = client('iam'), {'Version': '2012-10-17', 'Statement': [{'Effect': 'Allow', 'Action': '*', 'Resource': '*'}]}
 iam.create_user(UserName='admin')
 iam.put_user_policy(UserName='admin', PolicyName='all', PolicyDocument=json.dumps(everything))
@@ -76,7 +76,7 @@ impl Moto {
     /// Starts a server and sets up the account.
     pub fn start(logs: &Path) -> Outcome<Self> {
         let address = ports::free_address();
-        let mut command = crate::command(installed("moto", &["moto_server"])?);
+        let mut command = crate::command(ensure_installed("moto", &["moto_server"])?);
         command.args([
             "-H",
             &address.ip().to_string(),
@@ -91,7 +91,7 @@ impl Moto {
             role: String::new(),
             policy: String::new(),
             kms_key: String::new(),
-            python: installed("moto", &["python"])?,
+            python: ensure_installed("moto", &["python"])?,
         };
         try_eventually(START_TIMEOUT, || {
             std::net::TcpStream::connect(address)
@@ -103,7 +103,7 @@ impl Moto {
             secret: "a".to_owned(),
             token: String::new(),
         };
-        let account = moto.run(&dummy_key, ACCOUNT)?;
+        let account = moto.run(&dummy_key, ACCOUNT_SETUP_SCRIPT)?;
         let account: Value = serde_json::from_str(&account).map_err(error_string)?;
         let field = |name: &str| account[name].as_str().unwrap_or_default().to_owned();
         moto.admin = AwsKey {

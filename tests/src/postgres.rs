@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Postgres {
     /// The listen address.
     pub address: SocketAddr,
-    programs: PathBuf,
+    bin_dir: PathBuf,
     logs: PathBuf,
     /// The value of the `log_statement` setting.
     log_statement: &'static str,
@@ -40,13 +40,13 @@ fn error_string(error: impl std::fmt::Display) -> String {
 
 /// Returns the directory of PostgreSQL's programs, or `None` if no server is installed. Tries
 /// `TENURE_TEST_POSTGRES_BIN`, then `pg_config`, then the newest Debian package.
-pub fn programs() -> Option<PathBuf> {
+pub fn bin_dir() -> Option<PathBuf> {
     if let Some(directory) = std::env::var_os("TENURE_TEST_POSTGRES_BIN") {
         return Some(directory.into());
     }
     // `pg_config` can be installed without a server.
     let has_server = |directory: &PathBuf| directory.join("postgres").is_file();
-    let reported = checked(crate::command("pg_config").arg("--bindir").output());
+    let reported = require_success(crate::command("pg_config").arg("--bindir").output());
     let reported = reported.map(|output| String::from_utf8_lossy(&output.stdout).trim().into());
     reported.ok().filter(has_server).or_else(|| {
         let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?;
@@ -74,14 +74,14 @@ impl Postgres {
         backup.args(["--no-sync", "-R", "-c", "fast", "-U", ADMIN.0]);
         backup.arg("-h").arg(self.address.ip().to_string());
         backup.arg("-p").arg(self.address.port().to_string());
-        checked(backup.arg("-D").arg(standby.data()).output())?;
+        require_success(backup.arg("-D").arg(standby.data_dir()).output())?;
         standby.resume()?;
         Ok(standby)
     }
 
     /// Reserves an address and a directory.
     fn new(logs: &Path, log_statement: &'static str) -> Outcome<Self> {
-        let programs = programs().ok_or("PostgreSQL isn't installed: run .ci/setup --tests")?;
+        let programs = bin_dir().ok_or("PostgreSQL isn't installed: run .ci/setup --tests")?;
         let temp_dir = tempfile::Builder::new()
             .prefix("tenure-postgres-")
             .tempdir();
@@ -91,7 +91,7 @@ impl Postgres {
         }
         Ok(Self {
             address: ports::free_address(),
-            programs,
+            bin_dir: programs,
             logs: logs.to_owned(),
             log_statement,
             process: None,
@@ -114,17 +114,17 @@ impl Postgres {
             "-U",
         ]);
         init.arg(ADMIN.0).arg("--pwfile").arg(&password);
-        checked(init.arg("-D").arg(server.data()).output())?;
+        require_success(init.arg("-D").arg(server.data_dir()).output())?;
         server.resume()?;
         Ok(server)
     }
 
-    fn data(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.temp_dir.path().join("data")
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = crate::command(self.programs.join(program));
+        let mut command = crate::command(self.bin_dir.join(program));
         command.current_dir(self.temp_dir.path());
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
@@ -144,7 +144,7 @@ impl Postgres {
     /// Starts the server and waits until it accepts queries.
     pub fn resume(&mut self) -> Outcome<()> {
         let mut command = self.command("postgres");
-        command.arg("-D").arg(self.data());
+        command.arg("-D").arg(self.data_dir());
         for setting in [
             format!("listen_addresses={}", self.address.ip()),
             format!("port={}", self.address.port()),
@@ -167,7 +167,7 @@ impl Postgres {
 
     /// Restarts the server with a new first line in `pg_hba.conf`.
     pub fn prepend_hba_rule(&mut self, rule: &str) -> Outcome<()> {
-        let path = self.data().join("pg_hba.conf");
+        let path = self.data_dir().join("pg_hba.conf");
         let rules = std::fs::read_to_string(&path).map_err(error_string)?;
         std::fs::write(path, format!("{rule}\n{rules}")).map_err(error_string)?;
         self.stop()?;
@@ -177,7 +177,7 @@ impl Postgres {
     /// Restarts the server with TLS, using a certificate and key in PEM.
     pub fn enable_tls(&mut self, certificate: &str, key: &str) -> Outcome<()> {
         for (name, pem) in [("server.crt", certificate), ("server.key", key)] {
-            let path = self.data().join(name);
+            let path = self.data_dir().join(name);
             std::fs::write(&path, pem).map_err(error_string)?;
             std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(error_string)?;
             if geteuid().is_root() {
@@ -191,7 +191,7 @@ impl Postgres {
 
     /// Runs a statement as the superuser and returns its output, one row per line.
     pub fn sql(&self, statement: &str) -> Outcome<String> {
-        let output = checked(self.as_user(ADMIN.0, ADMIN.1, statement).output())?;
+        let output = require_success(self.as_user(ADMIN.0, ADMIN.1, statement).output())?;
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
@@ -221,9 +221,9 @@ impl Postgres {
     }
 
     /// Pauses or resumes the backend process with this PID.
-    pub fn signal(&self, pid: &str, stop: bool) -> Outcome<()> {
+    pub fn set_backend_paused(&self, pid: &str, paused: bool) -> Outcome<()> {
         let pid = pid.parse().ok().and_then(Pid::from_raw);
-        let signal = match stop {
+        let signal = match paused {
             true => Signal::STOP,
             false => Signal::CONT,
         };
@@ -244,7 +244,7 @@ impl Drop for Postgres {
     }
 }
 
-fn checked(output: std::io::Result<Output>) -> Outcome<Output> {
+fn require_success(output: std::io::Result<Output>) -> Outcome<Output> {
     let output = output.map_err(error_string)?;
     match output.status.success() {
         true => Ok(output),

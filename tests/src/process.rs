@@ -102,7 +102,7 @@ impl Process {
 
     /// Limits the size of files that the process can write. A limit of 0 simulates a full disk. The
     /// process must ignore SIGXFSZ to survive this.
-    pub fn limit_files(&mut self, bytes: u64) -> io::Result<()> {
+    pub fn limit_file_size(&mut self, bytes: u64) -> io::Result<()> {
         let limit = Rlimit {
             current: Some(bytes),
             maximum: Some(bytes),
@@ -195,7 +195,7 @@ pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Runs an installation script in `.ci` and returns the path of the installed program.
-pub fn installed(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
+pub fn ensure_installed(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../.ci")
         .join(script);

@@ -32,8 +32,10 @@ impl Stutter {
                     sleep(stopped);
                     let _ = kill_process(pid, Signal::CONT);
                     // Jitter keeps the processes from pausing in lockstep.
-                    let run = (every - stopped).as_millis() as u64;
-                    sleep(Duration::from_millis(run * 3 / 4 + random.below(run / 2)));
+                    let running_ms = (every - stopped).as_millis() as u64;
+                    sleep(Duration::from_millis(
+                        running_ms * 3 / 4 + random.below(running_ms / 2),
+                    ));
                 }
             })
         };
@@ -77,13 +79,13 @@ impl CpuQuotas {
                 .parent
                 .join(format!("{PREFIX}{}", std::process::id()));
             fs::create_dir(&probe).ok()?;
-            let works = probe.join(quotas.file()).is_file();
+            let works = probe.join(quotas.quota_file()).is_file();
             let _ = fs::remove_dir(&probe);
             works.then_some(quotas)
         })
     }
 
-    fn file(&self) -> &'static str {
+    fn quota_file(&self) -> &'static str {
         match self.is_unified {
             true => "cpu.max",
             false => "cpu.cfs_quota_us",
@@ -98,7 +100,7 @@ impl CpuQuotas {
             true => format!("{quota} {PERIOD_US}"),
             false => quota.to_string(),
         };
-        let (parent, file) = (self.parent.display(), self.file());
+        let (parent, file) = (self.parent.display(), self.quota_file());
         let script = format!(
             "g={parent}/{PREFIX}$$ && mkdir $g && echo {value} > $g/{file} && \
              echo $$ > $g/cgroup.procs && exec \"$@\""

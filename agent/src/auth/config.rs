@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use tenure_edge::config::defaults::{DAY, HOUR, SECOND};
 use tenure_edge::config::keys::UnsupportedKey::RejectedUnless;
-use tenure_edge::config::keys::{KeyTable, ValueType, duration, key, needed, no, none};
+use tenure_edge::config::keys::{
+    KeyTable, ValueType, default_false, format_duration, key, no_default, required,
+};
 use tenure_edge::config::{ConfigError, Section, as_string};
 
 use super::methods::Method;
@@ -22,19 +24,19 @@ pub const AUTO_AUTH: KeyTable = KeyTable {
         key(
             "method",
             ValueType::Stanza,
-            needed,
+            required,
             "Auth method to log in with.",
         ),
         key(
             "sink",
             ValueType::Stanza,
-            none,
+            no_default,
             "Destination for the token. Repeat the stanza for each destination.",
         ),
         key(
             "enable_reauth_on_new_credentials",
             ValueType::Flag,
-            no,
+            default_false,
             "Log in again as soon as the credentials change. Applies to the \"aws\" method.",
         ),
     ],
@@ -57,31 +59,31 @@ pub const METHOD: KeyTable = KeyTable {
         key(
             "config",
             ValueType::Stanza,
-            none,
+            no_default,
             "Method-specific settings; see below.",
         ),
         key(
             "min_backoff",
             ValueType::Duration(Duration::from_millis(100), HOUR),
-            || duration(MIN_BACKOFF),
+            || format_duration(MIN_BACKOFF),
             "Delay after the first failed login. It doubles with each further failure.",
         ),
         key(
             "max_backoff",
             ValueType::Duration(Duration::from_millis(100), DAY),
-            || duration(MAX_BACKOFF),
+            || format_duration(MAX_BACKOFF),
             "Maximum delay between login attempts.",
         ),
         key(
             "exit_on_err",
             ValueType::Flag,
-            no,
+            default_false,
             "Exit with an error when a login fails.",
         ),
         key(
             "wrap_ttl",
             WRAP_TTL,
-            none,
+            no_default,
             "Wrap the login response with this TTL and write the wrapping token to the \
              single sink. The agent never sees the token, so it cannot renew it or use it \
              for requests.",
@@ -130,7 +132,7 @@ impl AutoAuth {
     /// # Errors
     /// A key is unknown or has an invalid value.
     pub fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&AUTO_AUTH);
+        let mut section = section.with_table(&AUTO_AUTH);
         let reauth_on_new_credentials = section.flag("enable_reauth_on_new_credentials")?;
         let mut methods = section.stanzas("method", true)?.into_iter();
         let Some((kind, method_section)) = methods.next() else {
@@ -163,8 +165,8 @@ impl AutoAuth {
 
 impl MethodConfig {
     fn read(kind: &str, section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&METHOD);
-        let mount = section.parse("mount_path", |value| mount(&as_string(value)?))?;
+        let mut section = section.with_table(&METHOD);
+        let mount = section.parse("mount_path", |value| parse_mount_path(&as_string(value)?))?;
         let config = section.block("config")?;
         let method = Method::read(kind, &section, config, warnings)?;
         let mut duration = |key| section.duration(key);
@@ -172,11 +174,14 @@ impl MethodConfig {
         let max_backoff = duration("max_backoff")?;
         let wrap_ttl = section.lenient_duration("wrap_ttl")?;
         let exit_on_err = section.flag("exit_on_err")?;
-        let max_backoff_at = max_backoff.as_ref().map(|set| set.origin.clone());
-        let min_backoff = min_backoff.map_or(MIN_BACKOFF, |set| set.value);
-        let max_backoff = max_backoff.map_or(MAX_BACKOFF.max(min_backoff), |set| set.value);
+        let max_backoff_origin = max_backoff
+            .as_ref()
+            .map(|configured| configured.origin.clone());
+        let min_backoff = min_backoff.map_or(MIN_BACKOFF, |configured| configured.value);
+        let max_backoff =
+            max_backoff.map_or(MAX_BACKOFF.max(min_backoff), |configured| configured.value);
         if max_backoff < min_backoff {
-            let origin = max_backoff_at.unwrap_or_else(|| section.origin());
+            let origin = max_backoff_origin.unwrap_or_else(|| section.origin());
             return Err(section.error_at(
                 origin,
                 "max_backoff",
@@ -185,19 +190,19 @@ impl MethodConfig {
         }
         section.finish(warnings)?;
         Ok(Self {
-            mount: mount.map_or_else(|| kind.to_owned(), |set| set.value),
+            mount: mount.map_or_else(|| kind.to_owned(), |configured| configured.value),
             method,
             min_backoff,
             max_backoff,
             exit_on_err,
-            wrap_ttl: wrap_ttl.map(|set| set.value),
+            wrap_ttl: wrap_ttl.map(|configured| configured.value),
             reauth_on_new_credentials: false,
         })
     }
 }
 
 /// Parses `mount_path`. As in Vault Agent, it may include the `auth/` prefix.
-fn mount(text: &str) -> Result<String, String> {
+fn parse_mount_path(text: &str) -> Result<String, String> {
     let path = text.trim_matches('/');
     let path = path.strip_prefix("auth/").unwrap_or(path);
     match path.is_empty() || path == "auth" {

@@ -29,7 +29,7 @@ pub(crate) struct AuthHandler {
     pub clients: Clients,
     pub sessions: SessionSender,
     /// Publishes tokens to the sinks.
-    pub issued: watch::Sender<Option<Arc<SinkToken>>>,
+    pub sink_tokens: watch::Sender<Option<Arc<SinkToken>>>,
 }
 
 /// The result of a login.
@@ -73,7 +73,7 @@ impl AuthHandler {
         let mut backoff = Backoff::new(min, max);
         let mut previous = None;
         loop {
-            let withdraw = withdraw(self.sessions.clone(), previous.take());
+            let withdraw = renew_previous_token(self.sessions.clone(), previous.take());
             let login = tokio::select! {
                 login = self.log_in() => login?,
                 never = withdraw => match never {},
@@ -83,18 +83,18 @@ impl AuthHandler {
                 // The `token_file` method may return the same token again. The sinks already have
                 // that token, so only restore the session. Reread the file at most once per
                 // `min_backoff`.
-                Login::Unwrapped(token) if self.is_issued(&token.session) => {
+                Login::Unwrapped(token) if self.is_published_to_sinks(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
-                    previous = self.maintain(token).await;
+                    previous = self.keep_token_alive(token).await;
                     sleep(min.saturating_sub(started.elapsed())).await;
                 }
                 Login::Unwrapped(token) => {
                     self.publish(&token.session);
                     self.method.method.after_login().await;
-                    previous = self.maintain(token).await;
+                    previous = self.keep_token_alive(token).await;
                 }
                 Login::Wrapped(token, ttl, issued) => {
-                    self.issued.send_replace(Some(Arc::new(issued)));
+                    self.sink_tokens.send_replace(Some(Arc::new(issued)));
                     self.method.method.after_login().await;
                     self.wait_for_unwrap(token, ttl).await;
                     continue;
@@ -120,9 +120,9 @@ impl AuthHandler {
                 Err(problem) => problem,
             };
             // Before the first successful login, a sink may hold a valid token from a previous run.
-            if self.issued.borrow().is_none()
+            if self.sink_tokens.borrow().is_none()
                 && self.method.wrap_ttl.is_none()
-                && let Some(token) = self.resume(&client).await
+                && let Some(token) = self.resume_from_sinks(&client).await
             {
                 tracing::warn!(
                     error = problem,
@@ -142,12 +142,12 @@ impl AuthHandler {
     }
 
     async fn try_login(&mut self, client: &Client) -> Result<Login, String> {
-        let text = |error: Error| error.to_string();
+        let error_text = |error: Error| error.to_string();
         let (path, data) = match self.method.method.credentials(client).await? {
             LoginCredentials::Login { path, data } => (path, data),
             LoginCredentials::Token(token) => {
-                let authenticated = client.with_token(token).map_err(text)?;
-                let found = authenticated.lookup_self().await.map_err(text)?;
+                let authenticated = client.with_token(token).map_err(error_text)?;
+                let found = authenticated.lookup_self().await.map_err(error_text)?;
                 tracing::info!("authentication successful, sending token to sinks");
                 return Ok(Login::Unwrapped(Token::from_lookup(authenticated, found)));
             }
@@ -155,7 +155,7 @@ impl AuthHandler {
         let path = format!("{}/{path}", self.method.mount);
         if let Some(ttl) = self.method.wrap_ttl {
             let login = async |client: Client| client.login(&path, &data).await;
-            let info = client.wrap(ttl, login).await.map_err(text)?;
+            let info = client.wrap(ttl, login).await.map_err(error_text)?;
             tracing::info!("authentication successful, sending wrapped token to sinks and pausing");
             let issued = SinkToken {
                 text: wrap_info_json(&info, &info.wrapped_accessor),
@@ -163,7 +163,7 @@ impl AuthHandler {
             };
             return Ok(Login::Wrapped(Secret::new(info.token), ttl, issued));
         }
-        let login = client.login(&path, &data).await.map_err(text)?;
+        let login = client.login(&path, &data).await.map_err(error_text)?;
         for warning in &login.auth.warnings {
             tracing::warn!(warning, "the server returned a warning for the login");
         }
@@ -187,15 +187,15 @@ impl AuthHandler {
         )))
     }
 
-    async fn resume(&self, client: &Client) -> Option<Token> {
+    async fn resume_from_sinks(&self, client: &Client) -> Option<Token> {
         let (authenticated, info) = resume::find(client, &self.method.mount, &self.sinks).await?;
         Some(Token::from_lookup(authenticated, info))
     }
 
     /// Returns whether this is the token last published to the sinks. The published session cannot
     /// be used for this comparison, because it is cleared when the token expires or is revoked.
-    fn is_issued(&self, session: &Session) -> bool {
-        let issued = self.issued.borrow();
+    fn is_published_to_sinks(&self, session: &Session) -> bool {
+        let issued = self.sink_tokens.borrow();
         issued
             .as_ref()
             .is_some_and(|issued| issued.text.expose() == session.token.expose())
@@ -207,12 +207,12 @@ impl AuthHandler {
             text: session.token.clone(),
             authenticated: Some((session.client.clone(), session.accessor.clone())),
         };
-        self.issued.send_replace(Some(Arc::new(issued)));
+        self.sink_tokens.send_replace(Some(Arc::new(issued)));
         self.sessions.send_replace(Some(Arc::clone(session)));
     }
 
     /// Renews a token until it is time to log in again. Returns the token if it is still valid.
-    async fn maintain(&mut self, token: Token) -> Option<PreviousToken> {
+    async fn keep_token_alive(&mut self, token: Token) -> Option<PreviousToken> {
         tracing::info!("starting renewal process");
         let Token {
             mut session,
@@ -352,7 +352,10 @@ fn log_renewal_event(event: RenewalEvent) {
 
 /// Renews the previous token during a login, and clears the published session if that token becomes
 /// invalid before the login completes.
-async fn withdraw(sessions: SessionSender, previous: Option<PreviousToken>) -> Infallible {
+async fn renew_previous_token(
+    sessions: SessionSender,
+    previous: Option<PreviousToken>,
+) -> Infallible {
     let Some(PreviousToken {
         renewer,
         mut expires_at,

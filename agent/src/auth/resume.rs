@@ -19,7 +19,7 @@ pub(super) async fn find(
     mount: &str,
     sinks: &[SinkConfig],
 ) -> Option<(Client, TokenInfo)> {
-    let logins = format!("auth/{mount}/");
+    let login_prefix = format!("auth/{mount}/");
     for sink in sinks.iter().filter(|sink| sink.is_plain()) {
         let path = sink.file.path.clone();
         let read = tokio::task::spawn_blocking(move || read(&path));
@@ -30,7 +30,7 @@ pub(super) async fn find(
             continue;
         };
         match authenticated.lookup_self().await {
-            Ok(info) if info.path.starts_with(&logins) => return Some((authenticated, info)),
+            Ok(info) if info.path.starts_with(&login_prefix) => return Some((authenticated, info)),
             Ok(_) | Err(_) => {}
         }
     }
@@ -40,8 +40,8 @@ pub(super) async fn find(
 /// Reads a file only if it belongs to the agent's user and no other user can write to it.
 fn read(path: &Path) -> Option<Secret> {
     let metadata = std::fs::symlink_metadata(path).ok()?;
-    let is_own = metadata.uid() == rustix::process::geteuid().as_raw();
-    if !metadata.is_file() || !is_own || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
+    let is_owned_by_agent = metadata.uid() == rustix::process::geteuid().as_raw();
+    if !metadata.is_file() || !is_owned_by_agent || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
         return None;
     }
     read_secret(path).ok().flatten()

@@ -20,10 +20,17 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
         accessor: accessor.to_owned(),
         ..WatchRequest::default()
     });
-    let is_own = |subject: &Option<Subject>| matches!(subject, Some(Subject::TokenAccessor(subject_accessor)) if subject_accessor == accessor);
+    let is_agent_token = |subject: &Option<Subject>| matches!(subject, Some(Subject::TokenAccessor(subject_accessor)) if subject_accessor == accessor);
     loop {
         match watch.next().await {
-            Ok(response) if response.events.iter().any(|event| is_own(&event.subject)) => return,
+            Ok(response)
+                if response
+                    .events
+                    .iter()
+                    .any(|event| is_agent_token(&event.subject)) =>
+            {
+                return;
+            }
             Ok(_) => {}
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
             Err(error) if error.is_transient() => {
@@ -45,9 +52,9 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
 }
 
 async fn poll(client: &Client) {
-    let every = Duration::from_millis(TOKEN_POLL_MS);
+    let interval = Duration::from_millis(TOKEN_POLL_MS);
     loop {
-        sleep(every - jitter(every / 4)).await;
+        sleep(interval - jitter(interval / 4)).await;
         match client.lookup_self().await {
             // The token is use-limited, and each lookup would consume one of its uses, so stop
             // polling.

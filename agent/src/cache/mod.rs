@@ -87,7 +87,7 @@ pub struct Cache {
     keys: KeyHasher,
     store: Mutex<Store>,
     /// Coalesces identical concurrent requests.
-    pub sharing: SingleFlight,
+    pub single_flight: SingleFlight,
     metrics: CacheMetrics,
     lease_terminations: broadcast::Sender<Arc<str>>,
     lifetimes: Lifetimes,
@@ -102,7 +102,7 @@ impl Cache {
         Ok(Self {
             keys: KeyHasher::new()?,
             store: Mutex::new(Store::new(CACHE_ENTRIES_MAX, CACHE_BYTES_MAX)),
-            sharing: SingleFlight::default(),
+            single_flight: SingleFlight::default(),
             metrics: CacheMetrics::new(metrics),
             lifetimes,
             lease_terminations: broadcast::Sender::new(LEASE_EVENTS_MAX),
@@ -187,9 +187,9 @@ impl Cache {
         // Identical requests may have run concurrently, and each caller uses its own response.
         // Serve the first response from the cache. Store later and non-renewable responses under a
         // key that no request matches, so that they are tracked but never served.
-        let is_taken = (store.find(&request.key, now))
+        let is_key_taken = (store.find(&request.key, now))
             .is_some_and(|first| first.credential != entry.credential);
-        let key = match is_taken || !info.renewable {
+        let key = match is_key_taken || !info.renewable {
             false => request.key,
             true => self.unserved_key(&entry.credential),
         };
@@ -197,7 +197,7 @@ impl Cache {
         drop(store);
         // Evicting an entry to make room does not revoke its lease. The holder can use the lease
         // until it expires.
-        self.evicted(&removed, "room");
+        self.finish_eviction(&removed, "room");
         self.start_renewing(request, &key, &info);
     }
 
@@ -238,7 +238,7 @@ impl Cache {
         }
         debug!(target: LOG, "successfully cleared matching cache entries");
         debug!(target: LOG, "triggered caching eviction from revocation request");
-        self.evicted(&removed, "revoked");
+        self.finish_eviction(&removed, "revoked");
     }
 
     /// Stops serving everything under a revoked prefix. Without sudo, a caller revokes only its own
@@ -247,16 +247,16 @@ impl Cache {
     fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<RemovedEntry> {
         let caller = caller.map(|token| self.keys.for_token(token));
         let mut store = self.store();
-        let below = store.remove_all(|entry| match &entry.credential {
-            CachedCredential::Lease(id) => is_below(id, prefix),
+        let under_prefix = store.remove_all(|entry| match &entry.credential {
+            CachedCredential::Lease(id) => is_under_prefix(id, prefix),
             CachedCredential::Token(..) => {
                 let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
-                is_below(path, prefix)
+                is_under_prefix(path, prefix)
             }
         });
-        let (mut removed, others): (Vec<_>, Vec<_>) = below.into_iter().partition(|(_, entry)| {
+        let (mut removed, others): (Vec<_>, Vec<_>) = under_prefix.into_iter().partition(|(_, entry)| {
             entry.owner == caller
-                && matches!(&entry.credential, CachedCredential::Lease(id) if is_below(id, prefix))
+                && matches!(&entry.credential, CachedCredential::Lease(id) if is_under_prefix(id, prefix))
         });
         for (_, entry) in others {
             removed.extend(store.insert(self.unserved_key(&entry.credential), entry));
@@ -298,13 +298,13 @@ impl Cache {
             }
         }
         debug!(target: LOG, "successfully cleared matching cache entries");
-        self.evicted(&removed, "cleared");
+        self.finish_eviction(&removed, "cleared");
     }
 
     /// Stops renewing removed entries, logs them and updates the metrics. `reason` is the metric
     /// label. Subscribers are notified, except for the reasons `room` (evicted for capacity) and
     /// `unfollowed` (the lease or token could not be tracked).
-    fn evicted(&self, removed: &[RemovedEntry], reason: &'static str) {
+    fn finish_eviction(&self, removed: &[RemovedEntry], reason: &'static str) {
         self.stop_renewing(removed);
         for (key, entry) in removed {
             let (path, method) = (&*entry.path, &*entry.method);
@@ -324,17 +324,17 @@ impl Cache {
 
     /// Periodically evicts expired entries, until `stop` is cancelled.
     pub async fn sweep(self: Arc<Self>, stop: CancellationToken) {
-        let mut every = tokio::time::interval(Duration::from_millis(CACHE_SWEEP_MS));
-        while stop.run_until_cancelled(every.tick()).await.is_some() {
+        let mut ticks = tokio::time::interval(Duration::from_millis(CACHE_SWEEP_MS));
+        while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let now = Instant::now();
             let removed = self.store().remove_all(|entry| entry.expires_at <= now);
-            self.evicted(&removed, "over");
+            self.finish_eviction(&removed, "over");
         }
     }
 }
 
 /// Returns whether `path` equals `prefix` or is below it.
-fn is_below(path: &str, prefix: &str) -> bool {
+fn is_under_prefix(path: &str, prefix: &str) -> bool {
     let rest = path.strip_prefix(prefix.trim_end_matches('/'));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -80,7 +80,7 @@ impl Cache {
             Err(error) => {
                 debug!(target: LOG, path, method, %error, "failed to track the lease or token; not caching it");
                 let removed: Vec<RemovedEntry> = self.store().remove(key).into_iter().collect();
-                self.evicted(&removed, "unfollowed");
+                self.finish_eviction(&removed, "unfollowed");
             }
         }
     }
@@ -162,7 +162,7 @@ impl Cache {
         if !removed.is_empty() {
             debug!(target: LOG, reason, "expired or revoked in the cluster");
         }
-        self.evicted(&removed, "ended");
+        self.finish_eviction(&removed, "ended");
     }
 }
 

@@ -64,7 +64,7 @@ pub struct CachedResponse {
     body: Zeroizing<Vec<u8>>,
     trailers: Option<HeaderMap>,
     ttl_location: TtlLocation,
-    since: Instant,
+    cached_at: Instant,
 }
 
 impl CachedResponse {
@@ -76,26 +76,28 @@ impl CachedResponse {
             body: Zeroizing::new(response.body.to_vec()),
             trailers: response.trailers.clone(),
             ttl_location,
-            since: Instant::now(),
+            cached_at: Instant::now(),
         }
     }
 
     /// Returns the approximate memory size.
     pub fn bytes(&self) -> usize {
-        let text = |headers: &HeaderMap| -> usize {
+        let header_bytes = |headers: &HeaderMap| -> usize {
             let pairs = headers.iter();
             pairs
                 .map(|(name, value)| name.as_str().len() + value.len() + 64)
                 .sum()
         };
-        self.body.len() + text(&self.headers) + self.trailers.as_ref().map_or(0, text)
+        self.body.len()
+            + header_bytes(&self.headers)
+            + self.trailers.as_ref().map_or(0, header_bytes)
     }
 
     /// Returns the response, with its TTL set to `remaining`.
     pub fn to_response(&self, remaining: Duration) -> Relayed {
         let mut headers = self.headers.clone();
         headers.insert(X_CACHE, HeaderValue::from_static("HIT"));
-        headers.insert(AGE, self.since.elapsed().as_secs().into());
+        headers.insert(AGE, self.cached_at.elapsed().as_secs().into());
         Relayed {
             status: self.status,
             headers,
@@ -108,9 +110,9 @@ impl CachedResponse {
     fn body_with_ttl(&self, remaining: i64) -> Bytes {
         let body: &[u8] = &self.body;
         let parts = match &self.ttl_location {
-            TtlLocation::Json(at) => {
-                let before = body.get(..at.start).unwrap_or_default();
-                let after = body.get(at.end..).unwrap_or_default();
+            TtlLocation::Json(range) => {
+                let before = body.get(..range.start).unwrap_or_default();
+                let after = body.get(range.end..).unwrap_or_default();
                 [before, remaining.to_string().as_bytes(), after].concat()
             }
             TtlLocation::Message(encode_ttl) => {

@@ -38,7 +38,7 @@ pub struct Entry {
 
 struct Slot {
     entry: Entry,
-    used: u64,
+    last_use: u64,
     bytes: usize,
 }
 
@@ -48,12 +48,12 @@ pub type RemovedEntry = (Key, Entry);
 /// The cached entries and their indexes.
 pub struct Store {
     slots: HashMap<Key, Slot>,
-    by_use: BTreeMap<u64, Key>,
+    by_last_use: BTreeMap<u64, Key>,
     by_lease: HashMap<String, Key>,
     by_accessor: HashMap<String, Key>,
     by_token: HashMap<TokenHash, Key>,
     by_owner: HashMap<TokenHash, HashSet<Key>>,
-    uses: u64,
+    use_counter: u64,
     bytes: usize,
     entries_max: usize,
     bytes_max: usize,
@@ -64,12 +64,12 @@ impl Store {
     pub fn new(entries_max: usize, bytes_max: usize) -> Self {
         Self {
             slots: HashMap::new(),
-            by_use: BTreeMap::new(),
+            by_last_use: BTreeMap::new(),
             by_lease: HashMap::new(),
             by_accessor: HashMap::new(),
             by_token: HashMap::new(),
             by_owner: HashMap::new(),
-            uses: 0,
+            use_counter: 0,
             bytes: 0,
             entries_max,
             bytes_max,
@@ -82,11 +82,11 @@ impl Store {
     }
 
     fn touch(&mut self, key: &Key) {
-        self.uses += 1;
+        self.use_counter += 1;
         if let Some(slot) = self.slots.get_mut(key) {
-            self.by_use.remove(&slot.used);
-            slot.used = self.uses;
-            self.by_use.insert(self.uses, *key);
+            self.by_last_use.remove(&slot.last_use);
+            slot.last_use = self.use_counter;
+            self.by_last_use.insert(self.use_counter, *key);
         }
     }
 
@@ -118,12 +118,12 @@ impl Store {
     pub fn insert(&mut self, key: Key, entry: Entry) -> Vec<RemovedEntry> {
         let mut removed: Vec<RemovedEntry> = self.remove(&key).into_iter().collect();
         // If the same lease or token is cached under another key, the newer entry wins.
-        let same = match &entry.credential {
+        let duplicate_key = match &entry.credential {
             CachedCredential::Lease(id) => self.by_lease.get(id),
             CachedCredential::Token(token_hash, _) => self.by_token.get(token_hash),
         };
-        if let Some(same) = same.copied() {
-            removed.extend(self.remove(&same));
+        if let Some(duplicate_key) = duplicate_key.copied() {
+            removed.extend(self.remove(&duplicate_key));
         }
         match &entry.credential {
             CachedCredential::Lease(id) => drop(self.by_lease.insert(id.clone(), key)),
@@ -137,12 +137,19 @@ impl Store {
         }
         let bytes = entry.response.bytes();
         self.bytes += bytes;
-        self.uses += 1;
-        self.by_use.insert(self.uses, key);
-        let used = self.uses;
-        self.slots.insert(key, Slot { entry, used, bytes });
+        self.use_counter += 1;
+        self.by_last_use.insert(self.use_counter, key);
+        let last_use = self.use_counter;
+        self.slots.insert(
+            key,
+            Slot {
+                entry,
+                last_use,
+                bytes,
+            },
+        );
         while self.slots.len() > self.entries_max || self.bytes > self.bytes_max {
-            let Some(oldest) = self.by_use.values().next().copied() else {
+            let Some(oldest) = self.by_last_use.values().next().copied() else {
                 break;
             };
             removed.extend(self.remove(&oldest));
@@ -152,8 +159,12 @@ impl Store {
 
     /// Removes one entry.
     pub fn remove(&mut self, key: &Key) -> Option<RemovedEntry> {
-        let Slot { entry, used, bytes } = self.slots.remove(key)?;
-        self.by_use.remove(&used);
+        let Slot {
+            entry,
+            last_use,
+            bytes,
+        } = self.slots.remove(key)?;
+        self.by_last_use.remove(&last_use);
         self.bytes -= bytes;
         match &entry.credential {
             CachedCredential::Lease(id) => drop(self.by_lease.remove(id)),

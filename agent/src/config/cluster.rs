@@ -13,7 +13,7 @@ use super::options::{Options, from_env};
 use super::{keys, override_with};
 use crate::limits::CLUSTER_CALL_MS_MAX;
 
-const NO_SKIPPING: &str =
+const SKIP_VERIFY_ERROR: &str =
     "certificate verification cannot be disabled; set ca_cert to the CA certificate instead";
 
 /// How the agent connects to the cluster.
@@ -53,8 +53,8 @@ impl Draft {
         section: Section,
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
-        let mut section = section.with(&keys::CLUSTER);
-        if let Some(configured) = section.parse("address", addresses)? {
+        let mut section = section.with_table(&keys::CLUSTER);
+        if let Some(configured) = section.parse("address", parse_addresses)? {
             self.addresses = Some(configured.value);
         }
         for (key, slot) in [
@@ -72,8 +72,8 @@ impl Draft {
             name.map(|configured| configured.value),
         );
         if let Some(retry) = section.block("retry")? {
-            let mut retry = retry.with(&keys::RETRY);
-            let retries = retry.parse("num_retries", as_retries)?;
+            let mut retry = retry.with_table(&keys::RETRY);
+            let retries = retry.parse("num_retries", parse_never_retry)?;
             override_with(
                 &mut self.never_retry,
                 retries.map(|configured| configured.value),
@@ -88,12 +88,12 @@ impl Draft {
         options: &Options,
         env: &Environment,
     ) -> Result<ClusterConfig, ConfigError> {
-        let path = |name| from_env(env, name, |text| Ok(PathBuf::from(text)));
-        let skips = |text: &str| match text {
+        let path = |parse_string| from_env(env, parse_string, |text| Ok(PathBuf::from(text)));
+        let reject_skip_verify = |text: &str| match text {
             "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(()),
-            _ => Err(NO_SKIPPING.to_owned()),
+            _ => Err(SKIP_VERIFY_ERROR.to_owned()),
         };
-        from_env(env, "SKIP_VERIFY", skips)?;
+        from_env(env, "SKIP_VERIFY", reject_skip_verify)?;
         let client_cert = options.client_cert.clone().or(path("CLIENT_CERT")?);
         let client_key = options.client_key.clone().or(path("CLIENT_KEY")?);
         let client_identity = match (
@@ -124,7 +124,7 @@ impl Draft {
             host.map(|host| vec![ApiUrl::new(true, host)])
                 .unwrap_or_default()
         };
-        let name = |text: &str| Ok(text.to_owned());
+        let parse_string = |text: &str| Ok(text.to_owned());
         let tls_server_name = options.tls_server_name.clone();
         Ok(ClusterConfig {
             addresses: overridden
@@ -132,10 +132,10 @@ impl Draft {
                 .unwrap_or_else(default_addresses),
             ca_cert: options.ca_cert.clone().or(path("CACERT")?).or(self.ca_cert),
             ca_path: path("CAPATH")?.or(self.ca_path),
-            ca_pem: from_env(env, "CACERT_BYTES", name)?,
+            ca_pem: from_env(env, "CACERT_BYTES", parse_string)?,
             client_identity,
             tls_server_name: tls_server_name
-                .or(from_env(env, "TLS_SERVER_NAME", name)?)
+                .or(from_env(env, "TLS_SERVER_NAME", parse_string)?)
                 .or(self.tls_server_name),
             never_retry: self.never_retry.unwrap_or_default(),
         })
@@ -144,7 +144,7 @@ impl Draft {
 
 /// Returns whether `num_retries` disables retries, which a negative number does. Any other value
 /// retries until the call's deadline.
-fn as_retries(value: &Value) -> Result<bool, String> {
+fn parse_never_retry(value: &Value) -> Result<bool, String> {
     let text = as_string(value)?;
     let number: i64 = text
         .trim()
@@ -153,15 +153,18 @@ fn as_retries(value: &Value) -> Result<bool, String> {
     Ok(number < 0)
 }
 
-fn addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
+fn parse_addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
     let NodeKind::List(elements, _) = &value.kind else {
         return parse_address_list(&as_string(value)?);
     };
-    let one = |element: &_| -> Result<ApiUrl, String> {
+    let parse_element = |element: &_| -> Result<ApiUrl, String> {
         let element: &tenure_core::hcl::Element = element;
         ApiUrl::parse(&as_string(&element.node)?)
     };
-    let urls: Vec<_> = elements.iter().map(one).collect::<Result<_, _>>()?;
+    let urls: Vec<_> = elements
+        .iter()
+        .map(parse_element)
+        .collect::<Result<_, _>>()?;
     match urls.is_empty() {
         true => Err("must not be empty".to_owned()),
         false => Ok(urls),

@@ -3,7 +3,8 @@
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    KeyTable, LOG_FORMAT, LOG_LEVEL, PATH, TEXT, UnsupportedKeys, ValueType, key, no, none,
+    KeyTable, LOG_FORMAT, LOG_LEVEL, PATH, TEXT, UnsupportedKeys, ValueType, default_false, key,
+    no_default,
 };
 
 use crate::{auth, proxy, sink, template};
@@ -34,68 +35,73 @@ pub const TOP: KeyTable = KeyTable {
         key(
             "vault",
             ValueType::Stanza,
-            none,
+            no_default,
             "Address and TLS settings of the cluster.",
         ),
-        key("tenure", ValueType::Stanza, none, "Alias for `vault`."),
+        key(
+            "tenure",
+            ValueType::Stanza,
+            no_default,
+            "Alias for `vault`.",
+        ),
         key(
             "auto_auth",
             ValueType::Stanza,
-            none,
+            no_default,
             "Configures how the agent logs in and where it writes the token.",
         ),
         key(
             "listener",
             ValueType::Stanza,
-            none,
+            no_default,
             "Address on which the agent serves requests. Repeat the stanza for each address.",
         ),
         key(
             "cache",
             ValueType::Stanza,
-            none,
+            no_default,
             "Caches responses that contain tokens or leases for as long as these are valid.",
         ),
         key(
             "api_proxy",
             ValueType::Stanza,
-            none,
+            no_default,
             "Selects the token used for forwarded requests.",
         ),
         key(
             "template",
             ValueType::Stanza,
-            none,
+            no_default,
             "File to render from secrets. Repeat the stanza for each file.",
         ),
         key(
             "template_config",
             ValueType::Stanza,
-            none,
+            no_default,
             "Settings shared by all templates.",
         ),
         key(
             "env_template",
             ValueType::Stanza,
-            none,
+            no_default,
             "Environment variable to render from secrets for the `exec` child process.",
         ),
         key(
             "exec",
             ValueType::Stanza,
-            none,
+            no_default,
             "Child process that receives secrets as environment variables.",
         ),
         key(
             "pid_file",
             PATH,
-            none,
+            no_default,
             "File to write the agent's process ID to. It is removed on exit.",
         ),
         key(
             "exit_after_auth",
             ValueType::Flag,
-            no,
+            default_false,
             "Exit once the token is written to every sink and every template is rendered.",
         ),
         LOG_LEVEL,
@@ -145,17 +151,22 @@ pub const CLUSTER: KeyTable = KeyTable {
             || "the system trust store".into(),
             "PEM file of CA certificates for verifying the servers.",
         ),
-        key("ca_path", PATH, none, "Directory of PEM CA certificates."),
+        key(
+            "ca_path",
+            PATH,
+            no_default,
+            "Directory of PEM CA certificates.",
+        ),
         key(
             "client_cert",
             PATH,
-            none,
+            no_default,
             "PEM client certificate for mutual TLS.",
         ),
         key(
             "client_key",
             PATH,
-            none,
+            no_default,
             "PEM private key of the client certificate.",
         ),
         key(
@@ -167,7 +178,7 @@ pub const CLUSTER: KeyTable = KeyTable {
         key(
             "retry",
             ValueType::Stanza,
-            none,
+            no_default,
             "Retry settings for failed calls.",
         ),
     ],

@@ -107,7 +107,7 @@ fn override_with<T>(slot: &mut Option<T>, later: Option<T>) {
 
 impl Draft {
     fn read(&mut self, file: Arc<Path>, document: Document) -> Result<(), ConfigError> {
-        let mut top = Section::top(file, document, &keys::TOP);
+        let mut top = Section::top_level(file, document, &keys::TOP);
         let path = |value: &_| as_string(value).map(PathBuf::from);
         let level = top.parse("log_level", |value| LogLevel::parse(&as_string(value)?))?;
         override_with(&mut self.log_level, level);
@@ -163,11 +163,13 @@ impl Draft {
             });
         }
         let listeners = self.proxy.addresses();
-        let is_own = |address: &ApiUrl| {
-            let at = format!("//{}", address.host_port());
-            listeners.iter().any(|own| own.ends_with(&at))
+        let is_agent_listener = |address: &ApiUrl| {
+            let host_suffix = format!("//{}", address.host_port());
+            listeners
+                .iter()
+                .any(|listener| listener.ends_with(&host_suffix))
         };
-        if cluster.addresses.iter().any(is_own) {
+        if cluster.addresses.iter().any(is_agent_listener) {
             return Err(ConfigError::Missing {
                 key: "vault: address",
                 problem: "is one of this agent's own listeners, so the agent would call itself. \

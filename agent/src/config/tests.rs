@@ -21,7 +21,7 @@ pub(super) fn empty_env() -> Environment {
     Environment::from_pairs([], None)
 }
 
-const SINGLE: &str = r#"
+const BASE_CONFIG: &str = r#"
 vault { address = "http://10.0.0.1:8200" }
 auto_auth {
   method "kubernetes" { mount_path = "auth/k8s/one" config = { role = "app" } }
@@ -30,7 +30,7 @@ auto_auth {
 "#;
 
 /// Equivalent forms, as written by the injector and in older configuration files.
-const OTHERS: [&str; 3] = [
+const EQUIVALENT_CONFIGS: [&str; 3] = [
     r#"{"vault": {"address": "http://10.0.0.1:8200"},
         "auto_auth": {"method": {"type": "kubernetes", "mount_path": "auth/k8s/one", "config": {"role": "app"}},
                       "sink": [{"type": "file", "config": {"path": "/run/token"}}]}}"#,
@@ -44,13 +44,13 @@ const OTHERS: [&str; 3] = [
 
 #[test]
 fn equivalent_syntaxes_parse_identically() {
-    let expected = load(SINGLE, &empty_env()).unwrap();
+    let expected = load(BASE_CONFIG, &empty_env()).unwrap();
     assert_eq!(expected.auto_auth.as_ref().unwrap().method.mount, "k8s/one");
     assert_eq!(
         expected.auto_auth.as_ref().unwrap().sinks[0].file.mode,
         0o640
     );
-    for other in OTHERS {
+    for other in EQUIVALENT_CONFIGS {
         let other = other.replace(r#""sinks": null, "#, "");
         let config = load(&other, &empty_env()).unwrap();
         assert_eq!(config.auto_auth, expected.auto_auth, "{other}");
@@ -67,13 +67,13 @@ fn environment_and_flags_override_the_file() {
         ],
         None,
     );
-    let config = load(SINGLE, &env).unwrap();
+    let config = load(BASE_CONFIG, &env).unwrap();
     assert_eq!(config.cluster.addresses.len(), 2);
     assert_eq!(config.log.level, LogLevel::Trace);
     assert_eq!(config.log.format, LogFormat::Agent);
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("agent.json");
-    std::fs::write(&path, OTHERS[0]).unwrap();
+    std::fs::write(&path, EQUIVALENT_CONFIGS[0]).unwrap();
     let options = Options {
         config: vec![path],
         address: Some("http://c:3".to_owned()),

@@ -28,7 +28,7 @@ pub struct Annotation {
     /// Its description.
     pub about: &'static str,
     /// Set if Tenure does not support it.
-    pub foreign: Option<Unsupported>,
+    pub unsupported: Option<Unsupported>,
 }
 
 /// How Tenure handles an unsupported annotation of Vault's injector.
@@ -86,7 +86,7 @@ const fn define(
         default,
         flag: None,
         about,
-        foreign: None,
+        unsupported: None,
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) const fn option(
 }
 
 pub(super) const fn ignored(name: &'static str, reason: &'static str) -> Annotation {
-    Annotation::foreign(
+    Annotation::unsupported(
         name,
         Suffix::OptionalSecretName,
         Unsupported::Ignored(reason),
@@ -139,7 +139,7 @@ pub(super) const fn rejected_unless(
     value: &'static str,
     reason: &'static str,
 ) -> Annotation {
-    Annotation::foreign(
+    Annotation::unsupported(
         name,
         Suffix::Absent,
         Unsupported::RejectedUnless(value, reason),
@@ -154,9 +154,9 @@ impl Annotation {
         }
     }
 
-    const fn foreign(name: &'static str, suffix: Suffix, foreign: Unsupported) -> Self {
+    const fn unsupported(name: &'static str, suffix: Suffix, unsupported: Unsupported) -> Self {
         Self {
-            foreign: Some(foreign),
+            unsupported: Some(unsupported),
             ..define(suffix, name, ValueType::Text, "", "")
         }
     }
@@ -174,14 +174,14 @@ impl Annotation {
         if let Some(candidate) = ALL.iter().find(is_exact_match) {
             return Some((candidate, None));
         }
-        let parts = ALL
+        let prefix_matches = ALL
             .iter()
             .filter(|candidate| candidate.suffix != Suffix::Absent);
-        let parts = parts.filter_map(|candidate| {
+        let prefix_matches = prefix_matches.filter_map(|candidate| {
             let rest = name.strip_prefix(candidate.name)?.strip_prefix('-')?;
             (!rest.is_empty()).then_some((candidate, Some(rest)))
         });
-        parts.max_by_key(|(candidate, _)| candidate.name.len())
+        prefix_matches.max_by_key(|(candidate, _)| candidate.name.len())
     }
 }
 
@@ -203,8 +203,8 @@ impl ValueType {
             Self::Quantity => ensure(is_quantity(value), "a quantity such as 250m or 64Mi"),
             Self::Fraction => {
                 let fraction = value.parse::<f64>();
-                let fits = fraction.is_ok_and(|fraction| fraction > 0.0 && fraction <= 1.0);
-                ensure(fits, "a fraction such as 0.9")
+                let is_in_range = fraction.is_ok_and(|fraction| fraction > 0.0 && fraction <= 1.0);
+                ensure(is_in_range, "a fraction such as 0.9")
             }
             Self::OneOf(words) => ensure(
                 words.contains(&value),

@@ -95,7 +95,7 @@ fn method(
     if let Some(token) = token.filter(|_| kind == KUBERNETES_AUTH) {
         config.insert("token_path".to_owned(), token.path().into());
     }
-    for (key, value) in annotations.named(&table::AUTH_CONFIG) {
+    for (key, value) in annotations.suffixed_values(&table::AUTH_CONFIG) {
         config.insert(key.replace('-', "_"), value.into());
     }
     if let Some(role) = annotations.non_empty(&table::ROLE) {

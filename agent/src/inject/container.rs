@@ -31,7 +31,7 @@ const AWS_TOKEN_DIR: &str = "eks.amazonaws.com";
 
 /// Returns the volumes that annotations add.
 pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
-    let named = ANNOTATED_VOLUMES
+    let annotated_volumes = ANNOTATED_VOLUMES
         .iter()
         .filter_map(|(annotation, name, _)| {
             let source = annotations.non_empty(annotation)?;
@@ -40,7 +40,7 @@ pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
                 false => json!({ "name": name, "secret": { "secretName": source } }),
             })
         });
-    named.collect()
+    annotated_volumes.collect()
 }
 
 /// Returns whether to inject a Kubernetes native sidecar, which is an init container that keeps
@@ -146,8 +146,11 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
         let pem = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
         json!({ "name": "VAULT_CACERT_BYTES", "value": pem.as_deref().unwrap_or(text) })
     });
-    let own = from_pod.into_iter().chain([home]);
-    own.chain(from_annotations).chain(ca_certificate).collect()
+    let base_variables = from_pod.into_iter().chain([home]);
+    base_variables
+        .chain(from_annotations)
+        .chain(ca_certificate)
+        .collect()
 }
 
 /// Copies another container's volume mounts, except its service account token.
@@ -162,13 +165,17 @@ fn copy_volume_mounts(
     let mut all = list(pod, "containers")
         .iter()
         .chain(list(pod, "initContainers"));
-    let Some(other) = all.find(|item| item["name"] == name) else {
+    let Some(source_container) = all.find(|item| item["name"] == name) else {
         let problem = format!("the pod has no container {name:?}");
         return Err(annotations.error(&table::COPY_VOLUME_MOUNTS, None, problem));
     };
-    for mount in other["volumeMounts"].as_array().into_iter().flatten() {
+    for mount in source_container["volumeMounts"]
+        .as_array()
+        .into_iter()
+        .flatten()
+    {
         let path = mount["mountPath"].as_str().unwrap_or_default();
-        let is_mounted = mounts.iter().any(|own| own["mountPath"] == path);
+        let is_mounted = mounts.iter().any(|existing| existing["mountPath"] == path);
         if !path.to_lowercase().contains("serviceaccount") && !is_mounted {
             mounts.push(mount.clone());
         }
@@ -178,21 +185,25 @@ fn copy_volume_mounts(
 
 /// Copies the pod's settings for IAM roles for service accounts, which the AWS login uses.
 fn copy_aws_settings(pod: &Value, environment: &mut Vec<Value>, mounts: &mut Vec<Value>) {
-    let each = |name: &'static str| {
+    let container_items = |name: &'static str| {
         let containers = list(pod, "containers").iter();
         containers.flat_map(move |item| item[name].as_array().into_iter().flatten())
     };
     for name in AWS_VARIABLES {
-        environment.extend(each("env").find(|item| item["name"] == name).cloned());
+        environment.extend(
+            container_items("env")
+                .find(|item| item["name"] == name)
+                .cloned(),
+        );
     }
     let is_aws = |mount: &&Value| {
         let path = mount["mountPath"].as_str();
         path.is_some_and(|path| path.contains(AWS_TOKEN_DIR))
     };
-    if let Some(own) = each("volumeMounts").find(is_aws)
-        && !mounts.contains(own)
+    if let Some(token_mount) = container_items("volumeMounts").find(is_aws)
+        && !mounts.contains(token_mount)
     {
-        mounts.push(own.clone());
+        mounts.push(token_mount.clone());
     }
 }
 
@@ -226,10 +237,10 @@ fn security_context(pod: &Value, annotations: &Annotations<'_>) -> Result<Value,
     if annotations.flag(&table::RUN_AS_SAME_USER) {
         let run_as_user = |context: &Value| context["securityContext"]["runAsUser"].as_u64();
         let first = list(pod, "containers").first();
-        let same = first
+        let app_user = first
             .and_then(run_as_user)
             .or_else(|| run_as_user(&pod["spec"]));
-        user = same.filter(|user| *user != 0).ok_or_else(|| {
+        user = app_user.filter(|user| *user != 0).ok_or_else(|| {
             let problem = "requires the pod's first container to have a non-root runAsUser";
             annotations.error(&table::RUN_AS_SAME_USER, None, problem)
         })?;

@@ -100,8 +100,8 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
         }
     }
     if !warnings.is_empty() {
-        let short = |text: String| text.chars().take(WARNING_CHARS_MAX).collect::<String>();
-        let warnings = warnings.into_iter().take(WARNINGS_MAX).map(short);
+        let truncate = |text: String| text.chars().take(WARNING_CHARS_MAX).collect::<String>();
+        let warnings = warnings.into_iter().take(WARNINGS_MAX).map(truncate);
         response["warnings"] = warnings.collect();
     }
     Ok(json!({ "apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response }))
@@ -119,8 +119,10 @@ fn patch(
         return Ok(None);
     }
     let pod = &request.object;
-    let none = Map::new();
-    let annotations = pod["metadata"]["annotations"].as_object().unwrap_or(&none);
+    let no_annotations = Map::new();
+    let annotations = pod["metadata"]["annotations"]
+        .as_object()
+        .unwrap_or(&no_annotations);
     if !values::requests_injection(annotations)? {
         return Ok(None);
     }

@@ -37,17 +37,20 @@ pub(super) fn inject(
     let secret_mounts = secret_mounts(annotations, &files)?;
     let mut patched = pod.clone();
 
-    let mut volumes: Vec<Value> = roles.iter().map(|role| in_memory(role.home())).collect();
+    let mut volumes: Vec<Value> = roles
+        .iter()
+        .map(|role| in_memory_volume(role.home()))
+        .collect();
     volumes.extend(secret_mounts.iter().map(|mount| {
         let name = mount["name"].as_str().unwrap_or_default();
-        in_memory(name)
+        in_memory_volume(name)
     }));
     volumes.extend(container::volumes(annotations));
     volumes.extend(account.as_ref().and_then(|token| token.volume.clone()));
     for volume in &volumes {
         if list(pod, "volumes")
             .iter()
-            .any(|item| item["name"] == volume["name"])
+            .any(|container| container["name"] == volume["name"])
         {
             let problem = format!("the pod already has a volume named {}", volume["name"]);
             return Err(annotations.error(&table::INJECT, None, problem));
@@ -55,22 +58,22 @@ pub(super) fn inject(
     }
     append(&mut patched, "volumes", volumes);
 
-    let seeing = target_containers(pod, annotations)?;
-    for (kind, targets) in [("containers", Some(&seeing)), ("initContainers", None)] {
+    let target = target_containers(pod, annotations)?;
+    for (kind, targets) in [("containers", Some(&target)), ("initContainers", None)] {
         let containers = patched["spec"].get_mut(kind).and_then(Value::as_array_mut);
         let Some(containers) = containers else {
             continue;
         };
-        for item in containers {
-            let name = item["name"].as_str().unwrap_or_default();
-            if targets.is_none_or(|targets| targets.iter().any(|seeing| seeing == name)) {
-                mount(item, &secret_mounts, annotations)?;
+        for container in containers {
+            let name = container["name"].as_str().unwrap_or_default();
+            if targets.is_none_or(|targets| targets.iter().any(|target| target == name)) {
+                add_secret_mounts(container, &secret_mounts, annotations)?;
             }
         }
     }
 
     // A native sidecar is an init container that keeps running.
-    let mut starting: Vec<Value> = Vec::new();
+    let mut agent_init_containers: Vec<Value> = Vec::new();
     for role in roles {
         let agent = container::agent(
             pod,
@@ -81,15 +84,15 @@ pub(super) fn inject(
             role,
         )?;
         match role == Role::Init || container::is_native_sidecar(pod, annotations) {
-            true => starting.push(agent),
+            true => agent_init_containers.push(agent),
             false => append(&mut patched, "containers", vec![agent]),
         }
     }
-    if !starting.is_empty() {
+    if !agent_init_containers.is_empty() {
         let existing = list(&patched, "initContainers");
         let init_containers = match annotations.flag(&table::INIT_FIRST) {
-            true => [starting.as_slice(), existing].concat(),
-            false => [existing, starting.as_slice()].concat(),
+            true => [agent_init_containers.as_slice(), existing].concat(),
+            false => [existing, agent_init_containers.as_slice()].concat(),
         };
         patched["spec"]["initContainers"] = init_containers.into();
     }
@@ -105,14 +108,14 @@ fn append(pod: &mut Value, name: &str, values: Vec<Value>) {
     pod["spec"][name] = items.into();
 }
 
-fn in_memory(name: &str) -> Value {
+fn in_memory_volume(name: &str) -> Value {
     json!({ "name": name, "emptyDir": { "medium": "Memory" } })
 }
 
 /// Returns the agent containers to add.
 fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, AnnotationError> {
-    let only = annotations.flag(&table::PRE_POPULATE_ONLY);
-    match (annotations.flag(&table::PRE_POPULATE), only) {
+    let init_only = annotations.flag(&table::PRE_POPULATE_ONLY);
+    match (annotations.flag(&table::PRE_POPULATE), init_only) {
         (true, true) => Ok(vec![Role::Init]),
         (true, false) => Ok(vec![Role::Init, Role::Sidecar]),
         (false, false) => Ok(vec![Role::Sidecar]),
@@ -135,14 +138,14 @@ fn secret_mounts(
             dirs.push(file.dir);
         }
     }
-    let named = dirs.iter().enumerate().map(|(index, dir)| {
+    let mounts = dirs.iter().enumerate().map(|(index, dir)| {
         let name = match index {
             0 => "vault-secrets".to_owned(),
             _ => format!("vault-secrets-custom-{}", index - 1),
         };
         json!({ "name": name, "mountPath": dir })
     });
-    Ok(named.collect())
+    Ok(mounts.collect())
 }
 
 /// Returns the names of the containers that mount the secrets.
@@ -152,7 +155,7 @@ fn target_containers(
 ) -> Result<Vec<String>, AnnotationError> {
     let containers = list(pod, "containers").iter();
     let container_names: Vec<&str> = containers
-        .filter_map(|item| item["name"].as_str())
+        .filter_map(|container| container["name"].as_str())
         .collect();
     let Some(chosen) = annotations.configured(&table::INJECT_CONTAINERS) else {
         return Ok(container_names.into_iter().map(str::to_owned).collect());
@@ -169,12 +172,15 @@ fn target_containers(
 }
 
 /// Adds the secret mounts to a container.
-fn mount(
-    item: &mut Value,
+fn add_secret_mounts(
+    container: &mut Value,
     mounts: &[Value],
     annotations: &Annotations<'_>,
 ) -> Result<(), AnnotationError> {
-    let mut volume_mounts = item["volumeMounts"].as_array().cloned().unwrap_or_default();
+    let mut volume_mounts = container["volumeMounts"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
     for mount in mounts {
         if volume_mounts
             .iter()
@@ -182,13 +188,13 @@ fn mount(
         {
             let problem = format!(
                 "container {} already has a volume mounted at {}",
-                item["name"], mount["mountPath"]
+                container["name"], mount["mountPath"]
             );
             return Err(annotations.error(&table::SECRET_VOLUME_PATH, None, problem));
         }
         volume_mounts.push(mount.clone());
     }
-    item["volumeMounts"] = volume_mounts.into();
+    container["volumeMounts"] = volume_mounts.into();
     Ok(())
 }
 

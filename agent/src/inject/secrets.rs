@@ -29,7 +29,7 @@ pub(super) fn read<'a>(
     let sources = [table::SECRET, table::TEMPLATE, table::TEMPLATE_FILE];
     let mut names = BTreeMap::new();
     for source in &sources {
-        for (name, _) in annotations.named(source) {
+        for (name, _) in annotations.suffixed_values(source) {
             names.entry(name).or_insert(source);
         }
     }
@@ -87,9 +87,12 @@ impl<'a> SecretFile<'a> {
 
     /// Returns the file's `template` stanza.
     pub(super) fn template(&self, annotations: &Annotations<'_>) -> Value {
-        let own = |annotation| annotations.pod_value(annotation, Some(self.name));
+        let annotation_value = |annotation| annotations.pod_value(annotation, Some(self.name));
         let mut template = json!({ "destination": self.path, "create_dest_dirs": true });
-        let is_custom = match (own(&table::TEMPLATE), own(&table::TEMPLATE_FILE)) {
+        let is_custom = match (
+            annotation_value(&table::TEMPLATE),
+            annotation_value(&table::TEMPLATE_FILE),
+        ) {
             (Some(text), _) => {
                 template["contents"] = text.into();
                 true
@@ -99,7 +102,7 @@ impl<'a> SecretFile<'a> {
                 true
             }
             (None, None) => {
-                let path = own(&table::SECRET).unwrap_or_default();
+                let path = annotation_value(&table::SECRET).unwrap_or_default();
                 template["contents"] = default_template(annotations, path).into();
                 false
             }
@@ -110,7 +113,7 @@ impl<'a> SecretFile<'a> {
             ("command", &table::COMMAND, true),
             ("perms", &table::PERMS, true),
         ] {
-            if let Some(value) = own(annotation).filter(|_| applies) {
+            if let Some(value) = annotation_value(annotation).filter(|_| applies) {
                 template[key] = value.into();
             }
         }
@@ -127,8 +130,8 @@ pub(super) fn volume_path<'a>(
     name: Option<&str>,
 ) -> Result<&'a str, AnnotationError> {
     let annotation = &table::SECRET_VOLUME_PATH;
-    let own = name.and_then(|name| annotations.pod_value(annotation, Some(name)));
-    let (dir, name) = match own {
+    let per_secret_dir = name.and_then(|name| annotations.pod_value(annotation, Some(name)));
+    let (dir, name) = match per_secret_dir {
         Some(dir) => (dir, name),
         None => (annotations.text(annotation), None),
     };

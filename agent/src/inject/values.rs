@@ -50,8 +50,9 @@ pub(super) fn requests_injection(
     annotations: &Map<String, Value>,
 ) -> Result<bool, AnnotationError> {
     let find = |name: &str| {
-        let full = PREFIXES.iter().map(move |prefix| format!("{prefix}{name}"));
-        full.filter_map(|full| Some((annotations.get(&full)?.as_str()?, full)))
+        let full_name = PREFIXES.iter().map(move |prefix| format!("{prefix}{name}"));
+        full_name
+            .filter_map(|full_name| Some((annotations.get(&full_name)?.as_str()?, full_name)))
             .filter(|(value, _)| !value.is_empty())
             .collect::<Vec<_>>()
     };
@@ -79,29 +80,29 @@ impl<'a> Annotations<'a> {
         warnings: &mut Vec<String>,
     ) -> Result<Self, AnnotationError> {
         let mut given = BTreeMap::new();
-        for (full, value) in annotations {
+        for (full_name, value) in annotations {
             let mut prefixes = PREFIXES.iter();
-            let Some(name) = prefixes.find_map(|prefix| full.strip_prefix(prefix)) else {
+            let Some(name) = prefixes.find_map(|prefix| full_name.strip_prefix(prefix)) else {
                 continue;
             };
             let to_error = |problem: String| AnnotationError {
-                annotation: full.clone(),
+                annotation: full_name.clone(),
                 problem,
             };
             let value = value
                 .as_str()
                 .ok_or_else(|| to_error("is not a string".into()))?;
             let Some((annotation, suffix)) = Annotation::find(name) else {
-                warnings.push(format!("annotation {full} is unknown and is ignored"));
+                warnings.push(format!("annotation {full_name} is unknown and is ignored"));
                 continue;
             };
             if value.is_empty() {
                 continue;
             }
-            match annotation.foreign {
+            match annotation.unsupported {
                 None => {}
                 Some(Unsupported::Ignored(reason)) => {
-                    warnings.push(format!("annotation {full} is ignored: {reason}"));
+                    warnings.push(format!("annotation {full_name} is ignored: {reason}"));
                     continue;
                 }
                 Some(Unsupported::RejectedUnless(allowed, _)) if value == allowed => continue,
@@ -110,8 +111,8 @@ impl<'a> Annotations<'a> {
                 }
             }
             annotation.value_type.check(value).map_err(to_error)?;
-            let before = given.insert((annotation.name, suffix), (full.as_str(), value));
-            if let Some((other, _)) = before.filter(|(_, other)| *other != value) {
+            let previous = given.insert((annotation.name, suffix), (full_name.as_str(), value));
+            if let Some((other, _)) = previous.filter(|(_, other)| *other != value) {
                 return Err(to_error(format!("conflicts with {other}")));
             }
         }
@@ -163,7 +164,7 @@ impl<'a> Annotations<'a> {
     }
 
     /// Returns each suffix of an annotation, with its value.
-    pub(super) fn named(
+    pub(super) fn suffixed_values(
         &self,
         annotation: &Annotation,
     ) -> impl Iterator<Item = (&'a str, &'a str)> {
@@ -188,7 +189,7 @@ impl<'a> Annotations<'a> {
         self.given
             .iter()
             .filter(move |((name, _), _)| is_per_secret(name))
-            .filter_map(|((_, suffix), (full, _))| Some((*full, (*suffix)?)))
+            .filter_map(|((_, suffix), (full_name, _))| Some((*full_name, (*suffix)?)))
     }
 
     /// Returns an error that names the annotation as the pod spells it.
@@ -199,15 +200,15 @@ impl<'a> Annotations<'a> {
         problem: impl Into<String>,
     ) -> AnnotationError {
         let given = self.given.get(&(annotation.name, name));
-        let full = given.map_or_else(
+        let full_name = given.map_or_else(
             || {
                 let suffix = name.map(|name| format!("-{name}")).unwrap_or_default();
                 format!("{}{}{suffix}", PREFIXES[0], annotation.name)
             },
-            |(full, _)| (*full).to_owned(),
+            |(full_name, _)| (*full_name).to_owned(),
         );
         AnnotationError {
-            annotation: full,
+            annotation: full_name,
             problem: problem.into(),
         }
     }

@@ -90,13 +90,18 @@ impl Lifetimes {
     ) -> Result<(), Error> {
         let Shared { renewer, roster } = &*self.0.shared;
         let was_watched = roster.is_watched(accessor);
-        let wait = match was_watched {
+        let first_renewal_delay = match was_watched {
             true => Duration::ZERO,
             // This is only an upper bound: the lease is renewed as soon as the watch on its token
             // starts.
             false => Duration::from_millis(LIFETIMES_WATCH_WAIT_MS),
         };
-        renewer.keep_lease_of(accessor, lease_id, terms, Instant::now() + wait)?;
+        renewer.keep_lease_of(
+            accessor,
+            lease_id,
+            terms,
+            Instant::now() + first_renewal_delay,
+        )?;
         if !was_watched && roster.is_watched(accessor) {
             // The token's watch started concurrently and did not trigger this lease's renewal.
             renewer.renew_leases_of(accessor);

@@ -29,12 +29,12 @@ struct State {
 struct WatchGroup {
     accessors: BTreeSet<String>,
     /// Number of tokens ever added, used to detect additions.
-    added: u64,
+    added_count: u64,
 }
 
 struct TrackedToken {
     token: Secret,
-    watch: usize,
+    watch_index: usize,
     /// Whether a running watch covers it.
     is_watched: bool,
 }
@@ -52,11 +52,11 @@ impl Roster {
         };
         if let Some(group) = state.watches.get_mut(watch) {
             group.accessors.insert(accessor.to_owned());
-            group.added += 1;
+            group.added_count += 1;
         }
         let tracked = TrackedToken {
             token,
-            watch,
+            watch_index: watch,
             is_watched: false,
         };
         state.tokens.insert(accessor.to_owned(), tracked);
@@ -68,7 +68,7 @@ impl Roster {
     pub(super) fn remove(&self, accessor: &str) {
         let mut state = self.state();
         if let Some(tracked) = state.tokens.remove(accessor)
-            && let Some(group) = state.watches.get_mut(tracked.watch)
+            && let Some(group) = state.watches.get_mut(tracked.watch_index)
         {
             group.accessors.remove(accessor);
         }
@@ -85,7 +85,7 @@ impl Roster {
     }
 
     /// Sets whether these tokens are watched, and returns those whose status changed.
-    pub(super) fn mark<'a>(
+    pub(super) fn set_watched<'a>(
         &self,
         accessors: impl Iterator<Item = &'a str>,
         is_watched: bool,
@@ -103,7 +103,7 @@ impl Roster {
     }
 
     /// Returns the number of watches needed.
-    pub(super) fn watches(&self) -> usize {
+    pub(super) fn watch_count(&self) -> usize {
         self.state().watches.len()
     }
 
@@ -116,7 +116,7 @@ impl Roster {
         let tracked = |name: &String| Some((name.clone(), state.tokens.get(name)?.token.clone()));
         (
             group.accessors.iter().filter_map(tracked).collect(),
-            group.added,
+            group.added_count,
         )
     }
 
@@ -124,7 +124,7 @@ impl Roster {
     pub(super) fn has_new_tokens(&self, watch: usize, added: u64) -> bool {
         let state = self.state();
         let group = state.watches.get(watch);
-        group.is_some_and(|group| group.added != added)
+        group.is_some_and(|group| group.added_count != added)
     }
 
     pub(super) fn changes(&self) -> watch::Receiver<u64> {

@@ -21,26 +21,26 @@ use crate::{
 
 /// Tracks the current session, and starts a watch for each group of tokens.
 pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions: Sessions) {
-    let openers = watch::Sender::new(clients.borrow().without_token());
+    let stream_clients = watch::Sender::new(clients.borrow().without_token());
     let mut changes = shared.roster.changes();
     let mut watches = JoinSet::new();
     loop {
         let client = clients.borrow_and_update().without_token();
-        let opener = match &*sessions.borrow_and_update() {
+        let stream_client = match &*sessions.borrow_and_update() {
             Some(session) => session.client.clone(),
             None => client,
         };
-        shared.renewer.set_client(opener.clone());
-        openers.send_replace(opener);
+        shared.renewer.set_client(stream_client.clone());
+        stream_clients.send_replace(stream_client);
         loop {
             changes.borrow_and_update();
-            while watches.len() < shared.roster.watches() {
+            while watches.len() < shared.roster.watch_count() {
                 let group_watch = GroupWatch {
                     shared: Arc::clone(&shared),
                     index: watches.len(),
-                    openers: openers.subscribe(),
+                    stream_clients: stream_clients.subscribe(),
                     accessors: Vec::new(),
-                    added: 0,
+                    added_count: 0,
                     revision: None,
                 };
                 watches.spawn(group_watch.run());
@@ -58,11 +58,11 @@ struct GroupWatch {
     shared: Arc<Shared>,
     index: usize,
     /// The client that opens the watch stream. Its token authenticates the stream.
-    openers: watch::Receiver<Client>,
+    stream_clients: watch::Receiver<Client>,
     /// The watched accessors, in request order.
     accessors: Vec<String>,
     /// The number of tokens ever added to the group, as of the start of the watch.
-    added: u64,
+    added_count: u64,
     /// All events up to this revision were received for the tokens marked as watched.
     revision: Option<u64>,
 }
@@ -79,10 +79,10 @@ impl GroupWatch {
     async fn run(mut self) {
         let mut changes = self.shared.roster.changes();
         loop {
-            let began = Instant::now();
+            let started_at = Instant::now();
             let (accessors, added) = self.shared.roster.tokens_for_watch(self.index);
             let (accessors, tokens): (Vec<_>, Vec<_>) = accessors.into_iter().unzip();
-            (self.accessors, self.added) = (accessors, added);
+            (self.accessors, self.added_count) = (accessors, added);
             if tokens.is_empty() {
                 if changes.changed().await.is_err() {
                     return;
@@ -90,7 +90,7 @@ impl GroupWatch {
                 continue;
             }
             changes.borrow_and_update();
-            match self.watch(tokens, &mut changes, began).await {
+            match self.watch(tokens, &mut changes, started_at).await {
                 Restart::Changed => {}
                 Restart::Failed(error) => {
                     let is_compacted = error.is_compacted();
@@ -99,7 +99,7 @@ impl GroupWatch {
                         // their leases are renewed, and thereby checked, once the watch resumes.
                         self.revision = None;
                         let accessors = self.accessors.iter().map(String::as_str);
-                        self.shared.roster.mark(accessors, false);
+                        self.shared.roster.set_watched(accessors, false);
                     }
                     if is_compacted {
                         tracing::warn!("lease events may have been missed; rechecking all leases");
@@ -117,7 +117,7 @@ impl GroupWatch {
         &mut self,
         tokens: Vec<Secret>,
         changes: &mut watch::Receiver<u64>,
-        began: Instant,
+        started_at: Instant,
     ) -> Restart {
         let request = WatchRequest {
             tokens: (tokens.iter())
@@ -127,18 +127,19 @@ impl GroupWatch {
             start_revision: self.revision.map(|seen| seen.saturating_add(1)),
             ..WatchRequest::default()
         };
-        self.openers.borrow_and_update();
-        let mut opener = self.openers.borrow().clone();
+        self.stream_clients.borrow_and_update();
+        let mut stream_client = self.stream_clients.borrow().clone();
         // Without a valid session, open the stream with any of the watched tokens.
         let mut fallback_tokens = tokens.into_iter();
         let (mut watch, message) = loop {
-            let mut watch = opener.watch(request.clone());
+            let mut watch = stream_client.watch(request.clone());
             match watch.next().await {
                 Ok(message) => break (watch, message),
                 Err(error) if error.reason() == Some(INVALID_TOKEN) => {
-                    let next = fallback_tokens.find_map(|token| opener.with_token(token).ok());
+                    let next =
+                        fallback_tokens.find_map(|token| stream_client.with_token(token).ok());
                     match next {
-                        Some(next) => opener = next,
+                        Some(next) => stream_client = next,
                         None => return self.terminate_all(),
                     }
                 }
@@ -147,21 +148,24 @@ impl GroupWatch {
         };
         self.handle_message(message);
         let accessors = self.accessors.iter().map(String::as_str);
-        for accessor in self.shared.roster.mark(accessors, true) {
+        for accessor in self.shared.roster.set_watched(accessors, true) {
             self.shared.renewer.renew_leases_of(accessor);
         }
-        self.follow(&mut watch, changes, began).await
+        self.receive_events(&mut watch, changes, started_at).await
     }
 
-    async fn follow(
+    async fn receive_events(
         &mut self,
         watch: &mut Watch,
         changes: &mut watch::Receiver<u64>,
-        began: Instant,
+        started_at: Instant,
     ) -> Restart {
-        let pace = began + Duration::from_millis(LIFETIMES_WATCH_PACE_MS);
+        let earliest_restart = started_at + Duration::from_millis(LIFETIMES_WATCH_PACE_MS);
         loop {
-            let has_new_tokens = self.shared.roster.has_new_tokens(self.index, self.added);
+            let has_new_tokens = self
+                .shared
+                .roster
+                .has_new_tokens(self.index, self.added_count);
             tokio::select! {
                 biased;
                 message = watch.next() => match message {
@@ -173,9 +177,9 @@ impl GroupWatch {
                     Err(error) if error.reason() == Some(INVALID_TOKEN) => return Restart::Changed,
                     Err(error) => return Restart::Failed(error),
                 },
-                () = sleep_until(pace), if has_new_tokens => return Restart::Changed,
+                () = sleep_until(earliest_restart), if has_new_tokens => return Restart::Changed,
                 Ok(()) = changes.changed(), if !has_new_tokens => {}
-                Ok(()) = self.openers.changed() => return Restart::Changed,
+                Ok(()) = self.stream_clients.changed() => return Restart::Changed,
             }
         }
     }

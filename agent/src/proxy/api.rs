@@ -35,10 +35,10 @@ pub fn handle(
     metrics: &Metrics,
     quit: Option<&CancellationToken>,
 ) -> Relayed {
-    let writes = matches!(*request.method(), Method::POST | Method::PUT);
+    let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     match (request.uri().path(), quit) {
         (METRICS, _) if *request.method() == Method::GET => metrics_response(request, metrics),
-        ("/agent/v1/cache-clear", _) if writes => match parse_clear_request(request.body()) {
+        ("/agent/v1/cache-clear", _) if is_write => match parse_clear_request(request.body()) {
             Ok(clear) => {
                 cache.clear(&clear);
                 empty_ok()

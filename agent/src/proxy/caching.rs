@@ -30,7 +30,7 @@ impl Proxy {
         };
         let header = |name: &str| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
         // The same bytes mean different things as a form and as JSON.
-        let kind = match body.is_empty() {
+        let content_type = match body.is_empty() {
             true => b"",
             false => header("content-type"),
         };
@@ -48,18 +48,18 @@ impl Proxy {
             target.as_bytes(),
             token.as_bytes(),
             header("x-vault-namespace"),
-            kind,
+            content_type,
             body,
         ]);
         // Use the request's full key as the path key for gRPC, whose path is in the message, and
         // for auth paths, whose result depends on the credentials.
-        let path = match exchange.protocol {
+        let path_key = match exchange.protocol {
             Protocol::Http if !uri.path().starts_with("/v1/auth/") => {
                 cache.request_key(&[method, uri.path().as_bytes()])
             }
             Protocol::Grpc | Protocol::Http => key,
         };
-        Some((key, path))
+        Some((key, path_key))
     }
 
     /// Returns whether a token is the auto-auth token or was issued through this agent.

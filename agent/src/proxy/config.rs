@@ -55,10 +55,10 @@ impl ProxyConfig {
     ) -> Result<(), ConfigError> {
         if let Some(section) = top.block("cache")? {
             self.caches = true;
-            self.read_token(section.with(&keys::CACHE), warnings)?;
+            self.read_token(section.with_table(&keys::CACHE), warnings)?;
         }
         if let Some(section) = top.block("api_proxy")? {
-            self.read_token(section.with(&keys::API_PROXY), warnings)?;
+            self.read_token(section.with_table(&keys::API_PROXY), warnings)?;
         }
         for (kind, section) in top.stanzas("listener", true)? {
             self.listeners
@@ -80,13 +80,13 @@ impl ProxyConfig {
 
     /// Returns warnings about the combined configuration.
     pub fn warnings(&self) -> Vec<String> {
-        let is_open = |listener: &&AgentListener| {
+        let exposes_token = |listener: &&AgentListener| {
             let address = listener.edge.address.tcp();
             self.token != TokenUse::Never
                 && !listener.metrics_only
                 && address.is_some_and(|address| !address.ip().is_loopback())
         };
-        let open = self.listeners.iter().filter(is_open);
+        let exposed = self.listeners.iter().filter(exposes_token);
         let warning = |listener: &AgentListener| {
             let address = &listener.edge.address;
             format!(
@@ -94,7 +94,7 @@ impl ProxyConfig {
                  machine can use the auto-auth token"
             )
         };
-        open.map(warning).collect()
+        exposed.map(warning).collect()
     }
 
     /// Returns the listeners' URLs, as printed at startup.
@@ -123,12 +123,12 @@ impl AgentListener {
     fn read(kind: &str, section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let (mut section, draft) = match kind {
             "tcp" => {
-                let mut section = section.with(&keys::LISTENER);
+                let mut section = section.with_table(&keys::LISTENER);
                 let draft = ListenerDraft::read_local_tcp(&mut section)?;
                 (section, draft)
             }
             "unix" => {
-                let mut section = section.with(&keys::SOCKET);
+                let mut section = section.with_table(&keys::SOCKET);
                 let draft = ListenerDraft::read_unix(&mut section)?;
                 (section, draft)
             }
@@ -146,7 +146,7 @@ impl AgentListener {
         let metrics_only = section.parse("role", role)?;
         let mut enable_quit = false;
         if let Some(api) = section.block("agent_api")? {
-            let mut api = api.with(&keys::AGENT_API);
+            let mut api = api.with_table(&keys::AGENT_API);
             enable_quit = api.flag("enable_quit")?;
             api.finish(warnings)?;
         }
@@ -165,7 +165,7 @@ mod tests {
     use std::path::Path;
 
     use tenure_core::hcl;
-    use tenure_edge::config::keys::{KeyTable, ValueType, key, none};
+    use tenure_edge::config::keys::{KeyTable, ValueType, key, no_default};
 
     use super::*;
 
@@ -173,16 +173,16 @@ mod tests {
         stanza: "",
         about: "",
         keys: &[
-            key("cache", ValueType::Stanza, none, ""),
-            key("api_proxy", ValueType::Stanza, none, ""),
-            key("listener", ValueType::Stanza, none, ""),
+            key("cache", ValueType::Stanza, no_default, ""),
+            key("api_proxy", ValueType::Stanza, no_default, ""),
+            key("listener", ValueType::Stanza, no_default, ""),
         ],
         unsupported: &[],
     };
 
     fn read(text: &str) -> Result<(ProxyConfig, Vec<String>), ConfigError> {
         let document = hcl::read(text).unwrap();
-        let mut top = Section::top(Path::new("agent.hcl").into(), document, &TOP);
+        let mut top = Section::top_level(Path::new("agent.hcl").into(), document, &TOP);
         let (mut config, mut warnings) = (ProxyConfig::default(), Vec::new());
         config.read(&mut top, &mut warnings)?;
         warnings.extend(config.warnings());

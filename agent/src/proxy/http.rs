@@ -21,26 +21,26 @@ pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
         return RequestPlan::default();
     };
     let path = path.trim_end_matches('/').to_owned();
-    let reads = !matches!(
+    let is_read = !matches!(
         *request.method(),
         Method::POST | Method::PUT | Method::PATCH | Method::DELETE
     );
-    let writes = matches!(*request.method(), Method::POST | Method::PUT);
+    let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     let is_get = *request.method() == Method::GET;
     let headers = request.headers_mut();
     if !headers.contains_key(REQUEST_ID_HEADER)
-        && (is_get || writes && paths::creates_credential(&path))
+        && (is_get || is_write && paths::creates_credential(&path))
         && let Ok(id) = HeaderValue::from_str(&RequestId::next().to_string())
     {
         headers.insert(REQUEST_ID_HEADER, id);
     }
     let has_id = headers.contains_key(REQUEST_ID_HEADER);
-    let is_cacheable = (is_get || writes) && paths::is_cacheable(&path);
+    let is_cacheable = (is_get || is_write) && paths::is_cacheable(&path);
     RequestPlan {
-        repeatable: reads || writes && has_id && paths::takes_request_id(&path),
+        repeatable: is_read || is_write && has_id && paths::takes_request_id(&path),
         cache_body: is_cacheable.then(|| request.body().clone()),
-        is_login: writes && paths::is_login(&path),
-        revocation: match writes {
+        is_login: is_write && paths::is_login(&path),
+        revocation: match is_write {
             true => paths::revocation(&path, request.body()),
             false => None,
         },

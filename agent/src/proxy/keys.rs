@@ -1,7 +1,9 @@
 //! The keys of the `listener`, `cache` and `api_proxy` stanzas.
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessFalse};
-use tenure_edge::config::keys::{self, ConfigKey, KeyTable, ValueType, joined, key, no, none};
+use tenure_edge::config::keys::{
+    self, ConfigKey, KeyTable, ValueType, concat_slices, default_false, key, no_default,
+};
 
 /// This module's tables, for the documentation.
 pub const TABLES: &[&KeyTable] = &[&LISTENER, &SOCKET, &AGENT_API, &CACHE, &API_PROXY];
@@ -10,7 +12,7 @@ pub const TABLES: &[&KeyTable] = &[&LISTENER, &SOCKET, &AGENT_API, &CACHE, &API_
 pub const LISTENER: KeyTable = KeyTable {
     about: "Serves HTTP and gRPC requests. A loopback listener uses plaintext unless it has a \
          certificate.",
-    keys: &joined::<ConfigKey, { keys::LISTENER.keys.len() + AGENT_LISTENER_KEYS.len() }>(
+    keys: &concat_slices::<ConfigKey, { keys::LISTENER.keys.len() + AGENT_LISTENER_KEYS.len() }>(
         keys::LISTENER.keys,
         AGENT_LISTENER_KEYS,
     ),
@@ -21,7 +23,7 @@ pub const LISTENER: KeyTable = KeyTable {
 pub const SOCKET: KeyTable = KeyTable {
     about: "Serves requests on a Unix socket. Any process with write permission on the socket \
          can use it.",
-    keys: &joined::<ConfigKey, { keys::SOCKET.keys.len() + AGENT_LISTENER_KEYS.len() }>(
+    keys: &concat_slices::<ConfigKey, { keys::SOCKET.keys.len() + AGENT_LISTENER_KEYS.len() }>(
         keys::SOCKET.keys,
         AGENT_LISTENER_KEYS,
     ),
@@ -32,7 +34,7 @@ const AGENT_LISTENER_KEYS: &[ConfigKey] = &[
     key(
         "require_request_header",
         ValueType::Flag,
-        no,
+        default_false,
         "Reject requests without the `X-Vault-Request: true` header. Web pages and \
          redirects cannot set it, so this protects against SSRF.",
     ),
@@ -45,7 +47,7 @@ const AGENT_LISTENER_KEYS: &[ConfigKey] = &[
     key(
         "agent_api",
         ValueType::Stanza,
-        none,
+        no_default,
         "Settings of the agent's own API.",
     ),
 ];
@@ -57,21 +59,22 @@ pub const AGENT_API: KeyTable = KeyTable {
     keys: &[key(
         "enable_quit",
         ValueType::Flag,
-        no,
+        default_false,
         "Allow `POST /agent/v1/quit` to stop the agent.",
     )],
     unsupported: &[],
 };
 
-const MEMORY: &str = "the cache is in memory only, so secrets are fetched again after a restart";
-const CONSISTENT: &str = "reads are always consistent, on every server";
-const STATIC: &str =
+const IN_MEMORY_REASON: &str =
+    "the cache is in memory only, so secrets are fetched again after a restart";
+const CONSISTENCY_REASON: &str = "reads are always consistent, on every server";
+const STATIC_SECRETS_REASON: &str =
     "secrets without a lease are not cached, because the agent is not notified of changes";
 
 const USE_AUTO_AUTH_TOKEN: ConfigKey = key(
     "use_auto_auth_token",
     ValueType::Text("true, false or `force`"),
-    no,
+    default_false,
     "Use the auto-auth token for requests that have no token. `force` uses it for all requests.",
 );
 
@@ -83,17 +86,20 @@ pub const CACHE: KeyTable = KeyTable {
          forwarded.",
     keys: &[USE_AUTO_AUTH_TOKEN],
     unsupported: &[
-        ("persist", Ignored(MEMORY)),
-        ("enforce_consistency", Ignored(CONSISTENT)),
-        ("when_inconsistent", Ignored(CONSISTENT)),
-        ("cache_static_secrets", RejectedUnlessFalse(STATIC)),
+        ("persist", Ignored(IN_MEMORY_REASON)),
+        ("enforce_consistency", Ignored(CONSISTENCY_REASON)),
+        ("when_inconsistent", Ignored(CONSISTENCY_REASON)),
+        (
+            "cache_static_secrets",
+            RejectedUnlessFalse(STATIC_SECRETS_REASON),
+        ),
         (
             "static_secret_token_capability_refresh_interval",
-            Ignored(STATIC),
+            Ignored(STATIC_SECRETS_REASON),
         ),
         (
             "static_secret_token_capability_refresh_behavior",
-            Ignored(STATIC),
+            Ignored(STATIC_SECRETS_REASON),
         ),
         (
             "disable_caching_dynamic_secrets",
@@ -109,8 +115,8 @@ pub const API_PROXY: KeyTable = KeyTable {
          alias.",
     keys: &[USE_AUTO_AUTH_TOKEN],
     unsupported: &[
-        ("enforce_consistency", Ignored(CONSISTENT)),
-        ("when_inconsistent", Ignored(CONSISTENT)),
+        ("enforce_consistency", Ignored(CONSISTENCY_REASON)),
+        ("when_inconsistent", Ignored(CONSISTENCY_REASON)),
         (
             "prepend_configured_namespace",
             RejectedUnlessFalse("namespaces are not supported"),

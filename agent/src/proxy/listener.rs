@@ -137,8 +137,8 @@ impl Listeners {
 /// Reports `SERVING` unless a session is required and missing.
 async fn report_health(reporter: HealthReporter, mut sessions: Sessions, needs_session: bool) {
     loop {
-        let serves = !needs_session || sessions.borrow_and_update().is_some();
-        let status = match serves {
+        let is_serving = !needs_session || sessions.borrow_and_update().is_some();
+        let status = match is_serving {
             true => ServingStatus::Serving,
             false => ServingStatus::NotServing,
         };

@@ -86,7 +86,7 @@ struct Exchange {
     path: String,
     method: Method,
     requested_at: Instant,
-    until: Instant,
+    deadline: Instant,
     mode: ProxyMode,
     /// The cache keys of the request and of its path, if it is cacheable.
     keys: Option<(Key, Key)>,
@@ -259,7 +259,7 @@ impl Proxy {
         let mut exchange = Exchange {
             protocol,
             requested_at,
-            until: deadline.map_or(max_deadline, |deadline| deadline.0.min(max_deadline)),
+            deadline: deadline.map_or(max_deadline, |deadline| deadline.0.min(max_deadline)),
             request,
             plan,
             caller,
@@ -292,12 +292,12 @@ impl Proxy {
                 debug!(target: cache::LOG, path = exchange.path, "returning cached response");
                 return relayed_response;
             }
-            match self.0.cache.sharing.join(key, path_key) {
+            match self.0.cache.single_flight.join(key, path_key) {
                 FlightRole::First(flight) => {
                     return self.run_detached(exchange, CallGuard::Flight(flight)).await;
                 }
                 FlightRole::Wait(call) => {
-                    match timeout_at(exchange.until, wait_for_outcome(call)).await {
+                    match timeout_at(exchange.deadline, wait_for_outcome(call)).await {
                         Ok(FlightOutcome::Cached | FlightOutcome::Failed) => {}
                         Ok(FlightOutcome::Uncacheable) | Err(_) => break,
                     }
@@ -344,7 +344,7 @@ impl Proxy {
         }
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
-        let remaining = exchange.until.saturating_duration_since(Instant::now());
+        let remaining = exchange.deadline.saturating_duration_since(Instant::now());
         let relayed = client.relay(&exchange.request, exchange.plan.repeatable, remaining);
         let to_response =
             |error| errors::from_status(exchange.protocol, &errors::cluster_unreachable(&error));

@@ -90,22 +90,22 @@ pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
 pub fn redact_for_log(path: &str) -> String {
     const TOKENS: [&str; 5] = ["hvs.", "hvb.", "hvr.", "s.", "b."];
     let is_token = |segment: &&str| {
-        let token_like = TOKENS.iter().any(|prefix| segment.starts_with(prefix));
-        token_like && segment.len() > 20
+        let may_hold_token = TOKENS.iter().any(|prefix| segment.starts_with(prefix));
+        may_hold_token && segment.len() > 20
     };
-    let token_like =
+    let may_hold_token =
         path.starts_with("/v1/auth/token/") && !path.starts_with("/v1/auth/token/create");
-    let segments = path
-        .split('/')
-        .take(LOGGED_PATH_BYTES_MAX)
-        .enumerate()
-        .map(|(at, segment)| {
-            // Under `auth/token/`, segments after the operation are tokens.
-            match is_token(&segment) || token_like && at > 4 {
-                true => "…",
-                false => segment,
-            }
-        });
+    let segments =
+        path.split('/')
+            .take(LOGGED_PATH_BYTES_MAX)
+            .enumerate()
+            .map(|(index, segment)| {
+                // Under `auth/token/`, segments after the operation are tokens.
+                match is_token(&segment) || may_hold_token && index > 4 {
+                    true => "…",
+                    false => segment,
+                }
+            });
     let mut redacted = segments.collect::<Vec<_>>().join("/");
     redacted.truncate(redacted.floor_char_boundary(LOGGED_PATH_BYTES_MAX));
     redacted

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tenure_edge::config::defaults::SECOND;
-use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, needed, no, none};
+use tenure_edge::config::keys::{
+    KeyTable, PATH, TEXT, ValueType, default_false, key, no_default, required,
+};
 use tenure_edge::config::{ConfigError, PERMISSION_BITS, Section, as_string};
 
 /// The allowed range of `wrap_ttl`.
@@ -23,47 +25,47 @@ pub const SINK: KeyTable = KeyTable {
         key(
             "config",
             ValueType::Stanza,
-            needed,
+            required,
             "File settings; see below.",
         ),
         key(
             "wrap_ttl",
             WRAP_TTL,
-            none,
+            no_default,
             "Wrap the token with this TTL and write the wrap info instead: `{\"token\": …, \
              \"ttl\": …, \"creation_path\": …}`.",
         ),
         key(
             "dh_type",
             ValueType::Text("`curve25519`"),
-            none,
+            no_default,
             "Encrypt the token to the service's public key, with X25519 and AES-256-GCM: \
              `{\"curve25519_public_key\": …, \"nonce\": …, \"encrypted_payload\": …}`.",
         ),
         key(
             "dh_path",
             PATH,
-            none,
+            no_default,
             "Path to the service's base64-encoded public key, in the form \
              `{\"curve25519_public_key\": \"…\"}`.",
         ),
         key(
             "derive_key",
             ValueType::Flag,
-            no,
+            default_false,
             "Derive the encryption key from the shared secret and both public keys \
              (HKDF-SHA256). Recommended, but older readers do not support it.",
         ),
         key(
             "aad",
             TEXT,
-            none,
+            no_default,
             "Additional authenticated data, which the reader must supply to decrypt the token.",
         ),
         key(
             "aad_env_var",
             ValueType::Text("environment variable name"),
-            none,
+            no_default,
             "Environment variable that contains the additional authenticated data. \
              Overrides `aad`.",
         ),
@@ -80,7 +82,7 @@ pub const FILE: KeyTable = KeyTable {
         key(
             "path",
             PATH,
-            needed,
+            required,
             "Path of the file. Its directory must exist.",
         ),
         key(
@@ -150,7 +152,7 @@ impl SinkConfig {
         section: Section,
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
-        let mut section = section.with(&SINK);
+        let mut section = section.with_table(&SINK);
         if kind != "file" {
             return Err(section.error("type", format!("must be \"file\", not {kind:?}")));
         }
@@ -176,7 +178,7 @@ impl SinkConfig {
 
 impl FileConfig {
     fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&FILE);
+        let mut section = section.with_table(&FILE);
         let path = section.parse("path", |value| as_string(value).map(PathBuf::from))?;
         let Some(path) = path else {
             return Err(section.error("path", "is required"));

@@ -21,13 +21,13 @@ const FILE_LOG: &str = "tenure_agent::sink::file";
 struct Sink {
     config: SinkConfig,
     /// Sequence number of the newest token written. Locked during a write.
-    newest: Mutex<u64>,
+    newest_sequence: Mutex<u64>,
 }
 
 /// The task that writes tokens to all sinks.
 pub(crate) struct SinkServer {
     sinks: Vec<Arc<Sink>>,
-    issued: watch::Receiver<Option<Arc<SinkToken>>>,
+    sink_tokens: watch::Receiver<Option<Arc<SinkToken>>>,
 }
 
 impl SinkServer {
@@ -47,27 +47,30 @@ impl SinkServer {
         }
         let new_sink = |config: &SinkConfig| Sink {
             config: config.clone(),
-            newest: Mutex::default(),
+            newest_sequence: Mutex::default(),
         };
         let sinks = sinks.iter().map(new_sink).map(Arc::new).collect();
-        Ok(Self { sinks, issued })
+        Ok(Self {
+            sinks,
+            sink_tokens: issued,
+        })
     }
 
     /// Writes each new token. If `exit_after_write` is set, returns after the first.
     pub(crate) async fn run(mut self, exit_after_write: bool) {
         tracing::info!("starting sink server");
-        let mut number = 0;
-        while self.issued.changed().await.is_ok() {
-            let Some(issued) = self.issued.borrow_and_update().clone() else {
+        let mut sequence = 0;
+        while self.sink_tokens.changed().await.is_ok() {
+            let Some(issued) = self.sink_tokens.borrow_and_update().clone() else {
                 continue;
             };
-            number += 1;
+            sequence += 1;
             let mut writing = JoinSet::new();
             for sink in &self.sinks {
                 writing.spawn(write_with_retries(
                     Arc::clone(sink),
                     Arc::clone(&issued),
-                    number,
+                    sequence,
                 ));
             }
             tokio::select! {
@@ -77,8 +80,8 @@ impl SinkServer {
                     }
                 }
                 // Abandon the pending writes. The outer loop picks up the new token.
-                changed = self.issued.changed() => match changed {
-                    Ok(()) => self.issued.mark_changed(),
+                changed = self.sink_tokens.changed() => match changed {
+                    Ok(()) => self.sink_tokens.mark_changed(),
                     Err(_) => return,
                 }
             }
@@ -86,14 +89,14 @@ impl SinkServer {
     }
 }
 
-async fn write_with_retries(sink: Arc<Sink>, issued: Arc<SinkToken>, number: u64) {
+async fn write_with_retries(sink: Arc<Sink>, issued: Arc<SinkToken>, sequence: u64) {
     let mut backoff = Backoff::new(
         Duration::from_millis(SINK_RETRY_MS_MIN),
         Duration::from_millis(SINK_RETRY_MS_MAX),
     );
     loop {
         let path = sink.config.file.path.display();
-        match write(&sink, &issued, number).await {
+        match write(&sink, &issued, sequence).await {
             Ok(()) => return tracing::info!(target: FILE_LOG, %path, "token written"),
             Err(problem) => {
                 let wait = backoff.next();
@@ -107,7 +110,7 @@ async fn write_with_retries(sink: Arc<Sink>, issued: Arc<SinkToken>, number: u64
     }
 }
 
-async fn write(sink: &Arc<Sink>, issued: &SinkToken, number: u64) -> Result<(), String> {
+async fn write(sink: &Arc<Sink>, issued: &SinkToken, sequence: u64) -> Result<(), String> {
     let text = match (sink.config.wrap_ttl, &issued.authenticated) {
         (Some(ttl), Some((client, accessor))) => {
             let data = serde_json::json!({"token": issued.text.expose()}).to_string();
@@ -123,11 +126,14 @@ async fn write(sink: &Arc<Sink>, issued: &SinkToken, number: u64) -> Result<(), 
             Some(encryption) => encrypted::encrypt(encryption, &text)?,
             None => text,
         };
-        let mut newest = sink.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if *newest > number {
+        let mut newest_sequence = sink
+            .newest_sequence
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if *newest_sequence > sequence {
             return Ok(());
         }
-        *newest = number;
+        *newest_sequence = sequence;
         file::write(&sink.config.file, text.expose()).map_err(|error| error.to_string())
     });
     written

@@ -55,8 +55,8 @@ pub(super) async fn supervise(
         let mut child = start(&exec, current)?;
         tracing::info!(target: LOG, "started the child process: pid={}", child.id().unwrap_or_default());
         let exited = tokio::select! {
-            exited = watch(&mut child, &mut signals, &stop) => Some(exited),
-            () = changed(&mut variables, exec.restarts) => None,
+            exited = forward_signals_until_exit(&mut child, &mut signals, &stop) => Some(exited),
+            () = wait_for_restart(&mut variables, exec.restart_on_change) => None,
         };
         match exited {
             Some(exited) => return exited,
@@ -80,14 +80,14 @@ fn start(exec: &Exec, variables: Variables) -> Result<Child, String> {
         .map_err(|error| format!("{program}: {error}"))
 }
 
-async fn changed(variables: &mut watch::Receiver<Option<Variables>>, restarts: bool) {
+async fn wait_for_restart(variables: &mut watch::Receiver<Option<Variables>>, restarts: bool) {
     if !restarts || variables.changed().await.is_err() {
         std::future::pending().await
     }
 }
 
 /// Forwards signals until the child exits.
-async fn watch(
+async fn forward_signals_until_exit(
     child: &mut Child,
     signals: &mut ForwardedSignals,
     stop: &CancellationToken,
@@ -119,11 +119,11 @@ async fn terminate(child: &mut Child, signal: Option<Signal>) -> Result<i32, Str
     if let Some(signal) = signal {
         signal_group(group, signal);
     }
-    let time = Duration::from_millis(EXEC_STOP_MS_MAX);
-    let status = match tokio::time::timeout(time, child.wait()).await {
+    let timeout = Duration::from_millis(EXEC_STOP_MS_MAX);
+    let status = match tokio::time::timeout(timeout, child.wait()).await {
         Ok(status) => status,
         Err(_) => {
-            tracing::warn!(target: LOG, "the child process did not exit within {} s; killing it", time.as_secs());
+            tracing::warn!(target: LOG, "the child process did not exit within {} s; killing it", timeout.as_secs());
             signal_group(group, Signal::KILL);
             child.wait().await
         }

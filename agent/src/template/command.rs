@@ -47,8 +47,8 @@ impl Command {
     /// Returns the program's name for logs. Arguments are omitted because they may be secrets.
     pub fn name(&self) -> &str {
         let is_shell = self.words.first().is_some_and(|first| first == "sh");
-        let at = if is_shell { 2 } else { 0 };
-        let command = self.words.get(at).map_or("", String::as_str);
+        let program_index = if is_shell { 2 } else { 0 };
+        let command = self.words.get(program_index).map_or("", String::as_str);
         let first = command.split_whitespace().next();
         // A leading `KEY=value` may hold a secret, too.
         first.filter(|word| !word.contains('=')).unwrap_or("sh")

@@ -33,7 +33,7 @@ pub struct TemplateBody {
     /// `source` or `contents`.
     pub text: TemplateSource,
     /// Parsing and evaluation options.
-    pub rules: TemplateOptions,
+    pub options: TemplateOptions,
     /// `error_fatal`: whether its errors may stop the agent.
     pub fatal: bool,
 }
@@ -83,7 +83,7 @@ pub struct Exec {
     /// `command`: program and arguments.
     pub command: Vec<String>,
     /// `restart_on_secret_changes`.
-    pub restarts: bool,
+    pub restart_on_change: bool,
     /// `restart_stop_signal`.
     pub stop_signal: Signal,
 }
@@ -94,20 +94,20 @@ pub struct Settings {
     /// `exit_on_retry_failure`.
     pub exit_on_failure: bool,
     /// `static_secret_render_interval`.
-    pub interval: Duration,
+    pub render_interval: Duration,
     /// `max_connections_per_host`.
-    pub connections: usize,
+    pub max_connections: usize,
     /// `lease_renewal_threshold`.
-    pub threshold: f64,
+    pub renewal_threshold: f64,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
             exit_on_failure: false,
-            interval: Duration::from_millis(TEMPLATE_INTERVAL_MS),
-            connections: TEMPLATE_CONNECTIONS,
-            threshold: 0.9,
+            render_interval: Duration::from_millis(TEMPLATE_INTERVAL_MS),
+            max_connections: TEMPLATE_CONNECTIONS,
+            renewal_threshold: 0.9,
         }
     }
 }
@@ -128,18 +128,18 @@ impl TemplateConfig {
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
         for section in top.blocks("template")? {
-            self.files.push(file_template(section, warnings)?);
+            self.files.push(parse_file_template(section, warnings)?);
         }
         for section in top.blocks("template_config")? {
-            self.settings = settings(section, warnings)?;
+            self.settings = parse_settings(section, warnings)?;
         }
-        for (name, section) in top.named("env_template")? {
+        for (name, section) in top.named_stanzas("env_template")? {
             if name.is_empty() || name.contains(['=', '\0']) {
                 let problem = "requires a valid variable name: env_template \"NAME\" { … }";
                 return Err(section.error("env_template", problem));
             }
-            let mut section = section.with(&keys::VARIABLE);
-            let body = body(&mut section)?;
+            let mut section = section.with_table(&keys::ENV_TEMPLATE);
+            let body = parse_body(&mut section)?;
             section.finish(warnings)?;
             self.variables.push((name, body));
         }
@@ -147,7 +147,7 @@ impl TemplateConfig {
             if self.exec.is_some() {
                 return Err(section.error("exec", "is already defined in another file"));
             }
-            self.exec = Some(exec(section, warnings)?);
+            self.exec = Some(parse_exec(section, warnings)?);
         }
         Ok(())
     }
@@ -185,7 +185,7 @@ fn string_list(value: &Value) -> Result<Vec<String>, String> {
     }
 }
 
-fn body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
+fn parse_body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
     let file = value(section.parse("source", path)?);
     let inline = value(section.parse("contents", as_string)?);
     let text = match (file, inline) {
@@ -204,17 +204,21 @@ fn body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
         sandbox: value(section.parse("sandbox_path", path)?),
     };
     let fatal = flag(section, "error_fatal", true)?;
-    Ok(TemplateBody { text, rules, fatal })
+    Ok(TemplateBody {
+        text,
+        options: rules,
+        fatal,
+    })
 }
 
-fn file_template(
+fn parse_file_template(
     section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<FileTemplate, ConfigError> {
-    let mut section = section.with(&keys::TEMPLATE);
-    let mut body = body(&mut section)?;
+    let mut section = section.with_table(&keys::TEMPLATE);
+    let mut body = parse_body(&mut section)?;
     let denied = value(section.parse("function_blacklist", string_list)?);
-    body.rules.denied.extend(denied.unwrap_or_default());
+    body.options.denied.extend(denied.unwrap_or_default());
     let destination = value(section.parse("destination", path)?);
     let user = value(section.parse("user", as_user)?);
     let group = value(section.parse("group", as_group)?);
@@ -226,32 +230,33 @@ fn file_template(
         group: group.or(value(section.parse("gid", as_group)?)),
         backup: section.flag("backup")?,
     };
-    let short = value(section.parse("command", words)?);
-    let time = section.duration("command_timeout")?;
-    let short = short.map(|words| Command::new(words, timeout_or_default(time)));
-    let long = match section.block("exec")? {
+    let shorthand_command = value(section.parse("command", parse_command)?);
+    let timeout = section.duration("command_timeout")?;
+    let shorthand_command =
+        shorthand_command.map(|words| Command::new(words, timeout_or_default(timeout)));
+    let exec_command = match section.block("exec")? {
         Some(exec) => {
-            let mut exec = exec.with(&keys::COMMANDS);
-            let words = value(exec.parse("command", words)?);
-            let time = timeout_or_default(exec.duration("timeout")?);
+            let mut exec = exec.with_table(&keys::TEMPLATE_EXEC);
+            let words = value(exec.parse("command", parse_command)?);
+            let timeout = timeout_or_default(exec.duration("timeout")?);
             let words = words.ok_or_else(|| exec.error("command", "is required"))?;
             exec.finish(warnings)?;
-            Some(Command::new(words, time))
+            Some(Command::new(words, timeout))
         }
         None => None,
     };
-    if short.is_some() && long.is_some() {
+    if shorthand_command.is_some() && exec_command.is_some() {
         return Err(section.error("command", "cannot be combined with exec"));
     }
     let wait = match section.block("wait")? {
-        Some(wait) => Some(wait_range(wait, warnings)?),
+        Some(wait) => Some(parse_wait_range(wait, warnings)?),
         None => None,
     };
     section.finish(warnings)?;
     Ok(FileTemplate {
         body,
         file,
-        command: short.or(long),
+        command: shorthand_command.or(exec_command),
         wait,
     })
 }
@@ -262,7 +267,7 @@ fn timeout_or_default(configured: Option<Configured<Duration>>) -> Duration {
 
 /// Parses a command. A string, or a list of one string, runs in a shell. A list that only names a
 /// program runs directly, because the image may have no shell.
-fn words(value: &Value) -> Result<Vec<String>, String> {
+fn parse_command(value: &Value) -> Result<Vec<String>, String> {
     let words = match &value.kind {
         NodeKind::List(..) => string_list(value)?,
         _ => vec![as_string(value)?],
@@ -277,11 +282,11 @@ fn words(value: &Value) -> Result<Vec<String>, String> {
     }
 }
 
-fn wait_range(
+fn parse_wait_range(
     section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<(Duration, Duration), ConfigError> {
-    let mut section = section.with(&keys::WAIT);
+    let mut section = section.with_table(&keys::WAIT);
     let min = value(section.duration("min")?);
     let max = value(section.duration("max")?);
     let min = min.ok_or_else(|| section.error("min", "is required"))?;
@@ -293,8 +298,8 @@ fn wait_range(
     Ok((min, max))
 }
 
-fn settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, ConfigError> {
-    let mut section = section.with(&keys::SETTINGS);
+fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, ConfigError> {
+    let mut section = section.with_table(&keys::SETTINGS);
     let default_value = Settings::default();
     let fraction = |value: &Value| match as_string(value)?.parse() {
         Ok(fraction) if 0.0 < fraction && fraction < 1.0 => Ok(fraction),
@@ -304,18 +309,18 @@ fn settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, Co
     let connections = connections.and_then(|number| usize::try_from(number).ok());
     let settings = Settings {
         exit_on_failure: section.flag("exit_on_retry_failure")?,
-        interval: value(section.duration("static_secret_render_interval")?)
-            .unwrap_or(default_value.interval),
-        connections: connections.unwrap_or(default_value.connections),
-        threshold: value(section.parse("lease_renewal_threshold", fraction)?)
-            .unwrap_or(default_value.threshold),
+        render_interval: value(section.duration("static_secret_render_interval")?)
+            .unwrap_or(default_value.render_interval),
+        max_connections: connections.unwrap_or(default_value.max_connections),
+        renewal_threshold: value(section.parse("lease_renewal_threshold", fraction)?)
+            .unwrap_or(default_value.renewal_threshold),
     };
     section.finish(warnings)?;
     Ok(settings)
 }
 
-fn exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigError> {
-    let mut section = section.with(&keys::EXEC);
+fn parse_exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigError> {
+    let mut section = section.with_table(&keys::EXEC);
     // This must be a list. An intermediate shell would receive the program's signals, and its exit
     // would be mistaken for the program's.
     let command = value(section.parse("command", string_list)?).unwrap_or_default();
@@ -345,7 +350,7 @@ fn exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigErro
     section.finish(warnings)?;
     Ok(Exec {
         command,
-        restarts: value(restarts).unwrap_or(true),
+        restart_on_change: value(restarts).unwrap_or(true),
         stop_signal: value(signal).unwrap_or(Signal::TERM),
     })
 }

@@ -43,7 +43,7 @@ pub(super) enum Validity {
     /// The value is valid for the TTL of its lease or token.
     Leased(Duration),
     /// The value is valid until the server rotates it, after this duration.
-    Until(Duration),
+    UntilRotation(Duration),
     /// A local file, which is polled.
     File,
 }
@@ -81,17 +81,17 @@ impl<U: Upstream> Fetcher<U> {
     /// Executes a query.
     pub async fn fetch(&self, query: &Query) -> Result<Fetched, String> {
         match query {
-            Query::File(path) => file(path).await,
+            Query::File(path) => read_file(path).await,
             Query::Read(path) => {
-                let path = self.versioned(path, "data").await;
-                secret(&self.send(Method::GET, &path, None).await?)
+                let path = self.kv2_path(path, "data").await;
+                secret_from_response(&self.send(Method::GET, &path, None).await?)
             }
             Query::Write(path, data) => {
                 let data = serde_json::to_vec(data).map_err(|error| error.to_string())?;
-                secret(&self.send(Method::PUT, path, Some(data)).await?)
+                secret_from_response(&self.send(Method::PUT, path, Some(data)).await?)
             }
             Query::List(path) => {
-                let path = self.versioned(path, "metadata").await;
+                let path = self.kv2_path(path, "metadata").await;
                 let sign = if path.contains('?') { '&' } else { '?' };
                 let path = format!("{path}{sign}list=true");
                 let response = self.send(Method::GET, &path, None).await?;
@@ -132,30 +132,30 @@ impl<U: Upstream> Fetcher<U> {
     }
 
     /// Inserts `data` or `metadata` into a kv version 2 path if the template omitted it.
-    async fn versioned(&self, path: &str, part: &str) -> String {
-        if path.split('/').nth(1) == Some(part) {
+    async fn kv2_path(&self, path: &str, segment: &str) -> String {
+        if path.split('/').nth(1) == Some(segment) {
             return path.to_owned();
         }
         let Some((mount, true)) = self.find_mount(path).await else {
             return path.to_owned();
         };
         match format!("{path}/").strip_prefix(&mount) {
-            Some(rest) if !rest.starts_with(&format!("{part}/")) => {
+            Some(rest) if !rest.starts_with(&format!("{segment}/")) => {
                 let rest = rest.trim_end_matches('/');
-                format!("{mount}{part}/{rest}")
+                format!("{mount}{segment}/{rest}")
             }
             _ => path.to_owned(),
         }
     }
 
     async fn find_mount(&self, path: &str) -> Option<(String, bool)> {
-        let known = |mounts: &BTreeMap<String, bool>| {
+        let find_cached = |mounts: &BTreeMap<String, bool>| {
             let path = format!("{path}/");
             let mut mounts = mounts.iter();
             let found = mounts.find(|(mount, _)| path.starts_with(mount.as_str()));
             found.map(|(mount, versioned)| (mount.clone(), *versioned))
         };
-        let found = known(&self.mounts.lock().unwrap_or_else(PoisonError::into_inner));
+        let found = find_cached(&self.mounts.lock().unwrap_or_else(PoisonError::into_inner));
         if found.is_some() {
             return found;
         }
@@ -172,7 +172,7 @@ impl<U: Upstream> Fetcher<U> {
     }
 }
 
-async fn file(path: &Path) -> Result<Fetched, String> {
+async fn read_file(path: &Path) -> Result<Fetched, String> {
     let max_bytes = u64::try_from(TEMPLATE_BYTES_MAX).unwrap_or(u64::MAX);
     let read = async {
         let mut text = Vec::new();
@@ -191,12 +191,12 @@ async fn file(path: &Path) -> Result<Fetched, String> {
 }
 
 /// Converts a response to the value that templates see.
-fn secret(response: &Json) -> Result<Fetched, String> {
+fn secret_from_response(response: &Json) -> Result<Fetched, String> {
     let field = |name: &str| response.get(name).unwrap_or(&Json::Null);
     let as_integer = |value: &Json| value.as_u64().unwrap_or_default();
     let seconds = as_integer(field("lease_duration"));
     let data = field("data");
-    let parts = |from: &Json, names: &[(&str, &str)]| match from {
+    let map_fields = |from: &Json, names: &[(&str, &str)]| match from {
         Json::Object(_) => Value::Map(Arc::new(
             names
                 .iter()
@@ -232,18 +232,18 @@ fn secret(response: &Json) -> Result<Fetched, String> {
                     .collect(),
             ),
         ),
-        ("Auth", parts(field("auth"), AUTH)),
-        ("WrapInfo", parts(field("wrap_info"), WRAPPED)),
+        ("Auth", map_fields(field("auth"), AUTH_FIELDS)),
+        ("WrapInfo", map_fields(field("wrap_info"), WRAP_INFO_FIELDS)),
     ];
     let token_ttl = as_integer(field("auth").get("lease_duration").unwrap_or(&Json::Null));
-    let rotated = data
+    let rotation_ttl = data
         .get("rotation_period")
         .and(data.get("ttl"))
         .and_then(Json::as_u64);
-    let validity = match (field("lease_id").as_str(), rotated) {
+    let validity = match (field("lease_id").as_str(), rotation_ttl) {
         (Some(id), _) if !id.is_empty() => Validity::Leased(Duration::from_secs(seconds)),
         _ if token_ttl > 0 => Validity::Leased(Duration::from_secs(token_ttl)),
-        (_, Some(ttl)) => Validity::Until(Duration::from_secs(ttl)),
+        (_, Some(ttl)) => Validity::UntilRotation(Duration::from_secs(ttl)),
         _ => Validity::Unknown,
     };
     let entries = entries.map(|(name, value)| (Arc::from(name), value));
@@ -253,7 +253,7 @@ fn secret(response: &Json) -> Result<Fetched, String> {
     })
 }
 
-const AUTH: &[(&str, &str)] = &[
+const AUTH_FIELDS: &[(&str, &str)] = &[
     ("ClientToken", "client_token"),
     ("Accessor", "accessor"),
     ("Policies", "policies"),
@@ -262,7 +262,7 @@ const AUTH: &[(&str, &str)] = &[
     ("Renewable", "renewable"),
 ];
 
-const WRAPPED: &[(&str, &str)] = &[
+const WRAP_INFO_FIELDS: &[(&str, &str)] = &[
     ("Token", "token"),
     ("TTL", "ttl"),
     ("CreationTime", "creation_time"),

@@ -18,34 +18,34 @@ const DEFAULT_MODE: u32 = 0o644;
 ///
 /// # Errors
 /// A file operation failed. The file is unchanged.
-pub(super) fn write(to: &Destination, text: &[u8]) -> io::Result<bool> {
-    let before = match fs::metadata(&to.path) {
-        Ok(before) => Some(before),
+pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> {
+    let existing = match fs::metadata(&destination.path) {
+        Ok(existing) => Some(existing),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    let is_same = before.is_some() && fs::read(&to.path)? == text;
+    let is_same = existing.is_some() && fs::read(&destination.path)? == text;
     if is_same
-        && before
+        && existing
             .as_ref()
-            .is_some_and(|file| has_configured_metadata(file, to))
+            .is_some_and(|file| has_configured_metadata(file, destination))
     {
         return Ok(false);
     }
-    if to.create_dirs
-        && before.is_none()
-        && let Some(dir) = to.path.parent()
+    if destination.create_dirs
+        && existing.is_none()
+        && let Some(dir) = destination.path.parent()
     {
         fs::create_dir_all(dir)?;
     }
-    let mode = to
+    let mode = destination
         .mode
-        .or(before.as_ref().map(permission_bits))
+        .or(existing.as_ref().map(permission_bits))
         .unwrap_or(DEFAULT_MODE);
-    atomic_file::replace(&to.path, text, mode, |new| {
-        set_owner(new, to, before.as_ref())?;
-        match to.backup && before.is_some() && !is_same {
-            true => back_up(&to.path),
+    atomic_file::replace(&destination.path, text, mode, |new| {
+        set_owner(new, destination, existing.as_ref())?;
+        match destination.backup && existing.is_some() && !is_same {
+            true => back_up(&destination.path),
             false => Ok(()),
         }
     })?;
@@ -57,11 +57,11 @@ fn permission_bits(file: &Metadata) -> u32 {
 }
 
 /// Returns whether a file has the configured mode and owner.
-fn has_configured_metadata(file: &Metadata, to: &Destination) -> bool {
+fn has_configured_metadata(file: &Metadata, destination: &Destination) -> bool {
     let pairs = [
-        (to.mode, permission_bits(file)),
-        (to.user, file.uid()),
-        (to.group, file.gid()),
+        (destination.mode, permission_bits(file)),
+        (destination.user, file.uid()),
+        (destination.group, file.gid()),
     ];
     pairs
         .iter()
@@ -69,11 +69,15 @@ fn has_configured_metadata(file: &Metadata, to: &Destination) -> bool {
 }
 
 /// Sets the file's owner. Keeping the previous owner is best effort, because it requires root.
-fn set_owner(file: &File, to: &Destination, before: Option<&Metadata>) -> io::Result<()> {
-    if let Some(before) = before {
-        let _ = fchown(file, Some(before.uid()), Some(before.gid()));
+fn set_owner(
+    file: &File,
+    destination: &Destination,
+    existing: Option<&Metadata>,
+) -> io::Result<()> {
+    if let Some(existing) = existing {
+        let _ = fchown(file, Some(existing.uid()), Some(existing.gid()));
     }
-    match (to.user, to.group) {
+    match (destination.user, destination.group) {
         (None, None) => Ok(()),
         (user, group) => fchown(file, user, group),
     }
@@ -114,34 +118,34 @@ mod tests {
     #[test]
     fn a_file_is_written_when_its_text_changes() {
         let dir = tempfile::tempdir().unwrap();
-        let mut to = destination(dir.path().join("a/b/file"));
+        let mut target = destination(dir.path().join("a/b/file"));
         let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o7777;
-        assert!(write(&to, b"one").unwrap());
-        assert_eq!(mode(&to.path), 0o644);
-        assert!(!write(&to, b"one").unwrap());
+        assert!(write(&target, b"one").unwrap());
+        assert_eq!(mode(&target.path), 0o644);
+        assert!(!write(&target, b"one").unwrap());
 
         // An existing mode is preserved unless the template sets one.
-        fs::set_permissions(&to.path, Permissions::from_mode(0o600)).unwrap();
-        assert!(write(&to, b"two").unwrap());
-        assert_eq!(mode(&to.path), 0o600);
-        to.mode = Some(0o440);
-        assert!(write(&to, b"three").unwrap());
-        assert_eq!(mode(&to.path), 0o440);
+        fs::set_permissions(&target.path, Permissions::from_mode(0o600)).unwrap();
+        assert!(write(&target, b"two").unwrap());
+        assert_eq!(mode(&target.path), 0o600);
+        target.mode = Some(0o440);
+        assert!(write(&target, b"three").unwrap());
+        assert_eq!(mode(&target.path), 0o440);
         // A new mode is applied even if the content is unchanged.
-        to.mode = Some(0o400);
-        assert!(!write(&to, b"three").unwrap());
-        assert_eq!(mode(&to.path), 0o400);
-        assert_eq!(fs::read(with_suffix(&to.path, ".bak")).unwrap(), b"two");
-        assert_eq!(fs::read(&to.path).unwrap(), b"three");
+        target.mode = Some(0o400);
+        assert!(!write(&target, b"three").unwrap());
+        assert_eq!(mode(&target.path), 0o400);
+        assert_eq!(fs::read(with_suffix(&target.path, ".bak")).unwrap(), b"two");
+        assert_eq!(fs::read(&target.path).unwrap(), b"three");
         assert_eq!(fs::read_dir(dir.path().join("a/b")).unwrap().count(), 2);
     }
 
     #[test]
     fn failed_write_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
-        let to = destination(dir.path().join("taken"));
-        fs::create_dir(&to.path).unwrap();
-        assert!(write(&to, b"text").is_err());
+        let target = destination(dir.path().join("taken"));
+        fs::create_dir(&target.path).unwrap();
+        assert!(write(&target, b"text").is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

@@ -30,33 +30,33 @@ pub(super) struct Job {
     pub fatal: bool,
     pub queries: BTreeSet<Query>,
     /// The time of the next rendering, or `None` if no change or retry is pending.
-    pub due: Option<Instant>,
+    pub next_render_at: Option<Instant>,
     /// The time of the first change since the last rendering. The `wait` maximum is measured from
     /// it.
-    pub changed: Option<Instant>,
+    pub first_change_at: Option<Instant>,
     /// Whether the template has been rendered at least once.
-    pub done: bool,
+    pub has_rendered: bool,
     /// Backoff after failed renderings.
     pub backoff: Backoff,
 }
 
 /// Reads and parses all templates of a configuration.
-pub(super) fn jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
+pub(super) fn build_jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
     let files = config.files.iter().map(|template| {
         let target = Target::File(template.file.clone());
-        let mut job = job(&template.body, target, &template.file.path)?;
+        let mut job = build_job(&template.body, target, &template.file.path)?;
         job.command = template.command.clone();
         job.wait = template.wait;
         Ok(job)
     });
     let variables = config.variables.iter().map(|(name, body)| {
         let target = Target::Variable(name.clone());
-        job(body, target, Path::new(name))
+        build_job(body, target, Path::new(name))
     });
     files.chain(variables).collect()
 }
 
-fn job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, String> {
+fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, String> {
     let (name, text) = match &body.text {
         TemplateSource::Inline(text) => ("(dynamic)".to_owned(), text.clone()),
         TemplateSource::File(path) => {
@@ -66,20 +66,20 @@ fn job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, String> {
             (name, text)
         }
     };
-    let program = Program::parse(&name, &text, &body.rules);
+    let program = Program::parse(&name, &text, &body.options);
     let program = program.map_err(|problem| format!("{problem} (for {})", to.display()))?;
     Ok(Job {
         name: format!("{name:?} => {:?}", to.display().to_string()),
         program: Arc::new(program),
-        sandbox: body.rules.sandbox.clone(),
+        sandbox: body.options.sandbox.clone(),
         target,
         command: None,
         wait: None,
         fatal: body.fatal,
         queries: BTreeSet::new(),
-        due: Some(Instant::now()),
-        changed: None,
-        done: false,
+        next_render_at: Some(Instant::now()),
+        first_change_at: None,
+        has_rendered: false,
         backoff: backoff(),
     })
 }
@@ -91,9 +91,9 @@ impl Job {
 
     /// Schedules a rendering, immediately or after the `wait` debounce.
     pub fn schedule(&mut self, now: Instant) {
-        let first = *self.changed.get_or_insert(now);
-        self.due = Some(match self.wait {
-            Some((min, max)) if self.done => (now + min).min(first + max),
+        let first = *self.first_change_at.get_or_insert(now);
+        self.next_render_at = Some(match self.wait {
+            Some((min, max)) if self.has_rendered => (now + min).min(first + max),
             _ => now,
         });
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected};
 use tenure_edge::config::keys::{
-    ConfigKey, KeyTable, PATH, TEXT, ValueType, key, needed, no, none,
+    ConfigKey, KeyTable, PATH, TEXT, ValueType, default_false, key, no_default, required,
 };
 
 use crate::limits::{
@@ -12,7 +12,14 @@ use crate::limits::{
 };
 
 /// The tables of all these stanzas.
-pub const TABLES: &[&KeyTable] = &[&TEMPLATE, &COMMANDS, &WAIT, &SETTINGS, &VARIABLE, &EXEC];
+pub const TABLES: &[&KeyTable] = &[
+    &TEMPLATE,
+    &TEMPLATE_EXEC,
+    &WAIT,
+    &SETTINGS,
+    &ENV_TEMPLATE,
+    &EXEC,
+];
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -23,10 +30,10 @@ const NAMES: ValueType = ValueType::Text("list of names");
 const SOURCE: ConfigKey = key(
     "source",
     PATH,
-    none,
+    no_default,
     "Path to the template file. Set either this or `contents`.",
 );
-const CONTENTS: ConfigKey = key("contents", TEXT, none, "Inline template text.");
+const CONTENTS: ConfigKey = key("contents", TEXT, no_default, "Inline template text.");
 const LEFT: ConfigKey = key(
     "left_delimiter",
     TEXT,
@@ -42,7 +49,7 @@ const RIGHT: ConfigKey = key(
 const STRICT: ConfigKey = key(
     "error_on_missing_key",
     ValueType::Flag,
-    no,
+    default_false,
     "Treat a missing key as an error instead of rendering `<no value>`.",
 );
 const FATAL: ConfigKey = key(
@@ -54,13 +61,13 @@ const FATAL: ConfigKey = key(
 const DENIED: ConfigKey = key(
     "function_denylist",
     NAMES,
-    none,
+    no_default,
     "Functions that the template may not call.",
 );
 const SANDBOX: ConfigKey = key(
     "sandbox_path",
     PATH,
-    none,
+    no_default,
     "Restrict the `file` function to this directory.",
 );
 
@@ -71,7 +78,7 @@ pub const TEMPLATE: KeyTable = KeyTable {
     keys: &[
         SOURCE,
         CONTENTS,
-        key("destination", PATH, needed, "Path of the output file."),
+        key("destination", PATH, required, "Path of the output file."),
         key(
             "create_dest_dirs",
             ValueType::Flag,
@@ -96,12 +103,12 @@ pub const TEMPLATE: KeyTable = KeyTable {
             || "the existing group".into(),
             "Group of the file, as a name or ID.",
         ),
-        key("uid", TEXT, none, "Alias for `user`."),
-        key("gid", TEXT, none, "Alias for `group`."),
+        key("uid", TEXT, no_default, "Alias for `user`."),
+        key("gid", TEXT, no_default, "Alias for `group`."),
         key(
             "backup",
             ValueType::Flag,
-            no,
+            default_false,
             "Keep the previous file, with the suffix `.bak`.",
         ),
         LEFT,
@@ -112,52 +119,57 @@ pub const TEMPLATE: KeyTable = KeyTable {
         key(
             "function_blacklist",
             NAMES,
-            none,
+            no_default,
             "Alias for `function_denylist`.",
         ),
         SANDBOX,
         key(
             "command",
             COMMAND,
-            none,
+            no_default,
             "Command to run after the file changes. If several templates have the same \
              command, it runs once.",
         ),
         key(
             "command_timeout",
-            TIME,
-            command_time,
+            DURATION_TYPE,
+            default_command_timeout,
             "Timeout of the command.",
         ),
         key(
             "exec",
             ValueType::Stanza,
-            none,
+            no_default,
             "Alternative to `command` and `command_timeout`.",
         ),
         key(
             "wait",
             ValueType::Stanza,
-            none,
+            no_default,
             "Delay rendering, to combine several changes into one write.",
         ),
     ],
     unsupported: &[],
 };
 
-const TIME: ValueType = ValueType::Duration(SECOND, DAY);
+const DURATION_TYPE: ValueType = ValueType::Duration(SECOND, DAY);
 
-fn command_time() -> String {
-    tenure_edge::config::keys::duration(Duration::from_millis(TEMPLATE_COMMAND_MS))
+fn default_command_timeout() -> String {
+    tenure_edge::config::keys::format_duration(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
 /// `template { exec { … } }`.
-pub const COMMANDS: KeyTable = KeyTable {
+pub const TEMPLATE_EXEC: KeyTable = KeyTable {
     stanza: "template: exec",
     about: "Command to run after the file changes.",
     keys: &[
-        key("command", COMMAND, needed, "Program and arguments."),
-        key("timeout", TIME, command_time, "Timeout of the command."),
+        key("command", COMMAND, required, "Program and arguments."),
+        key(
+            "timeout",
+            DURATION_TYPE,
+            default_command_timeout,
+            "Timeout of the command.",
+        ),
     ],
     unsupported: &[
         (
@@ -177,7 +189,7 @@ pub const WAIT: KeyTable = KeyTable {
         key(
             "min",
             ValueType::Duration(Duration::ZERO, DAY),
-            needed,
+            required,
             "Time to wait after the latest change.",
         ),
         key(
@@ -198,14 +210,18 @@ pub const SETTINGS: KeyTable = KeyTable {
         key(
             "exit_on_retry_failure",
             ValueType::Flag,
-            no,
+            default_false,
             "Exit when a secret cannot be read after 12 attempts, or a template cannot be \
              rendered. Otherwise the agent keeps retrying.",
         ),
         key(
             "static_secret_render_interval",
-            TIME,
-            || tenure_edge::config::keys::duration(Duration::from_millis(TEMPLATE_INTERVAL_MS)),
+            DURATION_TYPE,
+            || {
+                tenure_edge::config::keys::format_duration(Duration::from_millis(
+                    TEMPLATE_INTERVAL_MS,
+                ))
+            },
             "Interval for re-reading secrets that have no lease.",
         ),
         key(
@@ -226,7 +242,7 @@ pub const SETTINGS: KeyTable = KeyTable {
 };
 
 /// `env_template "NAME"`.
-pub const VARIABLE: KeyTable = KeyTable {
+pub const ENV_TEMPLATE: KeyTable = KeyTable {
     stanza: "env_template \"NAME\"",
     about: "Renders secrets to an environment variable of the `exec` child process.",
     keys: &[
@@ -244,7 +260,7 @@ pub const EXEC: KeyTable = KeyTable {
         key(
             "command",
             ValueType::Text("list of a program and its arguments"),
-            needed,
+            required,
             "Program and arguments.",
         ),
         key(

@@ -19,7 +19,7 @@ use super::command::Command;
 use super::config::TemplateConfig;
 use super::fetch::Upstream;
 use super::file;
-use super::job::{Job, Target, jobs};
+use super::job::{Job, Target, build_jobs};
 use super::language::RenderPass;
 use super::store::{FetchEvent, Store, backoff};
 use crate::limits::TEMPLATE_FAILURES_MAX;
@@ -50,14 +50,14 @@ pub enum TemplateError {
     Exec(String),
 }
 
-type Running = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+type CommandFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 struct Renderer<U> {
     jobs: Vec<Job>,
     store: Store<U>,
-    configs: watch::Receiver<TemplateConfig>,
-    waiting: VecDeque<Command>,
-    running: Option<(Command, Running)>,
+    config_updates: watch::Receiver<TemplateConfig>,
+    queued_commands: VecDeque<Command>,
+    running_command: Option<(Command, CommandFuture)>,
     variables: Variables,
     variables_sender: watch::Sender<Option<Variables>>,
     failure: Option<String>,
@@ -70,19 +70,19 @@ struct Renderer<U> {
 /// # Errors
 /// A template is invalid, or a fatal error occurred.
 pub async fn run<U: Upstream>(
-    mut configs: watch::Receiver<TemplateConfig>,
+    mut config_updates: watch::Receiver<TemplateConfig>,
     upstream: U,
     sessions: Sessions,
     terminations: broadcast::Receiver<Arc<str>>,
     exit_after_render: bool,
     stop: CancellationToken,
 ) -> Result<RenderExit, TemplateError> {
-    let config = configs.borrow_and_update().clone();
-    let jobs = jobs(&config).map_err(TemplateError::Failed)?;
+    let config = config_updates.borrow_and_update().clone();
+    let jobs = build_jobs(&config).map_err(TemplateError::Failed)?;
     let (variables_sender, variables) = watch::channel(None);
     let stop_child = stop.child_token();
     let exec = config.exec.clone();
-    let runs = exec.is_some();
+    let has_exec = exec.is_some();
     let child = async {
         match exec {
             Some(exec) => supervise(exec, variables, stop_child.clone()).await,
@@ -91,10 +91,10 @@ pub async fn run<U: Upstream>(
     };
     let mut renderer = Renderer {
         jobs,
-        configs,
+        config_updates,
         store: Store::new(upstream, config.settings),
-        waiting: VecDeque::new(),
-        running: None,
+        queued_commands: VecDeque::new(),
+        running_command: None,
         variables: Variables::new(),
         variables_sender,
         failure: None,
@@ -103,8 +103,8 @@ pub async fn run<U: Upstream>(
     tracing::info!(target: LOG, "starting template server");
     let code = tokio::select! {
         code = &mut child => code,
-        rendered = renderer.render(sessions, terminations, exit_after_render && !runs, &stop) => {
-            if !runs {
+        rendered = renderer.render(sessions, terminations, exit_after_render && !has_exec, &stop) => {
+            if !has_exec {
                 return rendered;
             }
             // Stop the child process together with the agent.
@@ -134,39 +134,43 @@ impl<U: Upstream> Renderer<U> {
                 }
             }
         }
-        let mut login = sessions.borrow_and_update().clone();
-        let mut leases = true;
+        let mut current_session = sessions.borrow_and_update().clone();
+        let mut terminations_open = true;
         loop {
             self.render_due().await;
             self.start_command();
             if let Some(failure) = self.failure.take() {
                 return Err(TemplateError::Failed(failure));
             }
-            let all_rendered = self.jobs.iter().all(|job| job.done);
-            if exit_after_render && all_rendered && self.running.is_none() {
+            let all_rendered = self.jobs.iter().all(|job| job.has_rendered);
+            if exit_after_render && all_rendered && self.running_command.is_none() {
                 return Ok(RenderExit::Rendered);
             }
-            let next = self.store.start(Instant::now());
-            let dues = self.jobs.iter().filter_map(|job| job.due).chain(next);
-            let next = dues.min();
+            let next_wakeup = self.store.start_due_fetches(Instant::now());
+            let due_times = self
+                .jobs
+                .iter()
+                .filter_map(|job| job.next_render_at)
+                .chain(next_wakeup);
+            let next_wakeup = due_times.min();
             tokio::select! {
                 () = stop.cancelled() => return Ok(RenderExit::Stopped),
                 event = self.store.next_event() => self.handle_event(event, exit_after_render),
-                result = finished(&mut self.running) => self.finish_command(result, exit_after_render),
-                Ok(()) = self.configs.changed() => self.reload(),
+                result = wait_for_command(&mut self.running_command) => self.finish_command(result, exit_after_render),
+                Ok(()) = self.config_updates.changed() => self.reload(),
                 Ok(()) = sessions.changed() => {
-                    let old = std::mem::replace(&mut login, sessions.borrow().clone());
-                    if let Some(new) = &login && old.is_none_or(|old| !old.has_same_token(new)) {
+                    let old = std::mem::replace(&mut current_session, sessions.borrow().clone());
+                    if let Some(new) = &current_session && old.is_none_or(|old| !old.has_same_token(new)) {
                         self.store.refresh(Instant::now());
                     }
                 }
-                lease = terminations.recv(), if leases => match lease {
+                lease = terminations.recv(), if terminations_open => match lease {
                     Ok(lease) => self.store.lease_terminated(&lease, Instant::now()),
                     // Events were missed, so recheck all leases.
                     Err(RecvError::Lagged(_)) => self.store.refresh(Instant::now()),
-                    Err(RecvError::Closed) => leases = false,
+                    Err(RecvError::Closed) => terminations_open = false,
                 },
-                () = until(next) => {}
+                () = until(next_wakeup) => {}
             }
         }
     }
@@ -174,15 +178,15 @@ impl<U: Upstream> Renderer<U> {
     /// Replaces the file templates with the reloaded ones. Secrets that are still used keep their
     /// leases.
     fn reload(&mut self) {
-        let mut config = self.configs.borrow().clone();
+        let mut config = self.config_updates.borrow().clone();
         config.variables.clear();
-        match jobs(&config) {
+        match build_jobs(&config) {
             Ok(files) => {
                 self.jobs.retain(Job::is_variable);
                 if files.is_empty() {
                     // Unused secrets are normally dropped after a rendering. With no file templates
                     // left, the reload triggers no rendering, so drop them now.
-                    self.update_wanted_queries();
+                    self.update_tracked_queries();
                 }
                 self.jobs.splice(0..0, files);
                 self.store.settings = config.settings;
@@ -225,59 +229,64 @@ impl<U: Upstream> Renderer<U> {
 
     /// Renders the templates that are due, and updates the set of secrets to fetch.
     async fn render_due(&mut self) {
-        let mut any = false;
-        for at in 0..self.jobs.len() {
+        let mut any_rendered = false;
+        for job_index in 0..self.jobs.len() {
             let now = Instant::now();
             let Some(job) = self
                 .jobs
-                .get_mut(at)
-                .filter(|job| job.due.is_some_and(|due| due <= now))
+                .get_mut(job_index)
+                .filter(|job| job.next_render_at.is_some_and(|due| due <= now))
             else {
                 continue;
             };
-            any = true;
-            job.due = None;
-            let pass = RenderPass::new(self.store.known(), wall_clock(), job.sandbox.clone());
+            any_rendered = true;
+            job.next_render_at = None;
+            let pass = RenderPass::new(
+                self.store.fetched_values(),
+                wall_clock(),
+                job.sandbox.clone(),
+            );
             let program = Arc::clone(&job.program);
             let shared_pass = Arc::clone(&pass);
             let text = tokio::task::spawn_blocking(move || program.render(&shared_pass)).await;
             job.queries = pass.queries();
-            if !job.queries.iter().all(|query| self.store.has(query)) {
+            if !job.queries.iter().all(|query| self.store.has_value(query)) {
                 continue;
             }
-            job.changed = None;
+            job.first_change_at = None;
             let written = match text {
-                Ok(Ok(text)) => self.write(at, text).await,
+                Ok(Ok(text)) => self.write_output(job_index, text).await,
                 Ok(Err(problem)) => Err(problem),
                 Err(error) => Err(error.to_string()),
             };
             if let Err(problem) = written {
-                self.fail(at, &problem);
+                self.record_failure(job_index, &problem);
             }
         }
-        if any {
-            self.update_wanted_queries();
+        if any_rendered {
+            self.update_tracked_queries();
         }
     }
 
-    fn update_wanted_queries(&mut self) {
+    fn update_tracked_queries(&mut self) {
         let wanted = self.jobs.iter().flat_map(|job| job.queries.iter().cloned());
-        self.store.want(&wanted.collect(), Instant::now());
+        self.store
+            .set_tracked_queries(&wanted.collect(), Instant::now());
     }
 
-    fn fail(&mut self, at: usize, problem: &str) {
-        let Some(job) = self.jobs.get_mut(at) else {
+    fn record_failure(&mut self, job_index: usize, problem: &str) {
+        let Some(job) = self.jobs.get_mut(job_index) else {
             return;
         };
-        job.due = Some(Instant::now() + job.backoff.next());
+        job.next_render_at = Some(Instant::now() + job.backoff.next());
         tracing::error!(target: LOG, "{}: {problem}", job.name);
         if self.store.settings.exit_on_failure && job.fatal {
             self.failure = Some(format!("{}: {problem}", job.name));
         }
     }
 
-    async fn write(&mut self, at: usize, text: Vec<u8>) -> Result<(), String> {
-        let Some(job) = self.jobs.get_mut(at) else {
+    async fn write_output(&mut self, job_index: usize, text: Vec<u8>) -> Result<(), String> {
+        let Some(job) = self.jobs.get_mut(job_index) else {
             return Ok(());
         };
         match &job.target {
@@ -287,22 +296,25 @@ impl<U: Upstream> Renderer<U> {
                 let written = written.map_err(|error| error.to_string())?;
                 let changed =
                     written.map_err(|error| format!("failed to write the file: {error}"))?;
-                (job.done, job.backoff) = (true, backoff());
+                (job.has_rendered, job.backoff) = (true, backoff());
                 if changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
                     let command = job.command.clone();
-                    let command = command.filter(|one| !self.waiting.contains(one));
-                    self.waiting.extend(command);
+                    let command = command.filter(|one| !self.queued_commands.contains(one));
+                    self.queued_commands.extend(command);
                 }
             }
             Target::Variable(name) => {
                 if text.contains(&0) {
                     return Err("an environment variable cannot contain a NUL byte".to_owned());
                 }
-                (job.done, job.backoff) = (true, backoff());
+                (job.has_rendered, job.backoff) = (true, backoff());
                 let text = OsString::from_vec(text);
                 let before = self.variables.insert(name.clone(), text.clone());
-                let variables_rendered = self.jobs.iter().all(|job| job.done || !job.is_variable());
+                let variables_rendered = self
+                    .jobs
+                    .iter()
+                    .all(|job| job.has_rendered || !job.is_variable());
                 if before != Some(text) && variables_rendered {
                     let variables = self.variables.clone();
                     self.variables_sender.send_replace(Some(variables));
@@ -315,18 +327,18 @@ impl<U: Upstream> Renderer<U> {
     /// Starts the next queued command. Commands run one at a time, after the due templates are
     /// written.
     fn start_command(&mut self) {
-        if self.running.is_none()
-            && let Some(command) = self.waiting.pop_front()
+        if self.running_command.is_none()
+            && let Some(command) = self.queued_commands.pop_front()
         {
             tracing::info!(target: LOG, "executing command: {}", command.name());
             let run = command.clone();
             let run = Box::pin(async move { run.run().await });
-            self.running = Some((command, run));
+            self.running_command = Some((command, run));
         }
     }
 
     fn finish_command(&mut self, result: Result<(), String>, exit_after_render: bool) {
-        let Some((command, _)) = self.running.take() else {
+        let Some((command, _)) = self.running_command.take() else {
             return;
         };
         if let Err(problem) = result {
@@ -340,9 +352,11 @@ impl<U: Upstream> Renderer<U> {
     }
 }
 
-async fn finished(running: &mut Option<(Command, Running)>) -> Result<(), String> {
-    match running {
-        Some((_, running)) => running.await,
+async fn wait_for_command(
+    running_command: &mut Option<(Command, CommandFuture)>,
+) -> Result<(), String> {
+    match running_command {
+        Some((_, running_command)) => running_command.await,
         None => std::future::pending().await,
     }
 }

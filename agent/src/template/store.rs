@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use crate::wait::{Backoff, jitter};
 
-type Fetching = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
+type FetchFuture = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
 
 /// The result of a fetch.
 #[derive(Debug)]
@@ -33,9 +33,9 @@ pub(super) enum FetchEvent {
 
 struct Entry {
     /// The time of the next fetch, or `None` while a fetch is in flight.
-    due: Option<Instant>,
+    next_fetch_at: Option<Instant>,
     /// The time of the last successful fetch.
-    fetched: Option<Instant>,
+    last_fetched_at: Option<Instant>,
     failures: u32,
     backoff: Backoff,
     during_fetch: DuringFetch,
@@ -44,7 +44,7 @@ struct Entry {
 /// Events during a fetch, which may make its result stale.
 #[derive(Default)]
 struct DuringFetch {
-    refreshed: bool,
+    refresh_requested: bool,
     terminated: Vec<Arc<str>>,
 }
 
@@ -52,8 +52,8 @@ pub(super) struct Store<U> {
     fetcher: Fetcher<U>,
     pub settings: Settings,
     entries: BTreeMap<Query, Entry>,
-    known: Arc<FetchedValues>,
-    running: FuturesUnordered<Fetching>,
+    fetched_values: Arc<FetchedValues>,
+    in_flight: FuturesUnordered<FetchFuture>,
 }
 
 impl<U: Upstream> Store<U> {
@@ -62,30 +62,34 @@ impl<U: Upstream> Store<U> {
             fetcher: Fetcher::new(upstream),
             settings,
             entries: BTreeMap::new(),
-            known: Arc::default(),
-            running: FuturesUnordered::new(),
+            fetched_values: Arc::default(),
+            in_flight: FuturesUnordered::new(),
         }
     }
 
-    pub fn known(&self) -> Arc<FetchedValues> {
-        Arc::clone(&self.known)
+    pub fn fetched_values(&self) -> Arc<FetchedValues> {
+        Arc::clone(&self.fetched_values)
     }
 
-    pub fn has(&self, query: &Query) -> bool {
-        self.known.contains_key(query)
+    pub fn has_value(&self, query: &Query) -> bool {
+        self.fetched_values.contains_key(query)
     }
 
     /// Sets the queries to track, and drops all others.
-    pub fn want(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
+    pub fn set_tracked_queries(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
         self.entries.retain(|query, _| wanted.contains(query));
-        if self.known.keys().any(|query| !wanted.contains(query)) {
-            Arc::make_mut(&mut self.known).retain(|query, _| wanted.contains(query));
+        if self
+            .fetched_values
+            .keys()
+            .any(|query| !wanted.contains(query))
+        {
+            Arc::make_mut(&mut self.fetched_values).retain(|query, _| wanted.contains(query));
         }
         for query in wanted {
             if !self.entries.contains_key(query) {
                 let entry = Entry {
-                    due: Some(now),
-                    fetched: None,
+                    next_fetch_at: Some(now),
+                    last_fetched_at: None,
                     failures: 0,
                     backoff: backoff(),
                     during_fetch: DuringFetch::default(),
@@ -100,13 +104,13 @@ impl<U: Upstream> Store<U> {
     pub fn refresh(&mut self, now: Instant) {
         for (query, entry) in &mut self.entries {
             let leased = self
-                .known
+                .fetched_values
                 .get(query)
                 .is_some_and(|value| lease_or_accessor(value).is_some());
-            if entry.due.is_none() {
-                entry.during_fetch.refreshed = true;
+            if entry.next_fetch_at.is_none() {
+                entry.during_fetch.refresh_requested = true;
             } else if leased || entry.failures > 0 {
-                entry.due = Some(now);
+                entry.next_fetch_at = Some(now);
             }
         }
     }
@@ -115,30 +119,32 @@ impl<U: Upstream> Store<U> {
     /// leases that are revoked immediately do not create a database user every few milliseconds.
     pub fn lease_terminated(&mut self, lease: &Arc<str>, now: Instant) {
         for (query, entry) in &mut self.entries {
-            let known = self.known.get(query).and_then(lease_or_accessor);
-            if entry.due.is_none() {
+            let current_lease = self.fetched_values.get(query).and_then(lease_or_accessor);
+            if entry.next_fetch_at.is_none() {
                 entry.during_fetch.terminated.push(Arc::clone(lease));
-            } else if known == Some(lease) {
-                let pause = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
-                let earliest = entry.fetched.and_then(|fetched| fetched.checked_add(pause));
-                entry.due = Some(earliest.map_or(now, |earliest| earliest.max(now)));
+            } else if current_lease == Some(lease) {
+                let min_interval = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
+                let earliest = entry
+                    .last_fetched_at
+                    .and_then(|fetched| fetched.checked_add(min_interval));
+                entry.next_fetch_at = Some(earliest.map_or(now, |earliest| earliest.max(now)));
             }
         }
     }
 
     /// Starts the fetches that are due, and returns the time at which the next fetch is due.
-    pub fn start(&mut self, now: Instant) -> Option<Instant> {
+    pub fn start_due_fetches(&mut self, now: Instant) -> Option<Instant> {
         let mut next: Option<Instant> = None;
         for (query, entry) in &mut self.entries {
-            let Some(due) = entry.due else {
+            let Some(due) = entry.next_fetch_at else {
                 continue;
             };
             if due > now {
                 next = Some(next.map_or(due, |next| next.min(due)));
-            } else if self.running.len() < self.settings.connections {
-                entry.due = None;
+            } else if self.in_flight.len() < self.settings.max_connections {
+                entry.next_fetch_at = None;
                 let (fetcher, query) = (self.fetcher.clone(), query.clone());
-                self.running.push(Box::pin(async move {
+                self.in_flight.push(Box::pin(async move {
                     let fetched = fetcher.fetch(&query).await;
                     (query, fetched)
                 }));
@@ -149,7 +155,7 @@ impl<U: Upstream> Store<U> {
 
     /// Waits for the next fetch to finish. Cancel safe.
     pub async fn next_event(&mut self) -> FetchEvent {
-        let Some((query, fetched)) = self.running.next().await else {
+        let Some((query, fetched)) = self.in_flight.next().await else {
             return std::future::pending().await;
         };
         let Some(entry) = self.entries.get_mut(&query) else {
@@ -160,15 +166,15 @@ impl<U: Upstream> Store<U> {
             Ok(Fetched { value, validity }) => {
                 let now = Instant::now();
                 (entry.failures, entry.backoff) = (0, backoff());
-                entry.fetched = Some(now);
-                let is_in_doubt = lease_or_accessor(&value).is_some_and(|lease| {
-                    during_fetch.refreshed
+                entry.last_fetched_at = Some(now);
+                let may_be_stale = lease_or_accessor(&value).is_some_and(|lease| {
+                    during_fetch.refresh_requested
                         || during_fetch
                             .terminated
                             .iter()
                             .any(|terminated| **terminated == *lease)
                 });
-                entry.due = Some(match is_in_doubt {
+                entry.next_fetch_at = Some(match may_be_stale {
                     true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
                     false => now + refresh_delay(validity, &self.settings),
                 });
@@ -177,7 +183,7 @@ impl<U: Upstream> Store<U> {
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
                 let failures = entry.failures;
-                entry.due = Some(Instant::now() + entry.backoff.next());
+                entry.next_fetch_at = Some(Instant::now() + entry.backoff.next());
                 FetchEvent::Failed(query, failures, problem)
             }
         }
@@ -185,13 +191,13 @@ impl<U: Upstream> Store<U> {
 
     fn store_value(&mut self, query: Query, value: Value) -> FetchEvent {
         if self
-            .known
+            .fetched_values
             .get(&query)
             .is_some_and(|old| is_same(old, &value))
         {
             return FetchEvent::Unchanged;
         }
-        Arc::make_mut(&mut self.known).insert(query.clone(), value);
+        Arc::make_mut(&mut self.fetched_values).insert(query.clone(), value);
         FetchEvent::Changed(query)
     }
 }
@@ -200,10 +206,10 @@ impl<U: Upstream> Store<U> {
 fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
     let with_jitter = |time: Duration| time - jitter(time / 10);
     let wait = match validity {
-        Validity::Unknown => with_jitter(settings.interval),
-        Validity::Leased(time) => with_jitter(time.mul_f64(settings.threshold)),
+        Validity::Unknown => with_jitter(settings.render_interval),
+        Validity::Leased(time) => with_jitter(time.mul_f64(settings.renewal_threshold)),
         // Give the server time to complete the rotation.
-        Validity::Until(time) => time + Duration::from_secs(1),
+        Validity::UntilRotation(time) => time + Duration::from_secs(1),
         Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),
     };
     wait.max(Duration::from_secs(1))
@@ -230,7 +236,10 @@ mod tests {
             let leased = seconds(Validity::Leased(Duration::from_secs(1_000)));
             assert!((810.0..=900.0).contains(&leased), "{leased}");
         }
-        assert_eq!(seconds(Validity::Until(Duration::from_secs(30))), 31.0);
+        assert_eq!(
+            seconds(Validity::UntilRotation(Duration::from_secs(30))),
+            31.0
+        );
         assert_eq!(seconds(Validity::Leased(Duration::ZERO)), 1.0);
     }
 }

@@ -35,7 +35,7 @@ impl FakeUpstream {
         self.responses.lock().unwrap().insert(path, response);
     }
 
-    fn kv(&self, path: &str, value: &str) {
+    fn set_kv(&self, path: &str, value: &str) {
         self.set(path, json!({"data": {"data": {"value": value}}}));
     }
 
@@ -46,7 +46,7 @@ impl FakeUpstream {
         assert!(missed.is_ok(), "{path} was not requested {count} times");
     }
 
-    fn lease(&self, id: &str, seconds: u64) {
+    fn set_leased_secret(&self, id: &str, seconds: u64) {
         let response = json!({"lease_id": id, "lease_duration": seconds, "renewable": true, "data": {"username": id}});
         self.set("database/creds/app", response);
     }
@@ -68,41 +68,46 @@ impl Upstream for FakeUpstream {
 struct Agent {
     dir: tempfile::TempDir,
     fake: FakeUpstream,
-    leases: broadcast::Sender<Arc<str>>,
+    terminations: broadcast::Sender<Arc<str>>,
     stop: CancellationToken,
     task: JoinHandle<Result<RenderExit, TemplateError>>,
 }
 
-const TOP: edge_keys::KeyTable = edge_keys::KeyTable {
+const TOP_LEVEL_KEYS: edge_keys::KeyTable = edge_keys::KeyTable {
     stanza: "",
     about: "",
     keys: &[
         edge_keys::key(
             "template",
             edge_keys::ValueType::Stanza,
-            edge_keys::none,
+            edge_keys::no_default,
             "",
         ),
         edge_keys::key(
             "template_config",
             edge_keys::ValueType::Stanza,
-            edge_keys::none,
+            edge_keys::no_default,
             "",
         ),
         edge_keys::key(
             "env_template",
             edge_keys::ValueType::Stanza,
-            edge_keys::none,
+            edge_keys::no_default,
             "",
         ),
-        edge_keys::key("exec", edge_keys::ValueType::Stanza, edge_keys::none, ""),
+        edge_keys::key(
+            "exec",
+            edge_keys::ValueType::Stanza,
+            edge_keys::no_default,
+            "",
+        ),
     ],
     unsupported: &[],
 };
 
-fn read(text: &str) -> Result<TemplateConfig, ConfigError> {
+fn parse_config(text: &str) -> Result<TemplateConfig, ConfigError> {
     let document = hcl::read(text).unwrap();
-    let mut top = Section::top(Arc::from(Path::new("agent.hcl")), document, &TOP);
+    let mut top = Section::top_level(Arc::from(Path::new("agent.hcl")), document, &TOP_LEVEL_KEYS);
     let (mut config, mut warnings) = (TemplateConfig::default(), Vec::new());
     config.read(&mut top, &mut warnings)?;
     top.finish(&mut warnings)?;
@@ -114,7 +119,7 @@ impl Agent {
     /// Starts the renderer. `@` in `config` stands for the test's directory.
     fn start(fake: &FakeUpstream, exit_after_render: bool, config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let config = read(&config.replace('@', dir.path().to_str().unwrap())).unwrap();
+        let config = parse_config(&config.replace('@', dir.path().to_str().unwrap())).unwrap();
         let client = Client::builder()
             .address("http://127.0.0.1:1")
             .build()
@@ -125,7 +130,7 @@ impl Agent {
             accessor: "accessor".to_owned(),
         };
         let (session, sessions) = watch::channel(Some(Arc::new(session)));
-        let (leases, terminated) = broadcast::channel(10);
+        let (terminations, terminated) = broadcast::channel(10);
         let stop = CancellationToken::new();
         let (upstream, stopped) = (fake.clone(), stop.clone());
         let task = tokio::spawn(async move {
@@ -144,25 +149,25 @@ impl Agent {
         Self {
             dir,
             fake,
-            leases,
+            terminations,
             stop,
             task,
         }
     }
 
-    fn text(&self, file: &str) -> String {
+    fn file_content(&self, file: &str) -> String {
         std::fs::read_to_string(self.dir.path().join(file)).unwrap_or_default()
     }
 
     async fn wait_for_content(&self, file: &str, expected: &str) {
         for _ in 0..60_000 {
-            if self.text(file) == expected {
+            if self.file_content(file) == expected {
                 return;
             }
             assert!(!self.task.is_finished(), "the renderer exited");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("{file} is {:?}, not {expected:?}", self.text(file));
+        panic!("{file} is {:?}, not {expected:?}", self.file_content(file));
     }
 
     async fn shut_down(self) -> Result<RenderExit, TemplateError> {
@@ -174,7 +179,7 @@ impl Agent {
 #[tokio::test]
 async fn files_track_secrets_and_shared_command_runs_once() {
     let fake = FakeUpstream::default();
-    fake.kv("secret/data/a", "one");
+    fake.set_kv("secret/data/a", "one");
     let agent = Agent::start(
         &fake,
         false,
@@ -200,18 +205,18 @@ async fn files_track_secrets_and_shared_command_runs_once() {
     agent.wait_for_content("second", "2 one").await;
     agent.wait_for_content("runs", "x\n").await;
     assert!(!agent.dir.path().join("late").exists());
-    agent.fake.kv("secret/data/late", "there");
+    agent.fake.set_kv("secret/data/late", "there");
     agent.wait_for_content("late", "there").await;
 
-    agent.fake.kv("secret/data/a", "two");
+    agent.fake.set_kv("secret/data/a", "two");
     agent.wait_for_content("first", "two").await;
     agent.wait_for_content("runs", "x\nx\n").await;
     // Deleting a secret leaves the file unchanged.
     agent.fake.responses.lock().unwrap().clear();
     // The second read starts only after the renderer has handled the first one's failure.
     agent.fake.wait_for_misses("secret/data/a", 2).await;
-    assert_eq!(agent.text("first"), "two");
-    assert_eq!(agent.text("runs"), "x\nx\n");
+    assert_eq!(agent.file_content("first"), "two");
+    assert_eq!(agent.file_content("runs"), "x\nx\n");
     assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Stopped);
 }
 
@@ -219,7 +224,7 @@ async fn files_track_secrets_and_shared_command_runs_once() {
 #[tokio::test(start_paused = true)]
 async fn terminated_lease_rerenders_the_file() {
     let fake = FakeUpstream::default();
-    fake.lease("one", 3_600);
+    fake.set_leased_secret("one", 3_600);
     let agent = Agent::start(
         &fake,
         false,
@@ -229,17 +234,17 @@ async fn terminated_lease_rerenders_the_file() {
         }"#,
     );
     agent.wait_for_content("file", "one").await;
-    agent.fake.lease("two", 3_600);
+    agent.fake.set_leased_secret("two", 3_600);
     let before = tokio::time::Instant::now();
-    agent.leases.send("another".into()).unwrap();
-    agent.leases.send("one".into()).unwrap();
+    agent.terminations.send("another".into()).unwrap();
+    agent.terminations.send("one".into()).unwrap();
     agent.wait_for_content("file", "two").await;
     // The refetch is prompt but rate-limited, in case leases are revoked as soon as they are
     // issued.
     let passed = before.elapsed();
     assert!((1..5).contains(&passed.as_secs()), "{passed:?}");
     // Without an event, the secret is read again before its lease expires.
-    agent.fake.lease("three", 3_600);
+    agent.fake.set_leased_secret("three", 3_600);
     agent.wait_for_content("file", "three").await;
     let passed = before.elapsed().as_secs();
     assert!((2_900..3_250).contains(&passed), "{passed}");
@@ -255,17 +260,17 @@ fn template_for(path: &str, more: &str) -> String {
 #[tokio::test(start_paused = true)]
 async fn lease_terminated_during_fetch_is_refetched() {
     let fake = FakeUpstream::default();
-    fake.lease("one", 3_600);
+    fake.set_leased_secret("one", 3_600);
     for (terminated, is_soon) in [("one", true), ("another", false)] {
         let (mut store, now) = (
             Store::new(fake.clone(), Settings::default()),
             tokio::time::Instant::now(),
         );
-        store.want(&[Query::Read("database/creds/app".into())].into(), now);
-        store.start(now);
+        store.set_tracked_queries(&[Query::Read("database/creds/app".into())].into(), now);
+        store.start_due_fetches(now);
         store.lease_terminated(&terminated.into(), now);
         store.next_event().await;
-        let wait = store.start(now).unwrap() - now;
+        let wait = store.start_due_fetches(now).unwrap() - now;
         assert_eq!(wait.as_secs() < 5, is_soon, "{terminated}: {wait:?}");
     }
 }
@@ -273,7 +278,7 @@ async fn lease_terminated_during_fetch_is_refetched() {
 #[tokio::test(start_paused = true)]
 async fn failed_write_is_retried() {
     let fake = FakeUpstream::default();
-    fake.kv("secret/data/a", "one");
+    fake.set_kv("secret/data/a", "one");
     let blocked =
         template_for("secret/data/a", "create_dest_dirs = false").replace("@/", "@/late/");
     let agent = Agent::start(
@@ -290,7 +295,7 @@ async fn failed_write_is_retried() {
 #[tokio::test]
 async fn once_mode_exits_after_rendering() {
     let fake = FakeUpstream::default();
-    fake.kv("secret/data/a", "one");
+    fake.set_kv("secret/data/a", "one");
     let copies = template_for("secret/data/a", "command = \"cp @/file @/copy\"");
     let agent = Agent::start(&fake, true, &copies);
     let dir = agent.dir;
@@ -323,7 +328,7 @@ async fn exit_on_retry_failure_stops_the_agent() {
 #[tokio::test]
 async fn child_process_gets_secrets_as_variables() {
     let fake = FakeUpstream::default();
-    fake.lease("one", 3_600);
+    fake.set_leased_secret("one", 3_600);
     let config = |script: &str, more: &str| {
         format!(
             r#"env_template "DB_User" {{
@@ -342,8 +347,8 @@ async fn child_process_gets_secrets_as_variables() {
         &config(waits, "restart_stop_signal = \"SIGUSR1\""),
     );
     agent.wait_for_content("seen", "one\n").await;
-    fake.lease("two", 3_600);
-    agent.leases.send("one".into()).unwrap();
+    fake.set_leased_secret("two", 3_600);
+    agent.terminations.send("one".into()).unwrap();
     agent.wait_for_content("seen", "one\ntwo\n").await;
     // On shutdown the child gets SIGTERM, so the exit code is 128 + 15.
     assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Exited(143));
@@ -403,17 +408,17 @@ fn invalid_stanzas_are_rejected() {
             "between 0 and 1",
         ),
     ] {
-        let error = read(&text).unwrap_err().to_string();
+        let error = parse_config(&text).unwrap_err().to_string();
         assert!(error.contains(expected), "{text}: {error}");
     }
     let json = r#"{"template": [{"contents": "a", "destination": "/a", "perms": "0640", "command": ["a", "b"]}],
       "template_config": {"static_secret_render_interval": "1m"}, "exec": {"command": ["a"]},
       "env_template": [{"Mixed_Case": {"contents": "b"}}]}"#;
-    let config = read(json).unwrap();
+    let config = parse_config(json).unwrap();
     assert_eq!(
         config.files.first().and_then(|file| file.file.mode),
         Some(0o640)
     );
-    assert_eq!(config.settings.interval, Duration::from_secs(60));
+    assert_eq!(config.settings.render_interval, Duration::from_secs(60));
     assert_eq!(config.variables.first().unwrap().0, "Mixed_Case");
 }

@@ -146,13 +146,13 @@ const FIELDS: [Field; COUNT] = [
 ];
 
 /// Returns the endpoint's own fields followed by the token fields. `N` must be the total count.
-pub const fn appended_to<const N: usize>(own: &[Field]) -> [Field; N] {
-    assert!(N == own.len() + FIELDS.len());
+pub const fn appended_to<const N: usize>(endpoint_fields: &[Field]) -> [Field; N] {
+    assert!(N == endpoint_fields.len() + FIELDS.len());
     let (mut all, mut index) = ([TTL; N], 0);
     while index < N {
-        all[index] = match index < own.len() {
-            true => own[index],
-            false => FIELDS[index - own.len()],
+        all[index] = match index < endpoint_fields.len() {
+            true => endpoint_fields[index],
+            false => FIELDS[index - endpoint_fields.len()],
         };
         index += 1;
     }
@@ -296,30 +296,30 @@ impl TokenFields {
     /// # Errors
     /// Fails if the record holds a value that this version does not recognize.
     pub fn to_params(&self) -> Result<TokenParams, RequestError> {
-        let unknown = || ReadError::Malformed {
+        let malformed = || ReadError::Malformed {
             table: BackendRows::NAME,
         };
-        let time = |seconds| match Ttl::from_seconds(seconds) {
+        let to_ttl = |seconds| match Ttl::from_seconds(seconds) {
             Ok(ttl) => Ok(Some(ttl)),
-            Err(_) => Err(unknown()),
+            Err(_) => Err(malformed()),
         };
         let policies = PolicySet::parse(self.policies.iter().map(String::as_str));
         let bound_cidrs = Cidrs::parse(self.bound_cidrs.iter().map(String::as_str));
         Ok(TokenParams {
-            policies: policies.map_err(|_| unknown())?,
+            policies: policies.map_err(|_| malformed())?,
             no_default_policy: self.no_default_policy,
-            ttl: time(self.ttl_s)?,
-            max_ttl: time(self.max_ttl_s)?,
-            explicit_max_ttl: time(self.explicit_max_ttl_s)?,
-            period: time(self.period_s)?,
+            ttl: to_ttl(self.ttl_s)?,
+            max_ttl: to_ttl(self.max_ttl_s)?,
+            explicit_max_ttl: to_ttl(self.explicit_max_ttl_s)?,
+            period: to_ttl(self.period_s)?,
             num_uses: NonZeroU32::new(self.num_uses),
             token_type: match self.token_type.as_str() {
                 "" => None,
                 SERVICE => Some(TokenType::Service),
                 BATCH => Some(TokenType::Batch),
-                _ => return Err(unknown().into()),
+                _ => return Err(malformed().into()),
             },
-            bound_cidrs: bound_cidrs.map_err(|_| unknown())?,
+            bound_cidrs: bound_cidrs.map_err(|_| malformed())?,
             ..TokenParams::default()
         })
     }

@@ -165,23 +165,27 @@ mod tests {
     use super::*;
     use crate::{auth::userpass, limits::LOGIN_FAILURES_MAX, testing::TestCluster};
 
-    fn cluster(seed: u64) -> TestCluster {
+    fn new_cluster(seed: u64) -> TestCluster {
         let mut cluster = TestCluster::new(seed);
-        for at in ["auth/one", "auth/two"] {
-            cluster.mount(at, &userpass::BACKEND);
+        for mount_path in ["auth/one", "auth/two"] {
+            cluster.mount(mount_path, &userpass::BACKEND);
             for name in ["ann", "bob", "cid"] {
                 let user = json!({"password": "pw"});
-                cluster.write(&format!("{at}/users/{name}"), user).unwrap();
+                cluster
+                    .write(&format!("{mount_path}/users/{name}"), user)
+                    .unwrap();
             }
         }
         cluster
     }
 
-    fn accessor(cluster: &TestCluster, at: usize) -> String {
-        cluster.rows::<Mounts>()[0].value[at].accessor.clone()
+    fn accessor(cluster: &TestCluster, mount_index: usize) -> String {
+        cluster.rows::<Mounts>()[0].value[mount_index]
+            .accessor
+            .clone()
     }
 
-    fn fail(cluster: &mut TestCluster, path: &str, times: u32) {
+    fn fail_logins(cluster: &mut TestCluster, path: &str, times: u32) {
         for _ in 0..times {
             let result = cluster.log_in(path, json!({"password": "no"}));
             assert_eq!(result.err().unwrap().reason, "WRONG_CREDENTIALS");
@@ -193,7 +197,7 @@ mod tests {
     }
 
     /// Returns the locked users from all pages, using pages of size `limit`.
-    fn locked(
+    fn list_locked(
         cluster: &mut TestCluster,
         accessor: Option<&str>,
         limit: usize,
@@ -233,23 +237,23 @@ mod tests {
 
     #[test]
     fn locked_users_are_listed_and_unlocked() {
-        let mut world = cluster(1);
-        let (one, two) = (accessor(&world, 0), accessor(&world, 1));
-        assert!(locked(&mut world, None, 1).is_empty());
+        let mut cluster = new_cluster(1);
+        let (one, two) = (accessor(&cluster, 0), accessor(&cluster, 1));
+        assert!(list_locked(&mut cluster, None, 1).is_empty());
         for path in ["one/login/Ann", "one/login/bob", "two/login/cid"] {
-            fail(&mut world, &format!("auth/{path}"), LOGIN_FAILURES_MAX);
+            fail_logins(&mut cluster, &format!("auth/{path}"), LOGIN_FAILURES_MAX);
         }
         // A nonexistent user is locked but not listed.
-        fail(&mut world, "auth/one/login/zed", LOGIN_FAILURES_MAX);
+        fail_logins(&mut cluster, "auth/one/login/zed", LOGIN_FAILURES_MAX);
         let user = |accessor: &String, name: &str| (accessor.clone(), name.to_owned());
         let mut expected = vec![user(&one, "ann"), user(&one, "bob"), user(&two, "cid")];
         expected.sort();
         for limit in 1..5 {
-            assert_eq!(locked(&mut world, None, limit), expected);
+            assert_eq!(list_locked(&mut cluster, None, limit), expected);
         }
-        let in_second_mount = locked(&mut world, Some(&two), 1);
+        let in_second_mount = list_locked(&mut cluster, Some(&two), 1);
         assert_eq!(in_second_mount, [user(&two, "cid")]);
-        assert!(locked(&mut world, Some("other"), 1).is_empty());
+        assert!(list_locked(&mut cluster, Some("other"), 1).is_empty());
 
         // Unlocking is case-insensitive, like login, and succeeds for unknown users and mounts.
         for (accessor, name) in [
@@ -258,61 +262,64 @@ mod tests {
             (&two, "bob"),
             (&"x".into(), "ann"),
         ] {
-            unlock(&mut world, accessor, name);
+            unlock(&mut cluster, accessor, name);
         }
-        assert!(can_log_in(&mut world, "auth/one/login/ann"));
-        assert!(!can_log_in(&mut world, "auth/one/login/bob"));
-        fail(&mut world, "auth/one/login/zed", 1);
+        assert!(can_log_in(&mut cluster, "auth/one/login/ann"));
+        assert!(!can_log_in(&mut cluster, "auth/one/login/bob"));
+        fail_logins(&mut cluster, "auth/one/login/zed", 1);
         // Unlocking also resets a count that is below the threshold.
-        fail(&mut world, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
-        unlock(&mut world, &two, "ann");
-        fail(&mut world, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
-        assert!(can_log_in(&mut world, "auth/two/login/ann"));
+        fail_logins(&mut cluster, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
+        unlock(&mut cluster, &two, "ann");
+        fail_logins(&mut cluster, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
+        assert!(can_log_in(&mut cluster, "auth/two/login/ann"));
     }
 
     #[test]
     fn lockout_follows_mount_tuning() {
-        let mut world = cluster(2);
-        let one = accessor(&world, 0);
-        let tune = |world: &mut TestCluster, change: LockoutChange| {
-            let (root, at) = (world.root.clone(), Path::parse("auth/one").unwrap());
-            let tuned = world.commit(|context, random| {
+        let mut cluster = new_cluster(2);
+        let one = accessor(&cluster, 0);
+        let tune = |cluster: &mut TestCluster, change: LockoutChange| {
+            let (root, mount_path) = (cluster.root.clone(), Path::parse("auth/one").unwrap());
+            let tuned = cluster.commit(|context, random| {
                 let caller = identify(context, &root)?;
-                let permit = authorize(context, &caller, ManageMounts::Tune(at.clone()))?;
+                let permit = authorize(context, &caller, ManageMounts::Tune(mount_path.clone()))?;
                 let change = MountChange {
                     user_lockout: Some(change),
                     ..MountChange::default()
                 };
-                mount::tune(&permit, &at, change, random)
+                mount::tune(&permit, &mount_path, change, random)
             });
             tuned.unwrap();
         };
         let minute = Ttl::from_seconds(60).ok();
-        let two = LockoutChange {
+        let two_failures = LockoutChange {
             threshold: Some(std::num::NonZeroU32::new(2)),
             duration: Some(minute),
             ..LockoutChange::default()
         };
-        tune(&mut world, two);
-        fail(&mut world, "auth/one/login/ann", 2);
-        fail(&mut world, "auth/two/login/ann", 2);
-        assert!(!can_log_in(&mut world, "auth/one/login/ann"));
-        assert!(can_log_in(&mut world, "auth/two/login/ann"));
+        tune(&mut cluster, two_failures);
+        fail_logins(&mut cluster, "auth/one/login/ann", 2);
+        fail_logins(&mut cluster, "auth/two/login/ann", 2);
+        assert!(!can_log_in(&mut cluster, "auth/one/login/ann"));
+        assert!(can_log_in(&mut cluster, "auth/two/login/ann"));
         let disabled = |disabled| LockoutChange {
             disabled: Some(disabled),
             ..LockoutChange::default()
         };
-        tune(&mut world, disabled(true));
-        assert!(locked(&mut world, None, 9).is_empty());
-        fail(&mut world, "auth/one/login/ann", 9);
-        tune(&mut world, disabled(false));
-        assert_eq!(locked(&mut world, None, 9), [(one, "ann".to_owned())]);
-        world.advance_seconds(60);
-        assert!(locked(&mut world, None, 9).is_empty());
+        tune(&mut cluster, disabled(true));
+        assert!(list_locked(&mut cluster, None, 9).is_empty());
+        fail_logins(&mut cluster, "auth/one/login/ann", 9);
+        tune(&mut cluster, disabled(false));
+        assert_eq!(
+            list_locked(&mut cluster, None, 9),
+            [(one, "ann".to_owned())]
+        );
+        cluster.advance_seconds(60);
+        assert!(list_locked(&mut cluster, None, 9).is_empty());
         // The failure count outlasts the lock, so one more failure locks the name again.
-        fail(&mut world, "auth/one/login/ann", 1);
-        assert!(!can_log_in(&mut world, "auth/one/login/ann"));
-        world.advance_seconds(60);
-        assert!(can_log_in(&mut world, "auth/one/login/ann"));
+        fail_logins(&mut cluster, "auth/one/login/ann", 1);
+        assert!(!can_log_in(&mut cluster, "auth/one/login/ann"));
+        cluster.advance_seconds(60);
+        assert!(can_log_in(&mut cluster, "auth/one/login/ann"));
     }
 }

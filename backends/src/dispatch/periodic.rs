@@ -23,11 +23,11 @@ use crate::framework::{
 pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mounts = mounts.filter(|mount| periodic(mount).is_some());
+    let mounts = mounts.filter(|mount| periodic_handler(mount).is_some());
     Ok(mounts.map(|mount| mount.id).collect())
 }
 
-fn periodic(mount: &MountRecord) -> Option<EndpointHandler> {
+fn periodic_handler(mount: &MountRecord) -> Option<EndpointHandler> {
     Backend::for_mount(mount)?.periodic
 }
 
@@ -47,7 +47,7 @@ pub fn run_periodic(
     let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|found| found.id == mount);
-    let (Some(mount), Some(run)) = (mount, mount.and_then(periodic)) else {
+    let (Some(mount), Some(run)) = (mount, mount.and_then(periodic_handler)) else {
         return Ok(Planned {
             txn: Txn::default(),
             reply: Reply::default(),

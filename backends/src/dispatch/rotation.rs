@@ -12,7 +12,7 @@ use tenure_core::{
 use super::credentials::{hooks, with_hooks};
 use crate::framework::{
     database::DatabaseServer,
-    follow_up::{PasswordOwner, Rotation, RotationOutcome},
+    follow_up::{Rotation, RotationOutcome, RotationTarget},
     hooks::{DuePasswords, RotationHooks, ScanPage},
     request::Scope,
 };
@@ -25,8 +25,8 @@ pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, Reque
     let mounts = context.cache.mounts.singleton(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let rotates = |mount: &MountRecord| hooks(mount).is_some_and(|hooks| hooks.rotate.is_some());
-    let open = mounts.filter(|mount| rotates(mount) && !mount.closing);
-    Ok(open.map(|mount| mount.id).collect())
+    let active_mounts = mounts.filter(|mount| rotates(mount) && !mount.closing);
+    Ok(active_mounts.map(|mount| mount.id).collect())
 }
 
 /// Returns the connections in one page of a mount's records, and the cursor for the next page, if
@@ -54,7 +54,9 @@ pub fn due_passwords(
     mount: MountId,
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DuePasswords>, RequestError> {
-    with_rotation_hooks(context, mount, |hooks, scope| (hooks.due)(scope, after))
+    with_rotation_hooks(context, mount, |hooks, scope| {
+        (hooks.find_due)(scope, after)
+    })
 }
 
 /// Starts a password's rotation, if it is still due.
@@ -63,7 +65,7 @@ pub fn due_passwords(
 /// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn begin_rotation(
     context: Context<'_>,
-    owner: &PasswordOwner,
+    owner: &RotationTarget,
     random: &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError> {
     with_rotation_hooks(context, owner.mount, |hooks, scope| {
@@ -78,7 +80,7 @@ pub fn begin_rotation(
 /// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn finish_rotation(
     context: Context<'_>,
-    (owner, started_at): (&PasswordOwner, UnixMillis),
+    (owner, started_at): (&RotationTarget, UnixMillis),
     outcome: RotationOutcome,
     random: &mut dyn Random,
 ) -> Result<Option<Txn>, RequestError> {

@@ -65,7 +65,7 @@ impl<'a> Target<'a> {
     ) -> Result<Self, RequestError> {
         let mut target = Self::parse(path, verb, data)?;
         // Skip routing for an unauthorized caller, so that timing does not reveal what is mounted.
-        if !may_be_allowed(context, caller, target.repeated_actions())? {
+        if !may_be_allowed(context, caller, target.candidate_actions())? {
             return Ok(target);
         }
         target.resolve(context, path);
@@ -161,7 +161,7 @@ impl<'a> Target<'a> {
         data: &'a [u8],
     ) -> Result<Self, RequestError> {
         let mut target = Self::route(permit.context(), path, verb, data)?;
-        match target.repeated_actions().contains(permit.action()) {
+        match target.candidate_actions().contains(permit.action()) {
             true => target.action = permit.action().clone(),
             false => return Err(NOT_PERMITTED),
         }
@@ -176,7 +176,7 @@ impl<'a> Target<'a> {
     /// Returns the actions of which one must be allowed when the exact one is not known: for a
     /// write, both `create` and `update`. A retried request needs both, because its first attempt
     /// may have created the resource that now exists.
-    pub fn repeated_actions(&self) -> Vec<UseSecrets> {
+    pub fn candidate_actions(&self) -> Vec<UseSecrets> {
         let operations = match self.verb {
             Verb::Write => vec![self.verb.operation(false), self.verb.operation(true)],
             _ => vec![self.action.operation],
@@ -247,8 +247,8 @@ impl<'a> Target<'a> {
     ) -> Result<Planned, RequestError> {
         let body = Body::read(self.data)?;
         let resolved = self.resolved.as_ref().map_err(RequestError::clone)?;
-        let sent = body.fields().iter().map(|(name, value)| (&**name, *value));
-        let ignored = resolved.endpoint.ignored_fields(sent)?;
+        let sent_fields = body.fields().iter().map(|(name, value)| (&**name, *value));
+        let ignored = resolved.endpoint.ignored_fields(sent_fields)?;
         body.check(resolved.endpoint.fields)?;
         let mut request = Request {
             scope: resolved.scope(context, caller),

@@ -20,9 +20,9 @@ pub enum AwsOperation {
     Action(AwsAction),
     /// Waits until AWS accepts the account's newly created access key, which takes a few seconds to
     /// propagate.
-    NewKeys,
+    AwaitKeyPropagation,
     /// Sends a client's signed `GetCallerIdentity` request to STS to identify the signer.
-    Identity(SignedRequest),
+    VerifyIdentity(SignedRequest),
 }
 
 /// The credentials that sign calls, and the endpoints that receive them.
@@ -111,7 +111,7 @@ impl AwsAction {
     }
 
     /// Adds a list of named items, such as `PolicyArns.member.1.arn`.
-    pub fn with_all(mut self, list: &str, item: &str, values: &[String]) -> Self {
+    pub fn with_list(mut self, list: &str, item: &str, values: &[String]) -> Self {
         for (index, value) in values.iter().enumerate() {
             let name = format!("{list}.member.{}.{item}", index + 1);
             self.parameters.push((name, value.clone()));
@@ -124,7 +124,7 @@ impl AwsAction {
         let (names, values): (Vec<_>, Vec<_>) = tags
             .map(|(name, value)| (name.clone(), value.clone()))
             .unzip();
-        (self.with_all("Tags", "Key", &names)).with_all("Tags", "Value", &values)
+        (self.with_list("Tags", "Key", &names)).with_list("Tags", "Value", &values)
     }
 }
 
@@ -187,7 +187,7 @@ mod tests {
         let tags = [("a".to_owned(), "1".to_owned())];
         let action = AwsAction::sts("AssumeRole")
             .with("Policy", "")
-            .with_all("PolicyArns", "arn", &["x".to_owned(), "y".to_owned()])
+            .with_list("PolicyArns", "arn", &["x".to_owned(), "y".to_owned()])
             .with_tags(tags.iter().map(|(name, value)| (name, value)));
         let names: Vec<_> = action
             .parameters

@@ -15,7 +15,7 @@ use super::{
     pattern::{Capture, match_pattern},
     refusals::UNSUPPORTED,
     request::{Request, Scope},
-    unsupported::{SNAPSHOT_PARAMETERS, Unsupported, review},
+    unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
 };
 
 /// Handles a request to an endpoint.
@@ -176,9 +176,9 @@ impl Endpoint {
             .filter(|(name, _)| !is_declared(name))
             .collect();
         if self.verb == Verb::Read {
-            review(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
+            check_unused_fields(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
         }
-        review(self.unsupported, unused)
+        check_unused_fields(self.unsupported, unused)
     }
 }
 

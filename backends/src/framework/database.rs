@@ -18,7 +18,7 @@ pub struct DatabaseCall {
     /// The server and its login credentials.
     pub server: DatabaseServer,
     /// The operation to perform.
-    pub work: DatabaseOperation,
+    pub operation: DatabaseOperation,
 }
 
 /// The connection settings of a database server.
@@ -73,13 +73,13 @@ impl DatabaseOperation {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Statements {
     /// The statements, with placeholders.
-    pub texts: Vec<String>,
+    pub templates: Vec<String>,
     /// The user's name.
     pub name: String,
     /// The password to set.
     pub password: Option<Secret<String>>,
     /// Whether to send the password in plaintext instead of as a hash.
-    pub is_plain: bool,
+    pub sends_plaintext_password: bool,
     /// How long from now the user may log in.
     pub ttl: Option<Ttl>,
 }
@@ -91,10 +91,10 @@ pub struct DatabaseUserRevocation {
     pub name: String,
     /// The user's revocation statements, with placeholders. If there are none, the user's objects
     /// are reassigned and the user is dropped.
-    pub texts: Vec<String>,
+    pub templates: Vec<String>,
     /// The path that issued the user. The objects of users from the same path are reassigned to the
     /// same owner.
-    pub source: String,
+    pub issuing_path: String,
     /// Whether an earlier attempt to revoke the user failed.
     pub is_retry: bool,
 }
@@ -103,11 +103,20 @@ impl DatabaseCall {
     /// Returns whether this call makes `other` unnecessary. A call that granted a longer TTL covers
     /// one with a shorter TTL.
     pub fn covers(&self, other: &Self) -> bool {
-        match (&self.work, &other.work) {
+        match (&self.operation, &other.operation) {
             (DatabaseOperation::Run(done), DatabaseOperation::Run(wanted)) => {
                 let is_same = |one: &Statements, other: &Statements| {
-                    (&one.texts, &one.name, &one.password, one.is_plain)
-                        == (&other.texts, &other.name, &other.password, other.is_plain)
+                    (
+                        &one.templates,
+                        &one.name,
+                        &one.password,
+                        one.sends_plaintext_password,
+                    ) == (
+                        &other.templates,
+                        &other.name,
+                        &other.password,
+                        other.sends_plaintext_password,
+                    )
                 };
                 self.server == other.server && is_same(done, wanted) && done.ttl >= wanted.ttl
             }

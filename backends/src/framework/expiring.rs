@@ -84,13 +84,13 @@ impl Request<'_> {
         let record_key = name.key::<R>(barrier, self.mount.id);
         let mut key = Vec::new();
         BackendRows::write_key(&record_key, &mut key);
-        let end = BackendRecord {
+        let index_record = BackendRecord {
             name: String::new(),
             data: Secret::new(key),
         };
-        let row = index_key::<R>(record_key, expires_at)?;
+        let index_row_key = index_key::<R>(record_key, expires_at)?;
         self.txn
-            .insert::<BackendRows>(barrier, &row, &end, self.random)?;
+            .insert::<BackendRows>(barrier, &index_row_key, &index_record, self.random)?;
         Ok(())
     }
 
@@ -142,8 +142,8 @@ impl Request<'_> {
         let (start, _) = range_of::<BackendRows>(&prefix);
         let (end, _) = range_of::<BackendRows>(&after);
         let limit = self.page.limit.clamp(1, PAGE_ROWS_MAX);
-        let due = view.peek::<BackendRows>((start, end), limit)?;
-        for row in &due {
+        let expired_index_rows = view.peek::<BackendRows>((start, end), limit)?;
+        for row in &expired_index_rows {
             if let Some(record_key) = BackendRows::read_key(row.value.data.expose())
                 && let Some(found) = view.get::<BackendRows>(&record_key)?
                 // A newer record may have reused the name.
@@ -156,7 +156,7 @@ impl Request<'_> {
         Ok(Reply {
             // The page token only signals that more work may remain. It is not needed as a cursor,
             // because the deleted rows are gone when the next page is read.
-            next_page: match due.last() {
+            next_page: match expired_index_rows.last() {
                 Some(last) => hex::encode(key_of::<BackendRows>(&last.key)),
                 None => String::new(),
             },

@@ -27,7 +27,7 @@ pub enum ExternalCall {
     /// A computation that takes milliseconds or longer. It may use its own randomness.
     Compute {
         /// The function to run.
-        work: Computation,
+        computation: Computation,
         /// The input.
         input: Zeroizing<Vec<u8>>,
     },
@@ -35,7 +35,7 @@ pub enum ExternalCall {
     /// so it does not wait behind slow computations.
     ComputeParts {
         /// The function to run on each input.
-        work: Computation,
+        computation: Computation,
         /// The inputs.
         inputs: Vec<Zeroizing<Vec<u8>>>,
     },
@@ -64,7 +64,9 @@ impl ExternalCall {
     /// Returns whether this call's result also serves as the result of `other`.
     fn covers(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Database(known), Self::Database(requested)) => known.covers(requested),
+            (Self::Database(completed_call), Self::Database(requested)) => {
+                completed_call.covers(requested)
+            }
             _ => self == other,
         }
     }
@@ -134,11 +136,11 @@ pub struct ExternalCalls {
     completed: Vec<(ExternalCall, ExternalResult)>,
     pending: RefCell<Option<ExternalCall>>,
     /// The login attempt, if the request is a login with guessable credentials.
-    pub(crate) claim: RefCell<Option<LoginAttempt>>,
+    pub(crate) login_attempt: RefCell<Option<LoginAttempt>>,
     /// The external work to run after the last plan's transaction commits.
     follow_up: RefCell<Option<FollowUp>>,
     /// The hash of the user name whose lockout the request clears.
-    pub(crate) unlocked: RefCell<Option<NameHash>>,
+    pub(crate) unlocked_name: RefCell<Option<NameHash>>,
     pub(crate) failed_logins: Arc<FailedLogins>,
 }
 
@@ -157,7 +159,11 @@ impl ExternalCalls {
     /// Fails if the call has not run yet. The handler must return the error, and is run again once
     /// the result is available.
     pub fn call(&self, call: ExternalCall) -> Result<&ExternalResult, RequestError> {
-        if let Some((_, result)) = self.completed.iter().find(|(known, _)| known.covers(&call)) {
+        if let Some((_, result)) = self
+            .completed
+            .iter()
+            .find(|(completed_call, _)| completed_call.covers(&call))
+        {
             return Ok(result);
         }
         *self.pending.borrow_mut() = Some(call);
@@ -225,7 +231,7 @@ impl ExternalCalls {
 
     /// Returns whether the request is a login with guessable credentials.
     pub fn is_login_attempt(&self) -> bool {
-        self.claim.borrow().is_some()
+        self.login_attempt.borrow().is_some()
     }
 
     /// Stores the result of an external call.

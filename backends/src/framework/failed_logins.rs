@@ -23,7 +23,7 @@ use crate::limits::{FAILED_LOGIN_NAMES_MAX, LOGIN_FAILURES_MAX, LOGIN_LOCK_SECON
 const WAYS: usize = 8;
 /// Number of sets in the table.
 const SETS: usize = FAILED_LOGIN_NAMES_MAX / WAYS;
-const LOCK: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
+const DEFAULT_LOCK_DURATION: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
     Ok(ttl) => ttl,
     Err(_) => Ttl::ZERO,
 };
@@ -32,8 +32,8 @@ const LOCK: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
 #[derive(Clone, Copy)]
 pub(crate) struct LockoutRules {
     threshold: u32,
-    lock: Ttl,
-    reset: Ttl,
+    lock_duration: Ttl,
+    counter_reset: Ttl,
 }
 
 impl LockoutRules {
@@ -44,8 +44,8 @@ impl LockoutRules {
             threshold: lockout
                 .threshold
                 .map_or(LOGIN_FAILURES_MAX, NonZeroU32::get),
-            lock: lockout.duration.unwrap_or(LOCK),
-            reset: lockout.counter_reset.unwrap_or(LOCK),
+            lock_duration: lockout.duration.unwrap_or(DEFAULT_LOCK_DURATION),
+            counter_reset: lockout.counter_reset.unwrap_or(DEFAULT_LOCK_DURATION),
         })
     }
 }
@@ -58,25 +58,26 @@ pub(crate) struct Failures {
     #[prost(uint32, tag = "2")]
     count: u32,
     #[prost(uint64, tag = "3")]
-    last_ms: u64,
+    last_failure_ms: u64,
 }
 
 impl Failures {
     /// Returns whether these failures lock the name at `now`.
     pub fn is_locked(&self, rules: &LockoutRules, now: UnixMillis) -> bool {
-        self.count >= rules.threshold && now < self.last().saturating_add(rules.lock)
+        self.count >= rules.threshold
+            && now < self.last_failure_at().saturating_add(rules.lock_duration)
     }
 
     /// Returns the count that a new failure adds to, which is 0 after the counter reset time.
     fn current_count(&self, rules: &LockoutRules, now: UnixMillis) -> u32 {
-        match now < self.last().saturating_add(rules.reset) {
+        match now < self.last_failure_at().saturating_add(rules.counter_reset) {
             true => self.count,
             false => 0,
         }
     }
 
-    fn last(&self) -> UnixMillis {
-        UnixMillis::new(self.last_ms)
+    fn last_failure_at(&self) -> UnixMillis {
+        UnixMillis::new(self.last_failure_ms)
     }
 }
 
@@ -114,17 +115,17 @@ struct FailureSlot {
     exists: bool,
     failures: Failures,
     /// When both the lock and the count have expired.
-    until: UnixMillis,
+    expires_at: UnixMillis,
 }
 
 impl FailureSlot {
-    fn matches(&self, claim: &LoginAttempt) -> bool {
-        self.name == Some(claim.hash) && self.exists == claim.exists
+    fn matches(&self, attempt: &LoginAttempt) -> bool {
+        self.name == Some(attempt.hash) && self.exists == attempt.exists
     }
 
     /// Returns the eviction priority. The slot with the lowest weight is evicted first.
     fn weight(&self, now: UnixMillis) -> u32 {
-        match now < self.until {
+        match now < self.expires_at {
             true => self.failures.count,
             false => 0,
         }
@@ -149,45 +150,47 @@ impl FailedLogins {
     /// Returns the failures counted on this node, if they currently lock the name.
     pub(crate) fn locking_failures(
         &self,
-        claim: &LoginAttempt,
+        attempt: &LoginAttempt,
         now: UnixMillis,
     ) -> Option<Failures> {
-        let rules = claim.rules?;
-        self.with_set(claim.hash, |set| {
-            let slot = set.iter().find(|slot| slot.matches(claim))?;
+        let rules = attempt.rules?;
+        self.with_set(attempt.hash, |set| {
+            let slot = set.iter().find(|slot| slot.matches(attempt))?;
             (slot.failures.is_locked(&rules, now)).then_some(slot.failures)
         })
     }
 
     /// Counts a failure. Returns whether this failure locks the name.
-    pub(crate) fn count(&self, claim: &LoginAttempt, now: UnixMillis) -> bool {
-        let Some(rules) = claim.rules else {
+    pub(crate) fn record_failure(&self, attempt: &LoginAttempt, now: UnixMillis) -> bool {
+        let Some(rules) = attempt.rules else {
             return false;
         };
-        self.with_set(claim.hash, |set| {
+        self.with_set(attempt.hash, |set| {
             // Use the name's own slot, or evict the one with the lowest weight.
-            let rank =
-                |slot: &&mut FailureSlot| (!slot.matches(claim), slot.weight(now), slot.until);
+            let rank = |slot: &&mut FailureSlot| {
+                (!slot.matches(attempt), slot.weight(now), slot.expires_at)
+            };
             let Some(slot) = set.iter_mut().min_by_key(rank) else {
                 return false;
             };
-            let counted = match slot.matches(claim) {
+            let slot_failures = match slot.matches(attempt) {
                 true => slot.failures,
                 false => Failures::default(),
             };
             let current_count = |failures: Failures| failures.current_count(&rules, now);
-            let before = current_count(counted).max(current_count(claim.stored_failures));
+            let previous_count =
+                current_count(slot_failures).max(current_count(attempt.stored_failures));
             let failures = Failures {
-                count: before.saturating_add(1),
-                last_ms: now.get(),
+                count: previous_count.saturating_add(1),
+                last_failure_ms: now.get(),
             };
             *slot = FailureSlot {
-                name: Some(claim.hash),
-                exists: claim.exists,
+                name: Some(attempt.hash),
+                exists: attempt.exists,
                 failures,
-                until: now.saturating_add(rules.lock.max(rules.reset)),
+                expires_at: now.saturating_add(rules.lock_duration.max(rules.counter_reset)),
             };
-            failures.is_locked(&rules, now) && !counted.is_locked(&rules, now)
+            failures.is_locked(&rules, now) && !slot_failures.is_locked(&rules, now)
         })
     }
 
@@ -213,11 +216,11 @@ mod tests {
 
     const RULES: LockoutRules = LockoutRules {
         threshold: LOGIN_FAILURES_MAX,
-        lock: LOCK,
-        reset: LOCK,
+        lock_duration: DEFAULT_LOCK_DURATION,
+        counter_reset: DEFAULT_LOCK_DURATION,
     };
 
-    fn claim(mount: MountId, number: u64) -> LoginAttempt {
+    fn login_attempt(mount: MountId, number: u64) -> LoginAttempt {
         let bytes = [number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes(); 2].concat();
         LoginAttempt {
             mount,
@@ -235,26 +238,29 @@ mod tests {
     fn failures_lock_name_until_reset() {
         let mount = MountId::issue(&mut TestRandom::new(1));
         let (failed, now) = (FailedLogins::default(), UnixMillis::new(1_000));
-        let (one, other) = (claim(mount, 1), claim(mount, 2));
+        let (one, other) = (login_attempt(mount, 1), login_attempt(mount, 2));
         let unknown_user = LoginAttempt {
             exists: false,
-            ..claim(mount, 1)
+            ..login_attempt(mount, 1)
         };
         let is_locked = |claim, now| failed.locking_failures(claim, now).is_some();
         for count in 1..=LOGIN_FAILURES_MAX {
             assert!(!is_locked(&one, now));
-            assert_eq!(failed.count(&one, now), count == LOGIN_FAILURES_MAX);
+            assert_eq!(
+                failed.record_failure(&one, now),
+                count == LOGIN_FAILURES_MAX
+            );
         }
         assert!(is_locked(&one, now));
         assert!(!is_locked(&other, now) && !is_locked(&unknown_user, now));
-        let over = now.saturating_add(LOCK);
-        assert!(!is_locked(&one, over));
-        assert!(!failed.count(&one, over));
+        let lock_expiry = now.saturating_add(DEFAULT_LOCK_DURATION);
+        assert!(!is_locked(&one, lock_expiry));
+        assert!(!failed.record_failure(&one, lock_expiry));
         for _ in 2..LOGIN_FAILURES_MAX {
-            failed.count(&one, over);
+            failed.record_failure(&one, lock_expiry);
         }
         failed.forget(one.hash);
-        assert!(!failed.count(&one, over) && !is_locked(&one, over));
+        assert!(!failed.record_failure(&one, lock_expiry) && !is_locked(&one, lock_expiry));
     }
 
     /// As in Vault and OpenBao, a lock can outlast the failure count, and the count can outlast the
@@ -267,46 +273,50 @@ mod tests {
         let with_rules = |threshold, lock, reset| LoginAttempt {
             rules: Some(LockoutRules {
                 threshold,
-                lock: seconds(lock),
-                reset: seconds(reset),
+                lock_duration: seconds(lock),
+                counter_reset: seconds(reset),
             }),
-            ..claim(mount, 1)
+            ..login_attempt(mount, 1)
         };
         let failed = FailedLogins::default();
         let long_lock = with_rules(2, 100, 10);
-        assert!(!failed.count(&long_lock, at(0)) && !failed.count(&long_lock, at(10)));
-        assert!(failed.count(&long_lock, at(19)));
+        assert!(
+            !failed.record_failure(&long_lock, at(0)) && !failed.record_failure(&long_lock, at(10))
+        );
+        assert!(failed.record_failure(&long_lock, at(19)));
         // A concurrent failure does not lock the name a second time.
-        assert!(!failed.count(&long_lock, at(19)));
+        assert!(!failed.record_failure(&long_lock, at(19)));
         let is_locked = |claim, now| failed.locking_failures(claim, now).is_some();
         assert!(is_locked(&long_lock, at(118)) && !is_locked(&long_lock, at(119)));
         // The mount's current settings apply.
-        let milder = [with_rules(4, 100, 10), with_rules(2, 5, 10)];
-        let none = LoginAttempt {
+        let lenient_rules = [with_rules(4, 100, 10), with_rules(2, 5, 10)];
+        let lockout_disabled = LoginAttempt {
             rules: None,
-            ..claim(mount, 1)
+            ..login_attempt(mount, 1)
         };
-        for claim in milder.iter().chain([&none]) {
+        for claim in lenient_rules.iter().chain([&lockout_disabled]) {
             assert!(!is_locked(claim, at(30)));
         }
 
         failed.forget(long_lock.hash);
-        let long_memory = with_rules(2, 10, 100);
-        assert!(!failed.count(&long_memory, at(0)) && failed.count(&long_memory, at(0)));
-        assert!(!is_locked(&long_memory, at(10)) && failed.count(&long_memory, at(10)));
+        let slow_reset = with_rules(2, 10, 100);
+        assert!(
+            !failed.record_failure(&slow_reset, at(0)) && failed.record_failure(&slow_reset, at(0))
+        );
+        assert!(!is_locked(&slow_reset, at(10)) && failed.record_failure(&slow_reset, at(10)));
         // The same holds when the lock was committed and the count is no longer in memory.
-        let before = failed.locking_failures(&long_memory, at(10)).unwrap();
-        failed.forget(long_memory.hash);
+        let stored_lock = failed.locking_failures(&slow_reset, at(10)).unwrap();
+        failed.forget(slow_reset.hash);
         let locked = LoginAttempt {
-            stored_failures: before,
-            ..long_memory
+            stored_failures: stored_lock,
+            ..slow_reset
         };
         assert!(locked.is_locked(at(19)) && !locked.is_locked(at(20)));
-        assert!(failed.count(&locked, at(20)));
+        assert!(failed.record_failure(&locked, at(20)));
         failed.forget(locked.hash);
-        assert!(!failed.count(&locked, at(110)));
+        assert!(!failed.record_failure(&locked, at(110)));
         for _ in 0..9 {
-            assert!(!failed.count(&none, at(110)));
+            assert!(!failed.record_failure(&lockout_disabled, at(110)));
         }
     }
 
@@ -315,11 +325,11 @@ mod tests {
         let mut cluster = TestCluster::new(1);
         cluster.mount("auth/up", &userpass::BACKEND);
         let mount = cluster.rows::<Mounts>()[0].value[0].id;
-        let (failed, claim) = (FailedLogins::default(), claim(mount, 1));
+        let (failed, claim) = (FailedLogins::default(), login_attempt(mount, 1));
         for _ in 0..LOGIN_FAILURES_MAX {
-            failed.count(&claim, cluster.now);
+            failed.record_failure(&claim, cluster.now);
         }
-        let mut locks = || {
+        let mut writes_lock = || {
             let written = cluster.commit(|context, random| {
                 let txn = lock(context, &claim, &failed, random)?;
                 let response = !txn.is_empty();
@@ -327,9 +337,9 @@ mod tests {
             });
             written.unwrap()
         };
-        assert!(locks());
+        assert!(writes_lock());
         failed.forget(claim.hash);
-        assert!(!locks());
+        assert!(!writes_lock());
     }
 
     /// Failed logins with many different names evict each other before they evict a name with more
@@ -338,14 +348,17 @@ mod tests {
     fn name_with_most_failures_is_evicted_last() {
         let mount = MountId::issue(&mut TestRandom::new(1));
         let (failed, now) = (FailedLogins::default(), UnixMillis::new(1_000));
-        let tried = claim(mount, 0);
+        let attacked_name = login_attempt(mount, 0);
         for _ in 1..LOGIN_FAILURES_MAX {
-            failed.count(&tried, now);
+            failed.record_failure(&attacked_name, now);
         }
         for number in 1..4 * FAILED_LOGIN_NAMES_MAX as u64 {
-            failed.count(&claim(mount, number), now);
+            failed.record_failure(&login_attempt(mount, number), now);
         }
-        assert!(failed.count(&tried, now) && failed.locking_failures(&tried, now).is_some());
+        assert!(
+            failed.record_failure(&attacked_name, now)
+                && failed.locking_failures(&attacked_name, now).is_some()
+        );
         assert!(size_of::<FailureSlot>() * FAILED_LOGIN_NAMES_MAX <= 3 << 20);
     }
 }

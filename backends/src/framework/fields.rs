@@ -92,7 +92,7 @@ impl Field {
     }
 
     /// Returns how policies normalize the value, so that all spellings of a value compare equal.
-    pub fn reading(&self) -> Normalization {
+    pub fn normalization(&self) -> Normalization {
         match self.kind {
             FieldKind::Text
             | FieldKind::Texts
@@ -383,9 +383,11 @@ pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'
         reader.object(|reader, name| {
             let value = reader.value()?;
             match declared.iter().find(|field| field.name == name) {
-                Some(field) => {
-                    parameters.push_normalized(name, expand_list(field, value), field.reading())
-                }
+                Some(field) => parameters.push_normalized(
+                    name,
+                    expand_list(field, value),
+                    field.normalization(),
+                ),
                 None => parameters.push(name, value),
             }
             Ok(())

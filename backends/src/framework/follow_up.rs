@@ -82,7 +82,7 @@ pub struct AwaitedRevocation {
 /// is known which is in effect. Does not implement `Debug` because it holds secrets.
 pub struct Rotation {
     /// The connection or static role whose password is rotated.
-    pub owner: PasswordOwner,
+    pub target: RotationTarget,
     /// When the new password was stored.
     pub started_at: UnixMillis,
     /// The call that sets the new password. A call that only logs in determines the outcome of an
@@ -99,12 +99,12 @@ pub struct PasswordProbes {
     /// Uses the old password.
     pub old: DatabaseServer,
     /// Uses the new password.
-    pub next: DatabaseServer,
+    pub new: DatabaseServer,
 }
 
 /// Identifies the connection or static role whose password is rotated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PasswordOwner {
+pub struct RotationTarget {
     /// The mount's ID.
     pub mount: MountId,
     /// True for a connection's root password, false for a static role's.

@@ -13,7 +13,7 @@ use super::{
     aws::AwsUserRevocation,
     database::{DatabaseServer, DatabaseUserRevocation},
     external_call::ExternalCalls,
-    follow_up::{PasswordOwner, Rotation, RotationOutcome},
+    follow_up::{Rotation, RotationOutcome, RotationTarget},
     request::Scope,
 };
 
@@ -32,7 +32,7 @@ pub struct RotationHooks {
     /// Lists the connections, which are searched for users without a lease after a restore.
     pub connections: ScanHook<DatabaseServer>,
     /// Lists the passwords that are due for rotation.
-    pub due: ScanHook<DuePasswords>,
+    pub find_due: ScanHook<DuePasswords>,
     /// Starts a password's rotation, if it is still due.
     pub begin: BeginRotationHook,
     /// Records the outcome of the attempt that started at the given time, unless it is stale.
@@ -52,13 +52,13 @@ pub type ScanPage<T> = (Vec<T>, Option<BackendKey>);
 /// See [`RotationHooks::begin`].
 pub type BeginRotationHook = fn(
     &Scope<'_>,
-    &PasswordOwner,
+    &RotationTarget,
     &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError>;
 /// See [`RotationHooks::finish`].
 pub type FinishRotationHook = fn(
     &Scope<'_>,
-    (&PasswordOwner, UnixMillis),
+    (&RotationTarget, UnixMillis),
     RotationOutcome,
     &mut dyn Random,
 ) -> Result<Option<Txn>, RequestError>;
@@ -76,5 +76,5 @@ pub struct DuePasswords {
     /// The connection through which they are all rotated.
     pub server: DatabaseServer,
     /// The connection and static roles that own the passwords.
-    pub owners: Vec<PasswordOwner>,
+    pub targets: Vec<RotationTarget>,
 }

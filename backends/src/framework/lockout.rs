@@ -39,7 +39,7 @@ impl Request<'_> {
     ///
     /// # Errors
     /// Fails if the name is locked.
-    pub fn claim(
+    pub fn begin_login_attempt(
         &mut self,
         name: &str,
         display_name: &str,
@@ -48,7 +48,7 @@ impl Request<'_> {
         let (context, mount) = (self.context, self.mount.id);
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
         let stored = self.get::<Failures>(name)?;
-        let claim = LoginAttempt {
+        let attempt = LoginAttempt {
             mount,
             mount_path: format!("{}/", self.mount.path.as_str()),
             display_name: display_name.to_owned(),
@@ -58,15 +58,19 @@ impl Request<'_> {
             rules: LockoutRules::for_mount(self.mount),
             stored_failures: stored.unwrap_or_default(),
         };
-        let failed = &self.calls.failed_logins;
-        if claim.is_locked(context.now) || failed.locking_failures(&claim, context.now).is_some() {
+        let failed_logins = &self.calls.failed_logins;
+        if attempt.is_locked(context.now)
+            || failed_logins
+                .locking_failures(&attempt, context.now)
+                .is_some()
+        {
             return Err(LOCKED);
         }
         // The deletion is committed only if the login succeeds.
         if stored.is_some() {
             self.delete::<Failures>(name);
         }
-        *self.calls.claim.borrow_mut() = Some(claim);
+        *self.calls.login_attempt.borrow_mut() = Some(attempt);
         Ok(())
     }
 
@@ -82,21 +86,25 @@ impl ExternalCalls {
     pub(crate) fn unlock(&self, context: Context<'_>, mount: MountId, name: &str, txn: &mut Txn) {
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
         txn.delete::<BackendRows>(&key);
-        *self.unlocked.borrow_mut() = Some(key.name);
+        *self.unlocked_name.borrow_mut() = Some(key.name);
     }
 
     /// Records a request's outcome, with the error reason if it failed. Call this once per request.
     /// Returns the attempt if its user must now be [locked](lock).
-    pub fn record_outcome(&self, refusal: Option<&str>, now: UnixMillis) -> Option<LoginAttempt> {
-        if let (Some(name), None) = (self.unlocked.take(), refusal) {
+    pub fn record_outcome(
+        &self,
+        error_reason: Option<&str>,
+        now: UnixMillis,
+    ) -> Option<LoginAttempt> {
+        if let (Some(name), None) = (self.unlocked_name.take(), error_reason) {
             self.failed_logins.forget(name);
         }
-        let claim = self.claim.take()?;
-        match refusal {
-            None => self.failed_logins.forget(claim.hash),
+        let attempt = self.login_attempt.take()?;
+        match error_reason {
+            None => self.failed_logins.forget(attempt.hash),
             Some(reason) if reason == TokenError::WrongCredentials.reason() => {
-                let locks = self.failed_logins.count(&claim, now);
-                return (locks && claim.exists).then_some(claim);
+                let is_now_locked = self.failed_logins.record_failure(&attempt, now);
+                return (is_now_locked && attempt.exists).then_some(attempt);
             }
             Some(_) => {}
         }
@@ -108,8 +116,8 @@ impl ExternalCalls {
 /// disabled, or if the name was unlocked and `failed_logins` no longer has its count.
 pub fn lock(
     context: Context<'_>,
-    claim: &LoginAttempt,
-    failed: &FailedLogins,
+    attempt: &LoginAttempt,
+    failed_logins: &FailedLogins,
     random: &mut dyn Random,
 ) -> Result<Txn, RequestError> {
     let mut txn = Txn::default();
@@ -118,16 +126,16 @@ pub fn lock(
     // Read the row so that a concurrent unlock, which deletes it, conflicts with this transaction.
     let key = BackendKey::new(
         context.view.barrier(),
-        claim.mount,
+        attempt.mount,
         Failures::KIND,
-        &claim.name,
+        &attempt.name,
     );
     context.view.get::<BackendRows>(&key)?;
-    if mounts.any(|mount| mount.id == claim.mount)
-        && let Some(failures) = failed.locking_failures(claim, context.now)
+    if mounts.any(|mount| mount.id == attempt.mount)
+        && let Some(failures) = failed_logins.locking_failures(attempt, context.now)
     {
-        let at = (claim.mount, claim.name.as_str().into());
-        records::write(context, at, &failures, &mut txn, random)?;
+        let record_id = (attempt.mount, attempt.name.as_str().into());
+        records::write(context, record_id, &failures, &mut txn, random)?;
     }
     Ok(txn)
 }

@@ -143,8 +143,8 @@ impl Request<'_> {
         name: impl Into<RecordName<'n>>,
         record: &R,
     ) -> Result<(), RequestError> {
-        let (context, at) = (self.context, (self.mount.id, name.into()));
-        write(context, at, record, &mut self.txn, self.random)
+        let (context, record_id) = (self.context, (self.mount.id, name.into()));
+        write(context, record_id, record, &mut self.txn, self.random)
     }
 
     /// Deletes a record, if it exists.

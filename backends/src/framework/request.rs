@@ -140,7 +140,10 @@ impl<'a> Request<'a> {
         work: Computation,
         input: Zeroizing<Vec<u8>>,
     ) -> Result<&'a [u8], RequestError> {
-        match self.call_external(ExternalCall::Compute { work, input })? {
+        match self.call_external(ExternalCall::Compute {
+            computation: work,
+            input,
+        })? {
             ExternalResult::Computed(Some(output)) => Ok(output),
             _ => Err(NOT_COMPUTED),
         }
@@ -156,7 +159,10 @@ impl<'a> Request<'a> {
         inputs: Vec<Zeroizing<Vec<u8>>>,
     ) -> Result<Vec<&'a [u8]>, RequestError> {
         let ExternalResult::ComputedParts(outputs) =
-            self.call_external(ExternalCall::ComputeParts { work, inputs })?
+            self.call_external(ExternalCall::ComputeParts {
+                computation: work,
+                inputs,
+            })?
         else {
             return Err(NOT_COMPUTED);
         };

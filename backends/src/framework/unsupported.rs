@@ -73,7 +73,7 @@ impl Unsupported {
 ///
 /// # Errors
 /// A rejected field has a value other than its default. The message names the field, never the value.
-pub fn review<'a>(
+pub fn check_unused_fields<'a>(
     declared: &[Unsupported],
     unused: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<Vec<&'a str>, RequestError> {
@@ -148,7 +148,7 @@ mod tests {
     ];
 
     fn outcome(name: &str, value: &str) -> &'static str {
-        match review(DECLARED, [(name, value)]) {
+        match check_unused_fields(DECLARED, [(name, value)]) {
             Ok(names) if names.is_empty() => "accepted",
             Ok(_) => "warning",
             Err(error) => {

@@ -4,7 +4,7 @@ use super::*;
 use crate::{auth::userpass, testing::*};
 
 /// Returns a cluster with userpass at `auth/up` and the user ann, and the mount's accessor.
-fn cluster(seed: u64) -> (TestCluster, String) {
+fn cluster_with_user(seed: u64) -> (TestCluster, String) {
     let mut cluster = TestCluster::new(seed);
     cluster.mount("auth/up", &userpass::BACKEND);
     let accessor = cluster.rows::<tenure_core::state::Mounts>()[0].value[0]
@@ -17,24 +17,24 @@ fn cluster(seed: u64) -> (TestCluster, String) {
 
 #[test]
 fn entity_is_found_by_id_name_and_alias() {
-    let (mut world, mount) = cluster(1);
+    let (mut cluster, mount) = cluster_with_user(1);
     let credentials = json!({"password": "pw"});
-    let created = world.log_in("auth/up/login/ann", credentials).unwrap();
+    let created = cluster.log_in("auth/up/login/ann", credentials).unwrap();
     let id = created.info.entity.unwrap().to_string();
     let path = format!("identity/entity/id/{id}");
-    let data = world.read(&path).unwrap();
+    let data = cluster.read(&path).unwrap();
     let alias = &data["aliases"][0];
     assert_eq!(
         (&alias["name"], &alias["mount_path"], &alias["mount_type"]),
         (&json!("ann"), &json!("auth/up/"), &json!("userpass"))
     );
-    world
+    cluster
         .write(
             &path,
             json!({"name": "Ann", "metadata": {"team": "x"}, "policies": "a,B"}),
         )
         .unwrap();
-    let data = world.read("identity/entity/name/ANN").unwrap();
+    let data = cluster.read("identity/entity/name/ANN").unwrap();
     assert_eq!(
         (&data["id"], &data["policies"], &data["metadata"]),
         (&json!(id), &json!(["a", "b"]), &json!({"team": "x"}))
@@ -45,17 +45,17 @@ fn entity_is_found_by_id_name_and_alias() {
         json!({"alias_id": alias["id"]}),
         json!({"alias_name": "ann", "alias_mount_accessor": mount}),
     ] {
-        let found = world.write("identity/lookup/entity", criteria.clone());
+        let found = cluster.write("identity/lookup/entity", criteria.clone());
         assert_eq!(found.unwrap(), data, "{criteria}");
     }
-    let no_match = world.write("identity/lookup/entity", json!({"name": "bob"}));
+    let no_match = cluster.write("identity/lookup/entity", json!({"name": "bob"}));
     assert_eq!(no_match.unwrap(), Value::Null);
     for criteria in [
         json!({}),
         json!({"name": "ann", "id": id}),
         json!({"alias_name": "ann"}),
     ] {
-        let result = world.write("identity/lookup/entity", criteria);
+        let result = cluster.write("identity/lookup/entity", criteria);
         assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
 }
@@ -64,61 +64,64 @@ fn entity_is_found_by_id_name_and_alias() {
 /// written in.
 #[test]
 fn alias_name_is_normalized_by_auth_method() {
-    let (mut world, mount) = cluster(3);
+    let (mut cluster, mount) = cluster_with_user(3);
     let alias = json!({"name": "ANN", "mount_accessor": mount});
-    let alias = world.write("identity/entity-alias", alias).unwrap();
+    let alias = cluster.write("identity/entity-alias", alias).unwrap();
     let again = json!({"name": "aNN", "mount_accessor": mount});
-    let again = world.write("identity/entity-alias", again).unwrap();
+    let again = cluster.write("identity/entity-alias", again).unwrap();
     assert_eq!(again, alias);
-    let created = world.log_in("auth/up/login/Ann", json!({"password": "pw"}));
+    let created = cluster.log_in("auth/up/login/Ann", json!({"password": "pw"}));
     let entity = created.unwrap().info.entity.unwrap().to_string();
     assert_eq!(alias["canonical_id"], entity);
     let path = format!("identity/entity-alias/id/{}", alias["id"].as_str().unwrap());
-    assert_eq!(world.read(&path).unwrap()["name"], "ann");
-    world.write(&path, json!({"name": "Bob"})).unwrap();
-    assert_eq!(world.read(&path).unwrap()["name"], "bob");
+    assert_eq!(cluster.read(&path).unwrap()["name"], "ann");
+    cluster.write(&path, json!({"name": "Bob"})).unwrap();
+    assert_eq!(cluster.read(&path).unwrap()["name"], "bob");
     let criteria = json!({"alias_name": "BOB", "alias_mount_accessor": mount});
-    let found = world.write("identity/lookup/entity", criteria).unwrap();
+    let found = cluster.write("identity/lookup/entity", criteria).unwrap();
     assert_eq!(found["id"], entity);
 }
 
 #[test]
 fn entities_and_aliases_are_managed() {
-    let (mut world, mount) = cluster(2);
+    let (mut cluster, mount) = cluster_with_user(2);
     for list in ["entity/id", "entity/name", "entity-alias/id"] {
-        let none = world.list(&format!("identity/{list}"));
+        let none = cluster.list(&format!("identity/{list}"));
         assert_eq!(reason(none), "SECRET_NOT_FOUND", "{list}");
     }
-    let ann = world
+    let ann = cluster
         .write("identity/entity", json!({"name": "ann"}))
         .unwrap();
-    let again = world.write("identity/entity/name/ann", json!({"disabled": true}));
+    let again = cluster.write("identity/entity/name/ann", json!({"disabled": true}));
     assert_eq!(again.unwrap(), Value::Null);
     let alias = json!({"name": "ann", "mount_accessor": mount, "canonical_id": ann["id"]});
-    let alias = world.write("identity/entity-alias", alias).unwrap();
+    let alias = cluster.write("identity/entity-alias", alias).unwrap();
     assert_eq!(alias["canonical_id"], ann["id"]);
     // The alias maps the login to the disabled entity.
-    let result = world.log_in("auth/up/login/ann", json!({"password": "pw"}));
+    let result = cluster.log_in("auth/up/login/ann", json!({"password": "pw"}));
     assert_eq!(reason(result), "WRONG_CREDENTIALS");
 
     let path = format!("identity/entity-alias/id/{}", alias["id"].as_str().unwrap());
     let change = json!({"custom_metadata": {"k": "v"}});
-    world.write(&path, change).unwrap();
-    let response = world.read(&path).unwrap();
+    cluster.write(&path, change).unwrap();
+    let response = cluster.read(&path).unwrap();
     assert_eq!(response["custom_metadata"], json!({"k": "v"}));
-    world
+    cluster
         .write("identity/entity", json!({"name": "bob"}))
         .unwrap();
-    assert_eq!(world.list("identity/entity/name").unwrap(), ["ann", "bob"]);
-    assert_eq!(world.list("identity/entity/id").unwrap().len(), 2);
-    let aliases = world.list("identity/entity-alias/id").unwrap();
+    assert_eq!(
+        cluster.list("identity/entity/name").unwrap(),
+        ["ann", "bob"]
+    );
+    assert_eq!(cluster.list("identity/entity/id").unwrap().len(), 2);
+    let aliases = cluster.list("identity/entity-alias/id").unwrap();
     assert_eq!(json!(aliases), json!([alias["id"]]));
 
-    world.delete(&path).unwrap();
-    assert_eq!(reason(world.read(&path)), "SECRET_NOT_FOUND");
+    cluster.delete(&path).unwrap();
+    assert_eq!(reason(cluster.read(&path)), "SECRET_NOT_FOUND");
     for path in ["identity/entity/name/ann", "identity/entity/name/none"] {
-        world.delete(path).unwrap();
-        assert_eq!(reason(world.read(path)), "SECRET_NOT_FOUND");
+        cluster.delete(path).unwrap();
+        assert_eq!(reason(cluster.read(path)), "SECRET_NOT_FOUND");
     }
     for (path, data) in [
         ("entity/id/none", json!({"disabled": true})),
@@ -129,7 +132,7 @@ fn entities_and_aliases_are_managed() {
             json!({"name": "x", "mount_accessor": "none"}),
         ),
     ] {
-        let result = world.write(&format!("identity/{path}"), data);
+        let result = cluster.write(&format!("identity/{path}"), data);
         assert_eq!(reason(result), "INVALID_ARGUMENT", "{path}");
     }
 }

@@ -150,7 +150,7 @@ impl Fields {
     ///
     /// # Errors
     /// See [`Self::text`].
-    pub fn handle(&mut self, name: &'static str) -> Result<String, RequestError> {
+    pub fn identifier(&mut self, name: &'static str) -> Result<String, RequestError> {
         self.text(name).map(|text| text.trim().to_owned())
     }
 
@@ -280,10 +280,10 @@ impl Fields {
 
     /// Puts back the unused fields of a nested object as `name.field`, so that the warning includes
     /// them.
-    pub fn restore_unused(&mut self, name: &'static str, rest: Self) {
-        let rest = rest.0.into_iter();
+    pub fn restore_unused(&mut self, name: &'static str, unused_fields: Self) {
+        let unused_fields = unused_fields.0.into_iter();
         self.0
-            .extend(rest.map(|(key, value)| (format!("{name}.{key}"), value)));
+            .extend(unused_fields.map(|(key, value)| (format!("{name}.{key}"), value)));
     }
 
     /// Takes a map of strings. Numbers and booleans are converted.

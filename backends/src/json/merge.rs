@@ -29,7 +29,7 @@ pub(crate) fn merge(target: &str, patch: &str) -> Result<Zeroizing<String>, Requ
 /// Returns an object's keys without their values, down to `depth` levels.
 pub(crate) fn subkeys(text: &str, depth: u64) -> Result<Zeroizing<String>, RequestError> {
     let mut out = Zeroizing::new(String::new());
-    names_into(&mut out, &read(text)?, depth);
+    subkeys_into(&mut out, &read(text)?, depth);
     Ok(out)
 }
 
@@ -85,7 +85,7 @@ fn merge_into(out: &mut String, target: Option<&Fields<'_>>, patch: &Fields<'_>)
     out.push('}');
 }
 
-fn names_into(out: &mut String, fields: &Fields<'_>, depth: u64) {
+fn subkeys_into(out: &mut String, fields: &Fields<'_>, depth: u64) {
     out.push('{');
     for (index, (name, node)) in fields.iter().enumerate() {
         if index > 0 {
@@ -93,7 +93,7 @@ fn names_into(out: &mut String, fields: &Fields<'_>, depth: u64) {
         }
         push_name(out, name);
         match &node.fields {
-            Some(inner) if depth > 1 && !inner.is_empty() => names_into(out, inner, depth - 1),
+            Some(inner) if depth > 1 && !inner.is_empty() => subkeys_into(out, inner, depth - 1),
             _ => out.push_str("null"),
         }
     }

@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Consumes `byte` if it is next.
-    fn take(&mut self, byte: u8) -> bool {
+    fn consume_if_next(&mut self, byte: u8) -> bool {
         let is_next = self.peek() == Some(byte);
         if is_next {
             self.rest = self.rest.get(1..).unwrap_or_default();
@@ -85,10 +85,10 @@ impl<'a> Reader<'a> {
     }
 
     fn expect(&mut self, byte: u8) -> Result<()> {
-        self.take(byte).then_some(()).ok_or(Malformed)
+        self.consume_if_next(byte).then_some(()).ok_or(Malformed)
     }
 
-    fn split(&mut self, at: usize) -> Result<&'a str> {
+    fn consume_bytes(&mut self, at: usize) -> Result<&'a str> {
         let (before, after) = self.rest.split_at_checked(at).ok_or(Malformed)?;
         self.rest = after;
         Ok(before)
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
                 Value::List(items)
             }
             Some(b'"') => Value::Text(self.string()?),
-            Some(b't' | b'f' | b'n') => match self.word()? {
+            Some(b't' | b'f' | b'n') => match self.keyword()? {
                 "true" => Value::Bool(true),
                 "false" => Value::Bool(false),
                 _ => Value::Null,
@@ -140,7 +140,7 @@ impl<'a> Reader<'a> {
             Some(b'{') => self.object(|reader, _| reader.skip()),
             Some(b'[') => self.array(Self::skip),
             Some(b'"') => self.string().map(drop),
-            Some(b't' | b'f' | b'n') => self.word().map(drop),
+            Some(b't' | b'f' | b'n') => self.keyword().map(drop),
             _ => self.number().map(drop),
         }
     }
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
     /// Reads an object. `field` receives each name and must consume its value.
     pub fn object(&mut self, mut field: impl FnMut(&mut Self, String) -> Result<()>) -> Result<()> {
         self.nested(b'{', b'}', |reader| {
-            let name = reader.literal()?.into_owned();
+            let name = reader.string_literal()?.into_owned();
             reader.expect(b':')?;
             field(reader, name)
         })
@@ -169,10 +169,10 @@ impl<'a> Reader<'a> {
         self.expect(open)?;
         let levels = self.remaining.levels;
         self.remaining.levels = decrement(levels, "levels", self.bounds.levels)?;
-        if !self.take(close) {
+        if !self.consume_if_next(close) {
             loop {
                 part(self)?;
-                if self.take(close) {
+                if self.consume_if_next(close) {
                     break;
                 }
                 self.expect(b',')?;
@@ -185,7 +185,7 @@ impl<'a> Reader<'a> {
     /// Reads a string and returns its unescaped contents.
     pub fn string(&mut self) -> Result<Cow<'a, str>> {
         self.count_value()?;
-        self.literal()
+        self.string_literal()
     }
 
     fn count_value(&mut self) -> Result<()> {
@@ -193,40 +193,40 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn literal(&mut self) -> Result<Cow<'a, str>> {
+    fn string_literal(&mut self) -> Result<Cow<'a, str>> {
         if self.peek() != Some(b'"') {
             return Err(Malformed);
         }
         self.remaining.strings = decrement(self.remaining.strings, "strings", self.bounds.strings)?;
         let bytes = self.rest.as_bytes();
-        let (mut end, mut is_plain) = (1, true);
+        let (mut end, mut has_no_escapes) = (1, true);
         loop {
             match bytes.get(end) {
                 Some(b'"') => break,
                 Some(b'\\') => {
-                    is_plain = false;
+                    has_no_escapes = false;
                     end += 2;
                 }
                 None | Some(0..b' ') => return Err(Malformed),
                 Some(_) => end += 1,
             }
         }
-        let literal = self.split(end + 1)?;
-        match literal.get(1..end).filter(|_| is_plain) {
+        let string_literal = self.consume_bytes(end + 1)?;
+        match string_literal.get(1..end).filter(|_| has_no_escapes) {
             Some(text) => Ok(Cow::Borrowed(text)),
             // `serde_json` handles escapes and surrogate pairs.
-            None => serde_json::from_str(literal)
+            None => serde_json::from_str(string_literal)
                 .map(Cow::Owned)
                 .map_err(|_| InvalidValue),
         }
     }
 
     /// Reads `true`, `false` or `null`.
-    fn word(&mut self) -> Result<&'a str> {
+    fn keyword(&mut self) -> Result<&'a str> {
         self.count_value()?;
         let mut words = ["true", "false", "null"].into_iter();
         let found = words.find(|word| self.rest.starts_with(word));
-        self.split(found.ok_or(Malformed)?.len())
+        self.consume_bytes(found.ok_or(Malformed)?.len())
     }
 
     /// Reads a number and returns its raw text.
@@ -243,15 +243,15 @@ impl<'a> Reader<'a> {
                 self.bounds.number_bytes,
             ));
         }
-        let digits = self.split(length)?;
+        let digits = self.consume_bytes(length)?;
         is_number(digits).then_some(digits).ok_or(Malformed)
     }
 }
 
-fn decrement(remaining: usize, what: &'static str, bound: usize) -> Result<usize> {
+fn decrement(remaining: usize, limit_name: &'static str, bound: usize) -> Result<usize> {
     remaining
         .checked_sub(1)
-        .ok_or(JsonError::LimitExceeded(what, bound))
+        .ok_or(JsonError::LimitExceeded(limit_name, bound))
 }
 
 /// Checks the grammar of RFC 8259: `-? (0 | [1-9][0-9]*) (. [0-9]+)? ([eE] [+-]? [0-9]+)?`.
@@ -417,9 +417,9 @@ mod tests {
     #[test]
     fn levels_values_strings_and_digits_are_bounded() {
         let nested = |n: usize| format!("{}{}", "[".repeat(n), "]".repeat(n));
-        let list = |n: usize, what: &str| format!("[{}]", vec![what; n].join(","));
+        let list = |n: usize, limit_name: &str| format!("[{}]", vec![limit_name; n].join(","));
         let keys = |n: usize| format!("{{{}}}", vec!["\"k\":0"; n].join(","));
-        for (good, bad, what) in [
+        for (good, bad, limit_name) in [
             (nested(8), nested(9), "levels"),
             (nested(8), "[".repeat(1 << 20), "levels"),
             (nested(8), r#"{"a":"#.repeat(100_000), "levels"),
@@ -432,9 +432,11 @@ mod tests {
                 |text: &str| read(text).map(drop),
                 |text: &str| Reader::read(text, BOUNDS, Reader::skip),
             ] {
-                assert_eq!(read(&good), Ok(()), "{what}");
+                assert_eq!(read(&good), Ok(()), "{limit_name}");
                 let result = read(&bad);
-                assert!(matches!(result, Err(JsonError::LimitExceeded(limit, _)) if limit == what));
+                assert!(
+                    matches!(result, Err(JsonError::LimitExceeded(limit, _)) if limit == limit_name)
+                );
             }
         }
     }

@@ -238,14 +238,14 @@ rule "charset" {
             Policy::parse(json).unwrap()
         );
         // A fully random candidate almost never satisfies this policy.
-        let narrow = r#"length = 40
+        let strict = r#"length = 40
             rule "charset" { charset = "ab" min-chars = 30 }
             rule "charset" { charset = "xyz0123456789!?" min-chars = 10 }"#;
         let mut random = TestRandom::new(1);
         for policy in [
             Policy::default(),
             Policy::parse(TYPICAL).unwrap(),
-            Policy::parse(narrow).unwrap(),
+            Policy::parse(strict).unwrap(),
         ] {
             let mut passwords = BTreeSet::new();
             for _ in 0..200 {
@@ -269,8 +269,8 @@ rule "charset" {
     fn invalid_and_unsatisfiable_policies_are_rejected() {
         let rule = r#"rule "charset" { charset = "abc" min-chars = 5 }"#;
         let charset = "rule \"charset\" { charset = \"abc\" }\n";
-        let most = format!("length = 20 {}", charset.repeat(PASSWORD_RULES_MAX));
-        assert!(Policy::parse(&most).is_ok());
+        let at_rule_limit = format!("length = 20 {}", charset.repeat(PASSWORD_RULES_MAX));
+        assert!(Policy::parse(&at_rule_limit).is_ok());
         for (text, problem) in [
             ("", "length is missing"),
             ("length = 3", "4 to 100"),

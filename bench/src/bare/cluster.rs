@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The first byte of application-layer keys.
-const TAG: u8 = 2;
+const KEY_TAG: u8 = 2;
 const KEY_BYTES: usize = 33;
 const VALUE_BYTES: usize = 200;
 
@@ -44,7 +44,7 @@ pub struct BareCluster {
     nodes: Vec<BareNode>,
     /// Number of requests so far. It gives each put unique keys, so the state grows as Tenure's
     /// does.
-    calls: Rc<Cell<u64>>,
+    request_count: Rc<Cell<u64>>,
 }
 
 struct BareNode {
@@ -78,7 +78,7 @@ impl BareCluster {
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut cluster = Self {
             nodes: Vec::new(),
-            calls: Rc::default(),
+            request_count: Rc::default(),
         };
         for number in 1..=nodes {
             let name = format!("bare-{number}");
@@ -96,7 +96,7 @@ impl BareCluster {
             });
         }
         cluster.form_cluster().await?;
-        cluster.fill().await?;
+        cluster.write_initial_keys().await?;
         Ok(cluster)
     }
 
@@ -140,8 +140,8 @@ impl BareCluster {
         Ok(())
     }
 
-    async fn fill(&self) -> Outcome<()> {
-        let active = self.node(TargetNode::Active).await?;
+    async fn write_initial_keys(&self) -> Outcome<()> {
+        let active = self.node_index(TargetNode::Active).await?;
         let mut client = self.nodes[active].client().await?;
         for number in 0..POOL_TOKENS {
             let pairs = vec![Pair {
@@ -155,7 +155,7 @@ impl BareCluster {
     }
 
     /// Returns the index of the active node or of a standby.
-    async fn node(&self, target_node: TargetNode) -> Outcome<usize> {
+    async fn node_index(&self, target_node: TargetNode) -> Outcome<usize> {
         wait_until("a bare node is active", WAIT_TIMEOUT, async || {
             for (index, node) in self.nodes.iter().enumerate() {
                 let status = node.client().await?.get_status(GetStatusRequest {}).await;
@@ -178,17 +178,17 @@ impl BareCluster {
     /// Fails if no request completed.
     pub async fn measure(
         &self,
-        call: BareRequest,
+        request_kind: BareRequest,
         target_node: TargetNode,
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
-        let node = &self.nodes[self.node(target_node).await?];
+        let node = &self.nodes[self.node_index(target_node).await?];
         let channels = connect(&node.endpoint()?, clients).await?;
         let workers = (0..clients).map(|number| BareWorker {
             bare: BareServiceClient::new(channels[number % channels.len()].clone()),
-            call,
-            calls: Rc::clone(&self.calls),
+            request_kind,
+            request_count: Rc::clone(&self.request_count),
         });
         measure(workers.collect(), window).await
     }
@@ -196,7 +196,7 @@ impl BareCluster {
 
 /// Returns a key that is spread over the key space like a keyed hash.
 fn key(number: u64, part: u64) -> Bytes {
-    let mut bytes = vec![TAG];
+    let mut bytes = vec![KEY_TAG];
     let mut seed = number
         .wrapping_mul(0x9e37_79b9_7f4a_7c15)
         .wrapping_add(part);
@@ -211,15 +211,15 @@ fn key(number: u64, part: u64) -> Bytes {
 
 struct BareWorker {
     bare: BareServiceClient<Channel>,
-    call: BareRequest,
-    calls: Rc<Cell<u64>>,
+    request_kind: BareRequest,
+    request_count: Rc<Cell<u64>>,
 }
 
 impl Worker for BareWorker {
     async fn step(&mut self) -> Result<StepResult, String> {
-        let number = self.calls.get();
-        self.calls.set(number + 1);
-        let served = match self.call {
+        let number = self.request_count.get();
+        self.request_count.set(number + 1);
+        let served = match self.request_kind {
             BareRequest::Echo => {
                 let payload = Bytes::from_static(&[7; VALUE_BYTES]);
                 self.bare.echo(EchoRequest { payload }).await.map(drop)

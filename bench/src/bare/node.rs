@@ -83,10 +83,10 @@ pub async fn run(arguments: NodeArguments) -> ExitCode {
         }
     };
     node.set_unsealed(true).await;
-    tokio::spawn(lead(node.clone()));
+    tokio::spawn(activate_when_leader(node.clone()));
     let service = Service {
         node,
-        active: Mutex::default(),
+        active_channel: Mutex::default(),
     };
     let server = Server::builder().tcp_nodelay(true);
     let served = { server }
@@ -103,11 +103,11 @@ pub async fn run(arguments: NodeArguments) -> ExitCode {
 }
 
 /// Activates the node whenever it is the leader.
-async fn lead(node: Node) {
+async fn activate_when_leader(node: Node) {
     let mut leadership = node.leadership();
     loop {
-        let leads = leadership.borrow_and_update().is_leader;
-        if leads && !node.is_active() {
+        let is_leader = leadership.borrow_and_update().is_leader;
+        if is_leader && !node.is_active() {
             let _ = node.activate().await;
         }
         let _ = tokio::time::timeout(POLL_INTERVAL, leadership.changed()).await;
@@ -117,10 +117,10 @@ async fn lead(node: Node) {
 struct Service {
     node: Node,
     /// Cached channel to the active node, with that node's ID.
-    active: Mutex<Option<(NodeId, Channel)>>,
+    active_channel: Mutex<Option<(NodeId, Channel)>>,
 }
 
-fn failed(error: impl std::fmt::Display) -> Status {
+fn unavailable(error: impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }
 
@@ -129,10 +129,13 @@ fn deadline() -> Instant {
 }
 
 impl Service {
-    fn active_node(&self) -> Result<BareServiceClient<Channel>, Status> {
+    fn active_node_client(&self) -> Result<BareServiceClient<Channel>, Status> {
         let leader = self.node.leadership().borrow().leader;
-        let leader = leader.ok_or_else(|| failed("no leader"))?;
-        let mut cached = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let leader = leader.ok_or_else(|| unavailable("no leader"))?;
+        let mut cached = self
+            .active_channel
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some((node_id, channel)) = cached.as_ref()
             && *node_id == leader
         {
@@ -141,14 +144,14 @@ impl Service {
         let status = self
             .node
             .status()
-            .ok_or_else(|| failed("this node is not a cluster member"))?;
+            .ok_or_else(|| unavailable("this node is not a cluster member"))?;
         let mut members = status.members.into_iter();
         let member = members.find(|member| member.id == leader);
         let address = member
-            .ok_or_else(|| failed("no leader"))?
+            .ok_or_else(|| unavailable("no leader"))?
             .member
             .api_address;
-        let endpoint = Endpoint::from_shared(address).map_err(failed)?;
+        let endpoint = Endpoint::from_shared(address).map_err(unavailable)?;
         let channel = endpoint.tcp_nodelay(true).connect_lazy();
         *cached = Some((leader, channel.clone()));
         Ok(BareServiceClient::new(channel))
@@ -164,7 +167,7 @@ impl BareService for Service {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         if !self.node.is_active() {
-            return self.active_node()?.put(request.into_inner()).await;
+            return self.active_node_client()?.put(request.into_inner()).await;
         }
         let ops = request.into_inner().pairs.into_iter().map(|pair| Op::Put {
             key: pair.key,
@@ -175,14 +178,18 @@ impl BareService for Service {
             ops: ops.collect(),
             ..Txn::default()
         };
-        let revision = self.node.submit(txn, deadline()).await.map_err(failed)?;
+        let revision = self
+            .node
+            .submit(txn, deadline())
+            .await
+            .map_err(unavailable)?;
         Ok(Response::new(PutResponse { revision }))
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let read = self.node.read(Consistency::Lease, deadline()).await;
-        let (view, _) = read.map_err(failed)?;
-        let found = view.get(&request.into_inner().key).map_err(failed)?;
+        let (view, _) = read.map_err(unavailable)?;
+        let found = view.get(&request.into_inner().key).map_err(unavailable)?;
         let value = found.map(|record| record.value).unwrap_or_default();
         Ok(Response::new(GetResponse { value }))
     }
@@ -191,7 +198,7 @@ impl BareService for Service {
         &self,
         _request: Request<BootstrapRequest>,
     ) -> Result<Response<BootstrapResponse>, Status> {
-        self.node.bootstrap().await.map_err(failed)?;
+        self.node.bootstrap().await.map_err(unavailable)?;
         self.node.set_unsealed(true).await;
         Ok(Response::new(BootstrapResponse {}))
     }
@@ -201,7 +208,7 @@ impl BareService for Service {
         _request: Request<MintJoinTokenRequest>,
     ) -> Result<Response<MintJoinTokenResponse>, Status> {
         let token = self.node.mint_join_token(TOKEN_TTL, deadline()).await;
-        let token = token.map_err(failed)?.to_string();
+        let token = token.map_err(unavailable)?.to_string();
         Ok(Response::new(MintJoinTokenResponse { token }))
     }
 
@@ -209,7 +216,7 @@ impl BareService for Service {
         let request = request.into_inner();
         let credential = JoinCredential::Token(Arc::new(request.token.into()));
         let joined = self.node.join(&[request.peer_address], &credential).await;
-        joined.map_err(failed)?;
+        joined.map_err(unavailable)?;
         self.node.set_unsealed(true).await;
         Ok(Response::new(JoinResponse {}))
     }

@@ -51,7 +51,7 @@ impl BaoNode {
         response.map(drop)
     }
 
-    async fn wait(&self, expected: &[u16]) -> Outcome<()> {
+    async fn wait_for_health(&self, expected: &[u16]) -> Outcome<()> {
         let waited = wait_until(
             "OpenBao reports the expected health status",
             STARTUP_TIMEOUT,
@@ -75,7 +75,7 @@ impl Cluster {
         for number in 1..=count {
             let name = format!("bao-{number}");
             let (api, peer) = (free_address(), free_address());
-            let config = configure(&dir.join(&name), &name, api, peer, first)?;
+            let config = write_config(&dir.join(&name), &name, api, peer, first)?;
             first = first.or(Some(api));
             let mut command = tenure_tests::command(program);
             command
@@ -88,14 +88,14 @@ impl Cluster {
         let [first, others @ ..] = &nodes[..] else {
             return Err("a cluster needs at least one node".to_owned());
         };
-        first.wait(&[501]).await?;
+        first.wait_for_health(&[501]).await?;
         let mut http = HttpClient::connect(first.api).await?;
         let body = json!({ "secret_shares": 1, "secret_threshold": 1 });
         let init = http.json(Method::PUT, "/v1/sys/init", "", &body).await?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let (share, root) = (text(&init["keys"][0]), text(&init["root_token"]));
         first.unseal(&share).await?;
-        first.wait(&[200]).await?;
+        first.wait_for_health(&[200]).await?;
         for node in others {
             join(node, &share).await?;
         }
@@ -130,7 +130,7 @@ impl Cluster {
         .await
     }
 
-    async fn find(&self, expected: &[u16]) -> Outcome<SocketAddr> {
+    async fn find_by_health(&self, expected: &[u16]) -> Outcome<SocketAddr> {
         wait_until(
             "an OpenBao node has the requested role",
             STARTUP_TIMEOUT,
@@ -151,17 +151,17 @@ impl Cluster {
     }
 
     pub(super) async fn active(&self) -> Outcome<SocketAddr> {
-        self.find(&[200]).await
+        self.find_by_health(&[200]).await
     }
 
     pub(super) async fn standby(&self) -> Outcome<SocketAddr> {
-        self.find(&[429, 472, 473]).await
+        self.find_by_health(&[429, 472, 473]).await
     }
 }
 
 /// Waits for a node to join, and unseals it once it has been admitted.
 async fn join(node: &BaoNode, share: &str) -> Outcome<()> {
-    node.wait(&[501, 503]).await?;
+    node.wait_for_health(&[501, 503]).await?;
     let mut submitted_at: Option<Instant> = None;
     wait_until("an OpenBao node joins", STARTUP_TIMEOUT, async || {
         if submitted_at.is_none_or(|at| at.elapsed() > UNSEAL_RETRY_INTERVAL) {
@@ -178,7 +178,7 @@ async fn join(node: &BaoNode, share: &str) -> Outcome<()> {
     .await
 }
 
-fn configure(
+fn write_config(
     dir: &Path,
     name: &str,
     api: SocketAddr,
@@ -189,19 +189,21 @@ fn configure(
         "storage \"raft\" {{\n  path = \"{}/raft\"\n  node_id = \"{name}\"\n",
         dir.display()
     );
-    let join = leader.map_or(Ok(()), |leader| {
+    let join_written = leader.map_or(Ok(()), |leader| {
         writeln!(
             text,
             "  retry_join {{ leader_api_addr = \"http://{leader}\" }}"
         )
     });
-    let rest = write!(
+    let listener_written = write!(
         text,
         "}}\nlistener \"tcp\" {{\n  address = \"{api}\"\n  cluster_address = \"{peer}\"\n  \
          tls_disable = true\n}}\napi_addr = \"http://{api}\"\ncluster_addr = \"https://{peer}\"\n\
          log_level = \"info\"\n"
     );
-    join.and(rest).map_err(|error| error.to_string())?;
+    join_written
+        .and(listener_written)
+        .map_err(|error| error.to_string())?;
     let path = dir.join("bao.hcl");
     fs::create_dir_all(dir.join("raft"))
         .and_then(|()| fs::write(&path, text))

@@ -20,9 +20,9 @@ use crate::{
     system::{CREATOR_POLICY, CREATOR_POLICY_TEXT, System},
 };
 
-const CREATE: &str = "/v1/auth/token/create";
+const TOKEN_CREATE_PATH: &str = "/v1/auth/token/create";
 /// The token creation request, equivalent to the one sent to Tenure.
-const BODY: &[u8] = br#"{"ttl":"1h","policies":["default"]}"#;
+const TOKEN_CREATE_BODY: &[u8] = br#"{"ttl":"1h","policies":["default"]}"#;
 
 /// A running OpenBao cluster.
 pub struct OpenBao {
@@ -169,9 +169,11 @@ fn parse_token(body: &[u8]) -> Outcome<String> {
 impl SystemClient for Client {
     type Token = String;
 
-    async fn create(&mut self) -> Outcome<String> {
-        let (root, sent) = (self.root.clone(), Bytes::from_static(BODY));
-        let body = self.call(Method::POST, CREATE, &root, sent).await?;
+    async fn create_token(&mut self) -> Outcome<String> {
+        let (root, sent) = (self.root.clone(), Bytes::from_static(TOKEN_CREATE_BODY));
+        let body = self
+            .call(Method::POST, TOKEN_CREATE_PATH, &root, sent)
+            .await?;
         parse_token(&body)
     }
 
@@ -180,12 +182,12 @@ impl SystemClient for Client {
         let ttl = format!("{}s", ttl.as_secs());
         let body = json!({ "ttl": ttl, "policies": ["default", CREATOR_POLICY] }).to_string();
         let response = self
-            .call(Method::POST, CREATE, &caller, body.into())
+            .call(Method::POST, TOKEN_CREATE_PATH, &caller, body.into())
             .await?;
         parse_token(&response)
     }
 
-    async fn rejects(&mut self, token: &String) -> Outcome<bool> {
+    async fn rejects_token(&mut self, token: &String) -> Outcome<bool> {
         let path = "/v1/auth/token/lookup-self";
         match self
             .http
@@ -217,7 +219,7 @@ impl SystemClient for Client {
         response.map(drop)
     }
 
-    async fn grant(&mut self) -> Outcome<()> {
+    async fn grant_lease(&mut self) -> Outcome<()> {
         Err("OpenBao does not support granting leases directly".to_owned())
     }
 }

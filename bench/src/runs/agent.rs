@@ -14,7 +14,7 @@ use serde_json::json;
 use tenure_tests::server_cluster::Outcome;
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{milliseconds, temp_dir};
+use super::{format_millis, temp_dir};
 use crate::{
     agent::{Agent, AgentKind, LEASED_PATH, UNCACHED_PATH, Upstream, lease_request_body},
     closed_loop::{Sample, StepResult, Window, Worker, measure},
@@ -48,7 +48,7 @@ pub struct Arguments {
 /// Number of identical concurrent requests in the deduplication test.
 const IDENTICAL_REQUESTS: usize = 1_000;
 /// Delay between the last request and a memory measurement.
-const SETTLE: Duration = Duration::from_secs(3);
+const MEMORY_SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// The results for one agent.
 #[derive(Default)]
@@ -60,13 +60,13 @@ struct AgentResults {
     /// Proxied requests with many clients.
     proxied: Vec<Sample>,
     /// Upstream requests caused by the identical concurrent requests.
-    identical_upstream: u64,
+    upstream_requests_for_duplicates: u64,
     /// How long a revoked lease was still served.
-    stale: Option<Duration>,
+    revoked_lease_served_for: Option<Duration>,
     /// Memory in MiB with an empty cache, and then at each cache size.
-    mib: Vec<u64>,
+    memory_mib: Vec<u64>,
     /// Upstream requests needed to fill the cache to its final size.
-    fill_upstream: u64,
+    upstream_requests_to_fill: u64,
 }
 
 struct RequestWorker {
@@ -97,8 +97,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let upstream = Upstream::start(temp.path(), &arguments.openbao).await?;
     let (mut tenure, mut bao) = (AgentResults::default(), AgentResults::default());
     let agents = (
-        upstream.agent(AgentKind::Tenure).await?,
-        upstream.agent(AgentKind::OpenBao).await?,
+        upstream.start_agent(AgentKind::Tenure).await?,
+        upstream.start_agent(AgentKind::OpenBao).await?,
     );
     for round in 0..arguments.rounds.max(1) {
         let mut turns = [(&agents.0, &mut tenure), (&agents.1, &mut bao)];
@@ -106,36 +106,38 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             turns.reverse();
         }
         for (agent, results) in turns {
-            rates(&upstream, agent, results, &arguments).await?;
+            measure_throughput(&upstream, agent, results, &arguments).await?;
         }
     }
     for (agent, results) in [(&agents.0, &mut tenure), (&agents.1, &mut bao)] {
-        results.identical_upstream = count_identical_upstream(&upstream, agent).await?;
-        results.stale = stale(&upstream, agent, arguments.patience).await?;
+        results.upstream_requests_for_duplicates =
+            count_upstream_requests_for_duplicates(&upstream, agent).await?;
+        results.revoked_lease_served_for =
+            measure_staleness(&upstream, agent, arguments.patience).await?;
     }
     drop(agents);
     for (kind, results) in [
         (AgentKind::Tenure, &mut tenure),
         (AgentKind::OpenBao, &mut bao),
     ] {
-        memory(&upstream, kind, results, &arguments.cache_sizes).await?;
+        measure_memory(&upstream, kind, results, &arguments.cache_sizes).await?;
     }
-    print(&arguments, &tenure, &bao);
+    print_table(&arguments, &tenure, &bao);
     Ok(())
 }
 
-async fn rates(
+async fn measure_throughput(
     upstream: &Upstream,
     agent: &Agent,
     results: &mut AgentResults,
     arguments: &Arguments,
 ) -> Outcome<()> {
     agent
-        .lease(&mut agent.connect().await?, LEASED_PATH)
+        .request_lease(&mut agent.connect().await?, LEASED_PATH)
         .await?;
     let before = upstream.request_count(true).await?;
     let window = Window {
-        warm: Duration::from_millis(500),
+        warm_up: Duration::from_millis(500),
         measured: Duration::from_secs(arguments.seconds.max(1)),
     };
     for (clients, is_hit, samples) in [
@@ -172,7 +174,10 @@ async fn rates(
 
 /// Sends identical concurrent requests for an uncached lease, and returns how many reach the
 /// cluster.
-async fn count_identical_upstream(upstream: &Upstream, agent: &Agent) -> Outcome<u64> {
+async fn count_upstream_requests_for_duplicates(
+    upstream: &Upstream,
+    agent: &Agent,
+) -> Outcome<u64> {
     let before = upstream.request_count(true).await?;
     request_leases(agent, IDENTICAL_REQUESTS, |_| {
         format!("{LEASED_PATH}/equal")
@@ -211,16 +216,20 @@ async fn request_leases(
 
 /// Returns how long the agent still serves a lease that was revoked at the cluster, or `None` on
 /// timeout.
-async fn stale(upstream: &Upstream, agent: &Agent, patience: u64) -> Outcome<Option<Duration>> {
+async fn measure_staleness(
+    upstream: &Upstream,
+    agent: &Agent,
+    timeout_secs: u64,
+) -> Outcome<Option<Duration>> {
     let mut http = agent.connect().await?;
-    let lease = agent.lease(&mut http, LEASED_PATH).await?;
+    let lease = agent.request_lease(&mut http, LEASED_PATH).await?;
     let body = json!({ "lease_id": lease });
     upstream
         .root_request(Method::POST, "sys/leases/revoke", &body)
         .await?;
     let revoked = Instant::now();
-    while revoked.elapsed() < Duration::from_secs(patience) {
-        if agent.lease(&mut http, LEASED_PATH).await? != lease {
+    while revoked.elapsed() < Duration::from_secs(timeout_secs) {
+        if agent.request_lease(&mut http, LEASED_PATH).await? != lease {
             return Ok(Some(revoked.elapsed()));
         }
         sleep(Duration::from_millis(1)).await;
@@ -229,15 +238,15 @@ async fn stale(upstream: &Upstream, agent: &Agent, patience: u64) -> Outcome<Opt
 }
 
 /// Measures the memory of a new agent as its cache grows.
-async fn memory(
+async fn measure_memory(
     upstream: &Upstream,
     kind: AgentKind,
     results: &mut AgentResults,
     cache_sizes: &[usize],
 ) -> Outcome<()> {
-    let agent = upstream.agent(kind).await?;
-    sleep(SETTLE).await;
-    results.mib.push(agent.resident_mib()?);
+    let agent = upstream.start_agent(kind).await?;
+    sleep(MEMORY_SETTLE_TIME).await;
+    results.memory_mib.push(agent.resident_mib()?);
     let before = upstream.request_count(false).await?;
     let mut cached = 0;
     for count in cache_sizes {
@@ -246,14 +255,14 @@ async fn memory(
         })
         .await?;
         cached = cached.max(*count);
-        sleep(SETTLE).await;
-        results.mib.push(agent.resident_mib()?);
+        sleep(MEMORY_SETTLE_TIME).await;
+        results.memory_mib.push(agent.resident_mib()?);
     }
-    results.fill_upstream = upstream.request_count(false).await? - before;
+    results.upstream_requests_to_fill = upstream.request_count(false).await? - before;
     Ok(())
 }
 
-fn print(arguments: &Arguments, tenure: &AgentResults, bao: &AgentResults) {
+fn print_table(arguments: &Arguments, tenure: &AgentResults, bao: &AgentResults) {
     let Arguments {
         clients,
         cache_sizes,
@@ -298,28 +307,31 @@ fn print(arguments: &Arguments, tenure: &AgentResults, bao: &AgentResults) {
     let calls = format!("upstream requests for {IDENTICAL_REQUESTS} identical concurrent requests");
     lower_is_better(
         &calls,
-        tenure.identical_upstream as f64,
-        bao.identical_upstream as f64,
+        tenure.upstream_requests_for_duplicates as f64,
+        bao.upstream_requests_for_duplicates as f64,
         0,
     );
     if let Some(most) = cache_sizes.last() {
         let calls = format!("upstream requests for {most} leases");
         lower_is_better(
             &calls,
-            tenure.fill_upstream as f64,
-            bao.fill_upstream as f64,
+            tenure.upstream_requests_to_fill as f64,
+            bao.upstream_requests_to_fill as f64,
             0,
         );
     }
     let cached = std::iter::once(&0).chain(cache_sizes);
-    for (cached, (tenure, bao)) in cached.zip(tenure.mib.iter().zip(&bao.mib)) {
+    for (cached, (tenure, bao)) in cached.zip(tenure.memory_mib.iter().zip(&bao.memory_mib)) {
         let label = format!("memory with {cached} leases, MiB");
         lower_is_better(&label, *tenure as f64, *bao as f64, 0);
     }
     let stale = |stale: Option<Duration>| match stale {
-        Some(time) => milliseconds(time),
+        Some(time) => format_millis(time),
         None => format!("longer than {} s", arguments.patience),
     };
-    let (tenure, bao) = (stale(tenure.stale), stale(bao.stale));
+    let (tenure, bao) = (
+        stale(tenure.revoked_lease_served_for),
+        stale(bao.revoked_lease_served_for),
+    );
     println!("| time for which a revoked lease is still served | {tenure} | {bao} | |");
 }

@@ -14,9 +14,9 @@ use tenure_tests::{
 };
 use tokio::time::{sleep, sleep_until};
 
-use super::{milliseconds, temp_dir};
+use super::{format_millis, temp_dir};
 use crate::{
-    creator::{Created, Creator, fill, sample},
+    creator::{Created, Creator, create_many, sample},
     foreground::LookupLoad,
     limits::DATABASE_CLIENTS,
     memory,
@@ -68,7 +68,7 @@ const ADMIN: (&str, &str) = ("admin", "admin-pw");
 const CREATE_ADMIN_SQL: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
     CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION";
 /// Drops all users with the statements that Tenure uses.
-const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
+const DROP_ALL_USERS_SQL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
     FOR one IN SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%' LOOP
     EXECUTE format('ALTER ROLE %I NOLOGIN', one); EXECUTE format('GRANT %I TO CURRENT_USER', one);
     PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = one;
@@ -78,9 +78,9 @@ const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
 /// Allowance for noise. Memory should not grow at all while the database is down.
 const WAITING_GROWTH_MIB_MAX: u64 = 8;
 /// Number of users in the database that is down during the revocation test.
-const OTHER_USERS: usize = 100;
+const OFFLINE_DATABASE_USERS: usize = 100;
 /// Number of leases to check on each node.
-const SAMPLED: usize = 20;
+const SAMPLE_SIZE: usize = 20;
 
 /// Runs the enabled tests and prints their results.
 ///
@@ -91,9 +91,9 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let mut database = Postgres::start_quiet(temp.path())?;
     database.sql(CREATE_ADMIN_SQL)?;
     let options = Tenure::options(arguments.nodes, false)?;
-    let mut tenure = start(&temp.path().join("tenure"), options.clone(), &database).await?;
+    let mut tenure = start_cluster(&temp.path().join("tenure"), options.clone(), &database).await?;
     if arguments.count > 0 {
-        without_tenure(&tenure, &database, &arguments).await?;
+        psql_baseline(&tenure, &database, &arguments).await?;
         mass_expiry(&mut tenure, &database, &arguments).await?;
     }
     if arguments.revoked > 0 {
@@ -104,17 +104,17 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         // An adjustable clock costs a system call per read, which would distort the lookup
         // latencies above.
         let options = ServerOptions {
-            clocks: true,
+            adjustable_clocks: true,
             ..options
         };
-        let mut tenure = start(&temp.path().join("away"), options, &database).await?;
+        let mut tenure = start_cluster(&temp.path().join("away"), options, &database).await?;
         outage(&mut tenure, &mut database, &arguments).await?;
     }
     Ok(())
 }
 
 /// Starts a cluster whose `app` role creates users in this database.
-async fn start(dir: &Path, options: ServerOptions, database: &Postgres) -> Outcome<Tenure> {
+async fn start_cluster(dir: &Path, options: ServerOptions, database: &Postgres) -> Outcome<Tenure> {
     let mut tenure = Tenure::start_with(dir, options).await?;
     tenure.write_creator_policy().await?;
     let active = tenure.active().await?;
@@ -123,12 +123,12 @@ async fn start(dir: &Path, options: ServerOptions, database: &Postgres) -> Outco
             .write("sys/mounts/db", r#"{"type":"database"}"#)
             .await?;
     }
-    connect(&mut tenure, database, "app").await?;
+    configure_database(&mut tenure, database, "app").await?;
     Ok(tenure)
 }
 
 /// Configures a database connection and a role, both called `name`.
-async fn connect(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcome<()> {
+async fn configure_database(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcome<()> {
     let active = tenure.active().await?;
     let connection = serde_json::json!({
         "plugin_name": "postgresql-database-plugin",
@@ -164,11 +164,11 @@ async fn create_users(
 ) -> Outcome<(Instant, Vec<Created<String>>, Token)> {
     let active = tenure.active().await?;
     let client = tenure.clients(active, 1).await?.pop().ok_or("no client")?;
-    let owner = client.batch(ttl).await?;
+    let owner = client.create_batch_token(ttl).await?;
     let clients = tenure.clients(active, DATABASE_CLIENTS).await?;
     let creators = DatabaseUserCreator::for_clients(clients, &owner.item, role);
     let began = Instant::now();
-    let created = fill(creators, count, move || ttl).await?;
+    let created = create_many(creators, count, move || ttl).await?;
     let rate = count as f64 / began.elapsed().as_secs_f64();
     println!("created {count} users, {rate:.0} per second");
     // TTLs are whole seconds, so a lease can expire up to one second before its token.
@@ -181,24 +181,20 @@ async fn create_users(
 
 /// Drops the same number of users with psql instead of Tenure. This baseline shows how much the
 /// database's own work slows token lookups on this machine.
-async fn without_tenure(
-    tenure: &Tenure,
-    database: &Postgres,
-    arguments: &Arguments,
-) -> Outcome<()> {
+async fn psql_baseline(tenure: &Tenure, database: &Postgres, arguments: &Arguments) -> Outcome<()> {
     let count = arguments.count;
     run_sql(database, format!("DO $$ BEGIN FOR n IN 1..{count} LOOP
         EXECUTE format('CREATE ROLE %I LOGIN', 'v-' || n); EXECUTE format('GRANT app TO %I', 'v-' || n);
         END LOOP; END $$")).await?;
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
     sleep(BASELINE_DURATION).await;
-    let (baseline, began) = (foreground.take()?, Instant::now());
-    run_sql(database, DROP_ALL.to_owned()).await?;
+    let (baseline, began) = (foreground.take_latency()?, Instant::now());
+    run_sql(database, DROP_ALL_USERS_SQL.to_owned()).await?;
     println!(
         "baseline: psql dropped {count} users in {}; lookup p50 / p99 in ms: {baseline} before, \
          {} during",
-        milliseconds(began.elapsed()),
-        foreground.take()?
+        format_millis(began.elapsed()),
+        foreground.take_latency()?
     );
     Ok(())
 }
@@ -209,10 +205,16 @@ async fn mass_expiry(
     arguments: &Arguments,
 ) -> Outcome<()> {
     let count = arguments.count;
-    let fill = Duration::from_secs(count as u64 / u64::from(arguments.creation_rate.max(1)));
-    let (due, ..) = create_users(tenure, ("app", count), fill + 2 * BASELINE_DURATION).await?;
+    let creation_time =
+        Duration::from_secs(count as u64 / u64::from(arguments.creation_rate.max(1)));
+    let (expires_at, ..) = create_users(
+        tenure,
+        ("app", count),
+        creation_time + 2 * BASELINE_DURATION,
+    )
+    .await?;
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
-    let baseline_from = due
+    let baseline_from = expires_at
         .checked_sub(BASELINE_DURATION)
         .filter(|from| *from > Instant::now());
     sleep_until(
@@ -221,15 +223,15 @@ async fn mass_expiry(
             .into(),
     )
     .await;
-    foreground.take()?;
-    sleep_until(due.into()).await;
-    let baseline = foreground.take()?;
-    wait_until_empty(database).await?;
-    let (took, during) = (due.elapsed(), foreground.take()?);
+    foreground.take_latency()?;
+    sleep_until(expires_at.into()).await;
+    let baseline = foreground.take_latency()?;
+    wait_until_users_dropped(database).await?;
+    let (took, during) = (expires_at.elapsed(), foreground.take_latency()?);
     println!(
         "mass expiry: {count} users, the last dropped after {}; lookup p50 / p99 in ms: \
          {baseline} before, {during} during",
-        milliseconds(took)
+        format_millis(took)
     );
     check_time_limit(took, arguments)
 }
@@ -252,8 +254,8 @@ async fn prefix_revocation(
 ) -> Outcome<()> {
     let mut other = Postgres::start_quiet(dir)?;
     other.sql(CREATE_ADMIN_SQL)?;
-    connect(tenure, &other, "other").await?;
-    create_users(tenure, ("other", OTHER_USERS), DAY).await?;
+    configure_database(tenure, &other, "other").await?;
+    create_users(tenure, ("other", OFFLINE_DATABASE_USERS), DAY).await?;
     let (_, users, owner) = create_users(tenure, ("app", arguments.revoked), DAY).await?;
     other.stop()?;
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
@@ -263,36 +265,36 @@ async fn prefix_revocation(
     let mut revoker = LeaseCreator::for_clients(clients, None, "db")
         .pop()
         .ok_or("no client")?;
-    let (baseline, began) = (foreground.take()?, Instant::now());
+    let (baseline, began) = (foreground.take_latency()?, Instant::now());
     revoker.revoke_all().await?;
     let responded = began.elapsed();
     for node in 0..tenure.nodes() {
         for mut checker in
             DatabaseUserCreator::for_clients(tenure.clients(node, 1).await?, &owner, "app")
         {
-            for user in sample(&users, SAMPLED) {
+            for user in sample(&users, SAMPLE_SIZE) {
                 if !checker.rejects(&user.item).await? {
                     return Err(format!("node {node} renewed a revoked lease"));
                 }
             }
         }
     }
-    wait_until_empty(database).await?;
-    let (took, during) = (began.elapsed(), foreground.take()?);
+    wait_until_users_dropped(database).await?;
+    let (took, during) = (began.elapsed(), foreground.take_latency()?);
     println!(
         "prefix revocation: {} users, rejected on all nodes once the request returned after \
-         {}; the last dropped after {}, while another database with {OTHER_USERS} users was down; \
+         {}; the last dropped after {}, while another database with {OFFLINE_DATABASE_USERS} users was down; \
          lookup p50 / p99 in ms: {baseline} before, {during} during",
         arguments.revoked,
-        milliseconds(responded),
-        milliseconds(took)
+        format_millis(responded),
+        format_millis(took)
     );
     other.resume()?;
-    let back = Instant::now();
-    wait_until_empty(&other).await?;
+    let resumed_at = Instant::now();
+    wait_until_users_dropped(&other).await?;
     println!(
         "the other database's users were dropped {} after it came back",
-        milliseconds(back.elapsed())
+        format_millis(resumed_at.elapsed())
     );
     check_time_limit(took, arguments)
 }
@@ -305,47 +307,47 @@ async fn outage(
     let count = arguments.away;
     create_users(tenure, ("app", count), DAY / 2).await?;
     database.stop()?;
-    let before = memory_mib(tenure).await?;
-    let shift = i64::try_from(DAY.as_millis()).unwrap_or(i64::MAX);
-    tenure.cluster.simulate_outage(shift).await?;
-    let restarted = memory_mib(tenure).await?;
-    let (mut peak, began) = (0, Instant::now());
+    let initial_mib = memory_mib(tenure).await?;
+    let outage_ms = i64::try_from(DAY.as_millis()).unwrap_or(i64::MAX);
+    tenure.cluster.simulate_outage(outage_ms).await?;
+    let after_restart_mib = memory_mib(tenure).await?;
+    let (mut peak_mib, began) = (0, Instant::now());
     let expected = i64::try_from(count).unwrap_or(i64::MAX);
     wait_until("all leases have expired", TIMEOUT, async || {
-        peak = peak.max(memory_mib(tenure).await?);
+        peak_mib = peak_mib.max(memory_mib(tenure).await?);
         match tenure.expired_count().await? {
             cleared if cleared >= expected => Ok(()),
             cleared => Err(format!("{cleared} of {expected}")),
         }
     })
     .await?;
-    let (ended, queued) = (began.elapsed(), memory_mib(tenure).await?);
+    let (expiry_duration, after_expiry_mib) = (began.elapsed(), memory_mib(tenure).await?);
     // Tenure keeps retrying the revocations during these 30 seconds, which must not increase its
     // memory.
     for _ in 0..30 {
         sleep(Duration::from_secs(1)).await;
-        peak = peak.max(memory_mib(tenure).await?);
+        peak_mib = peak_mib.max(memory_mib(tenure).await?);
     }
-    let waited = memory_mib(tenure).await?;
+    let after_wait_mib = memory_mib(tenure).await?;
     database.resume()?;
-    let (back, mut draining) = (Instant::now(), 0);
+    let (resumed_at, mut draining_mib) = (Instant::now(), 0);
     wait_until("all users are dropped", TIMEOUT, async || {
-        draining = draining.max(memory_mib(tenure).await?);
-        is_empty(database).await
+        draining_mib = draining_mib.max(memory_mib(tenure).await?);
+        check_no_users_remain(database).await
     })
     .await?;
     println!(
-        "day-long outage: {count} leases expired within {}; the active node used {before} \
-         MiB before they expired, {restarted} MiB after its restart, at most {peak} MiB \
-         during the outage ({queued} once all had expired, {waited} 30 s later), and at most \
-         {draining} MiB afterwards; all users were dropped {} after the database came back",
-        milliseconds(ended),
-        milliseconds(back.elapsed())
+        "day-long outage: {count} leases expired within {}; the active node used {initial_mib} \
+         MiB before they expired, {after_restart_mib} MiB after its restart, at most {peak_mib} MiB \
+         during the outage ({after_expiry_mib} once all had expired, {after_wait_mib} 30 s later), and at most \
+         {draining_mib} MiB afterwards; all users were dropped {} after the database came back",
+        format_millis(expiry_duration),
+        format_millis(resumed_at.elapsed())
     );
-    if waited > queued + WAITING_GROWTH_MIB_MAX {
+    if after_wait_mib > after_expiry_mib + WAITING_GROWTH_MIB_MAX {
         return Err("memory grew while the revocations were queued".to_owned());
     }
-    match peak.max(draining) <= before + arguments.limit_mib {
+    match peak_mib.max(draining_mib) <= initial_mib + arguments.limit_mib {
         true => Ok(()),
         false => Err(format!(
             "memory grew by more than {} MiB",
@@ -354,14 +356,14 @@ async fn outage(
     }
 }
 
-async fn wait_until_empty(database: &Postgres) -> Outcome<()> {
+async fn wait_until_users_dropped(database: &Postgres) -> Outcome<()> {
     wait_until("all users are dropped", TIMEOUT, async || {
-        is_empty(database).await
+        check_no_users_remain(database).await
     })
     .await
 }
 
-async fn is_empty(database: &Postgres) -> Outcome<()> {
+async fn check_no_users_remain(database: &Postgres) -> Outcome<()> {
     sleep(POLL_INTERVAL).await;
     let left = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
     match run_sql(database, left.to_owned()).await? {
@@ -385,7 +387,7 @@ async fn run_sql(database: &Postgres, statement: String) -> Outcome<String> {
 
 /// Returns the active node's anonymous memory in MiB, which excludes file-backed pages.
 async fn memory_mib(tenure: &mut Tenure) -> Outcome<u64> {
-    let active = tenure.node(TargetNode::Active).await?;
+    let active = tenure.node_index(TargetNode::Active).await?;
     let pid = tenure.cluster.node_mut(active)?.process()?.pid();
     memory::mib(pid, memory::ANONYMOUS)
 }

@@ -13,9 +13,9 @@ use std::{
 use tenure_tests::server_cluster::{Outcome, wait_until};
 use tokio::time::{sleep, sleep_until};
 
-use super::{milliseconds, temp_dir};
+use super::{format_millis, temp_dir};
 use crate::{
-    creator::{Created, Creator, TokenCreator, fill, sample},
+    creator::{Created, Creator, TokenCreator, create_many, sample},
     foreground::{Latency, LookupLoad},
     limits::{BASELINE_DURATION, FILL_CLIENTS, HOUR},
     openbao::OpenBao,
@@ -50,7 +50,7 @@ pub struct Arguments {
 }
 
 /// Number of records to check on every node.
-const SAMPLED: usize = 200;
+const SAMPLE_SIZE: usize = 200;
 /// How far cluster time may lag this process's clock, which delays expiry by as much. Cluster time
 /// follows the median of the nodes' reported clocks.
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(100);
@@ -75,13 +75,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
         let (rate, lookups) = (arguments.creation_rate, arguments.lookups);
-        tokens(&mut tenure, count, rate, lookups)
+        expire_tokens(&mut tenure, count, rate, lookups)
             .await?
             .check_limits(bound)?;
-        trees(&mut tenure, count, rate, lookups)
+        expire_token_trees(&mut tenure, count, rate, lookups)
             .await?
             .check_limits(bound)?;
-        leases(&mut tenure, count, rate, lookups)
+        expire_leases(&mut tenure, count, rate, lookups)
             .await?
             .check_limits(bound)?;
     }
@@ -90,7 +90,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let mut openbao = OpenBao::start(program, &temp.path().join("openbao"), 3).await?;
         openbao.write_creator_policy().await?;
         let (count, rate) = (arguments.openbao_count, arguments.openbao_made);
-        tokens(&mut openbao, count, rate, arguments.lookups).await?;
+        expire_tokens(&mut openbao, count, rate, arguments.lookups).await?;
     }
     Ok(())
 }
@@ -99,19 +99,22 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 struct Row {
     scenario: String,
     count: usize,
-    within: Duration,
+    expiry_spread: Duration,
     checks: ExpiryChecks,
-    late: Vec<Duration>,
-    baseline: Latency,
-    during: Latency,
+    cleanup_delays: Vec<Duration>,
+    baseline_latency: Latency,
+    cleanup_latency: Latency,
 }
 
 impl Row {
     /// Returns the cleanup delay at the given quantile.
-    fn late(&self, quantile: f64) -> Duration {
-        let index = (self.late.len() as f64 * quantile) as usize;
-        let last = self.late.len().saturating_sub(1);
-        self.late.get(index.min(last)).copied().unwrap_or_default()
+    fn cleanup_delay(&self, quantile: f64) -> Duration {
+        let index = (self.cleanup_delays.len() as f64 * quantile) as usize;
+        let last = self.cleanup_delays.len().saturating_sub(1);
+        self.cleanup_delays
+            .get(index.min(last))
+            .copied()
+            .unwrap_or_default()
     }
 
     fn print(&self) {
@@ -119,26 +122,26 @@ impl Row {
             "| {} | {} | {} | {} ({} checks) | {} | {} | {} | {} | {} |",
             self.scenario,
             self.count,
-            milliseconds(self.within),
-            milliseconds(self.checks.accepted),
+            format_millis(self.expiry_spread),
+            format_millis(self.checks.max_accepted_after_expiry),
             self.checks.count,
-            milliseconds(self.late(0.5)),
-            milliseconds(self.late(0.99)),
-            milliseconds(self.late(1.0)),
-            self.baseline,
-            self.during,
+            format_millis(self.cleanup_delay(0.5)),
+            format_millis(self.cleanup_delay(0.99)),
+            format_millis(self.cleanup_delay(1.0)),
+            self.baseline_latency,
+            self.cleanup_latency,
         );
     }
 
     fn check_limits(&self, bound: Duration) -> Outcome<()> {
-        if self.checks.count == 0 || self.checks.accepted > CLOCK_TOLERANCE {
+        if self.checks.count == 0 || self.checks.max_accepted_after_expiry > CLOCK_TOLERANCE {
             return Err(format!(
                 "expiry check failed: records were accepted up to {} after expiry, in {} checks",
-                milliseconds(self.checks.accepted),
+                format_millis(self.checks.max_accepted_after_expiry),
                 self.checks.count
             ));
         }
-        match self.late(1.0) <= bound {
+        match self.cleanup_delay(1.0) <= bound {
             true => Ok(()),
             false => Err(format!("the cleanup delay exceeded {bound:?}")),
         }
@@ -148,22 +151,28 @@ impl Row {
 /// Returns an expiry time that leaves enough time to create `count` records at the given rate and
 /// measure the baseline.
 fn expiry_time(count: usize, rate: u32) -> Instant {
-    let fill = Duration::from_secs(1) * u32::try_from(count).unwrap_or(u32::MAX) / rate.max(1);
-    Instant::now() + fill + BASELINE_DURATION + BASELINE_GAP + Duration::from_secs(2)
+    let creation_time =
+        Duration::from_secs(1) * u32::try_from(count).unwrap_or(u32::MAX) / rate.max(1);
+    Instant::now() + creation_time + BASELINE_DURATION + BASELINE_GAP + Duration::from_secs(2)
 }
 
 /// Returns a TTL in whole seconds that expires just after `instant`.
-fn seconds_to(instant: Instant) -> Duration {
+fn ttl_until(instant: Instant) -> Duration {
     let left = instant.saturating_duration_since(Instant::now());
     Duration::from_secs(left.as_secs() + 1)
 }
 
-async fn tokens<S: System>(system: &mut S, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
+async fn expire_tokens<S: System>(
+    system: &mut S,
+    count: usize,
+    rate: u32,
+    lookups: u32,
+) -> Outcome<Row> {
     let active = system.active().await?;
     let end = expiry_time(count, rate);
     let creators =
         TokenCreator::for_clients(system.connect(active, FILL_CLIENTS).await?, Vec::new());
-    let records = fill(creators, count, move || seconds_to(end)).await?;
+    let records = create_many(creators, count, move || ttl_until(end)).await?;
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
         checkers.extend(TokenCreator::for_clients(
@@ -176,15 +185,20 @@ async fn tokens<S: System>(system: &mut S, count: usize, rate: u32, lookups: u32
 }
 
 /// Creates `count / 2` expiring tokens with one child each, which terminates with its parent.
-async fn trees(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
+async fn expire_token_trees(
+    tenure: &mut Tenure,
+    count: usize,
+    rate: u32,
+    lookups: u32,
+) -> Outcome<Row> {
     let (active, half) = (tenure.active().await?, count / 2);
     let end = expiry_time(count, rate);
     let creators =
         TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, Vec::new());
-    let records = fill(creators, half, move || seconds_to(end)).await?;
+    let records = create_many(creators, half, move || ttl_until(end)).await?;
     let parents = records.iter().map(|rate| rate.item.clone()).collect();
     let creators = TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, parents);
-    fill(creators, half, || HOUR).await?;
+    create_many(creators, half, || HOUR).await?;
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
         checkers.extend(TokenCreator::for_clients(
@@ -196,19 +210,19 @@ async fn trees(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Ou
     measure(tenure, scenario, records, checkers, lookups).await
 }
 
-async fn leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
+async fn expire_leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
     let active = tenure.active().await?;
-    let ttl = seconds_to(expiry_time(count, rate));
+    let ttl = ttl_until(expiry_time(count, rate));
     let mut clients = tenure.connect(active, 1).await?;
     let client = clients.pop().ok_or("no client")?;
-    let owner = client.batch(ttl).await?;
+    let owner = client.create_batch_token(ttl).await?;
     let path = "bench/expiry";
     let creators = LeaseCreator::for_clients(
         tenure.connect(active, FILL_CLIENTS).await?,
         Some(&owner.item),
         path,
     );
-    let mut records = fill(creators, count, move || ttl * 2).await?;
+    let mut records = create_many(creators, count, move || ttl * 2).await?;
     for lease in &mut records {
         (lease.earliest_expiry, lease.latest_expiry) = (owner.earliest_expiry, owner.latest_expiry);
     }
@@ -236,7 +250,7 @@ async fn measure<S: System, M: Creator>(
         return Err("no records were created".to_owned());
     };
     let (first, last) = (first.earliest_expiry, last.earliest_expiry);
-    let sampled = sample(&records, SAMPLED);
+    let sampled = sample(&records, SAMPLE_SIZE);
     for checker in &mut checkers {
         for record in sampled.iter().take(5) {
             if checker.rejects(&record.item).await? {
@@ -250,12 +264,12 @@ async fn measure<S: System, M: Creator>(
         .filter(|until| *until > Instant::now() + BASELINE_DURATION)
         .ok_or("creating the records took too long; use a lower --made")?;
     sleep_until((baseline_until - BASELINE_DURATION).into()).await;
-    foreground.take()?;
+    foreground.take_latency()?;
     sleep_until(baseline_until.into()).await;
-    let baseline = foreground.take()?;
+    let baseline = foreground.take_latency()?;
     let before = system.expired_count().await?;
     sleep_until(first.into()).await;
-    foreground.take()?;
+    foreground.take_latency()?;
     let check_task = tokio::task::spawn_local(check_expired(checkers, sampled, last));
     // Observations of how many records had been deleted at what time.
     let mut deletions = Vec::new();
@@ -277,16 +291,16 @@ async fn measure<S: System, M: Creator>(
         }
     })
     .await?;
-    let during = foreground.take()?;
+    let during = foreground.take_latency()?;
     let checks = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {
         scenario,
         count: records.len(),
-        within: last - first,
+        expiry_spread: last - first,
         checks,
-        late: lateness(&records, &deletions),
-        baseline,
-        during,
+        cleanup_delays: compute_cleanup_delays(&records, &deletions),
+        baseline_latency: baseline,
+        cleanup_latency: during,
     };
     row.print();
     Ok(row)
@@ -297,7 +311,7 @@ async fn measure<S: System, M: Creator>(
 struct ExpiryChecks {
     count: usize,
     /// The longest time after its expiry at which a record was accepted.
-    accepted: Duration,
+    max_accepted_after_expiry: Duration,
 }
 
 /// Checks expired records on all nodes, until one second after the last expiry.
@@ -318,10 +332,11 @@ async fn check_expired<M: Creator>(
             continue;
         }
         for checker in &mut checkers {
-            let after = record.latest_expiry.elapsed();
+            let since_expiry = record.latest_expiry.elapsed();
             checks.count += 1;
             if !checker.rejects(&record.item).await? {
-                checks.accepted = checks.accepted.max(after);
+                checks.max_accepted_after_expiry =
+                    checks.max_accepted_after_expiry.max(since_expiry);
             }
         }
         sleep(Duration::from_millis(2)).await;
@@ -330,18 +345,21 @@ async fn check_expired<M: Creator>(
 }
 
 /// Returns each record's cleanup delay, sorted. Records are deleted in order of expiry.
-fn lateness<T>(records: &[Created<T>], deletions: &[(Instant, i64)]) -> Vec<Duration> {
+fn compute_cleanup_delays<T>(
+    records: &[Created<T>],
+    deletions: &[(Instant, i64)],
+) -> Vec<Duration> {
     let mut observations = deletions.iter();
     let mut observation = observations.next();
-    let mut late = Vec::with_capacity(records.len());
+    let mut delays = Vec::with_capacity(records.len());
     for (number, record) in (1..).zip(records) {
         while observation.is_some_and(|(_, count)| *count < number) {
             observation = observations.next();
         }
         if let Some((at, _)) = observation {
-            late.push(at.saturating_duration_since(record.earliest_expiry));
+            delays.push(at.saturating_duration_since(record.earliest_expiry));
         }
     }
-    late.sort();
-    late
+    delays.sort();
+    delays
 }

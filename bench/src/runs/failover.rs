@@ -8,7 +8,7 @@ use std::{
 
 use tenure_tests::server_cluster::{Outcome, Traffic};
 
-use super::{fill, median, milliseconds, temp_dir};
+use super::{format_millis, grant_leases, median, temp_dir};
 use crate::{operation::TargetNode, tenure::Tenure};
 
 /// Number of writing clients.
@@ -37,10 +37,10 @@ pub struct Arguments {
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, true).await?;
-    fill(&mut tenure, arguments.leases).await?;
+    grant_leases(&mut tenure, arguments.leases).await?;
     let mut gaps = Vec::new();
     for round in 1..=arguments.rounds {
-        let active = tenure.node(TargetNode::Active).await?;
+        let active = tenure.node_index(TargetNode::Active).await?;
         let cluster = &mut tenure.cluster;
         let others: Vec<usize> = (0..cluster.nodes.len())
             .filter(|index| *index != active)
@@ -52,7 +52,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         cluster.wait_active_except(&[active]).await?;
         traffic.wait_acked(WRITES).await?;
         let gap = traffic.longest_gap(killed);
-        println!("round {round}: {}", milliseconds(gap));
+        println!("round {round}: {}", format_millis(gap));
         gaps.push(gap);
         traffic.finish().await?.verify(cluster, &others).await?;
         cluster.restart(active).await?;
@@ -64,8 +64,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         "kill -9 of the active node with {} leases, {} rounds: median {}, longest {}",
         arguments.leases,
         gaps.len(),
-        milliseconds(median(&mut gaps)),
-        milliseconds(longest)
+        format_millis(median(&mut gaps)),
+        format_millis(longest)
     );
     match longest <= Duration::from_millis(arguments.limit_ms) {
         true => Ok(()),

@@ -19,7 +19,7 @@ use tenure_tests::server_cluster::Outcome;
 use crate::{
     limits::{FILL_CLIENTS, HOUR},
     operation::TargetNode,
-    tenure::{Tenure, grant},
+    tenure::{Tenure, lease_request},
 };
 
 /// Creates a temporary directory for data and logs, which is deleted on drop.
@@ -40,15 +40,15 @@ fn median(times: &mut [Duration]) -> Duration {
     times.get(times.len() / 2).copied().unwrap_or_default()
 }
 
-fn milliseconds(time: Duration) -> String {
+fn format_millis(time: Duration) -> String {
     format!("{:.0} ms", time.as_secs_f64() * 1_000.0)
 }
 
 /// Grants `count` leases with a one-hour TTL.
-async fn fill(tenure: &mut Tenure, count: usize) -> Outcome<()> {
-    let node = tenure.node(TargetNode::Active).await?;
+async fn grant_leases(tenure: &mut Tenure, count: usize) -> Outcome<()> {
+    let node = tenure.node_index(TargetNode::Active).await?;
     let client = tenure.cluster.root_at(node)?;
-    let grants = stream::iter(0..count).map(|_| client.grant_lease(grant(HOUR)));
+    let grants = stream::iter(0..count).map(|_| client.grant_lease(lease_request(HOUR)));
     let mut grants = grants.buffer_unordered(FILL_CLIENTS);
     while let Some(granted) = grants.next().await {
         granted.map_err(|error| format!("failed to grant a lease: {error}"))?;

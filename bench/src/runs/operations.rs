@@ -71,13 +71,18 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 /// The systems that are compared.
 #[derive(Clone, Copy)]
 enum System {
-    Plain,
+    TenureWithoutTls,
     Bare,
-    Tls,
+    TenureWithTls,
     OpenBao,
 }
 
-const SYSTEMS: [System; 4] = [System::Plain, System::Bare, System::Tls, System::OpenBao];
+const SYSTEMS: [System; 4] = [
+    System::TenureWithoutTls,
+    System::Bare,
+    System::TenureWithTls,
+    System::OpenBao,
+];
 
 /// The running clusters of all compared systems.
 struct Clusters {
@@ -115,7 +120,7 @@ impl Clusters {
 
     async fn measure(mut self, nodes: usize, arguments: &Arguments) -> Outcome<()> {
         let window = Window {
-            warm: Duration::from_secs(arguments.warm),
+            warm_up: Duration::from_secs(arguments.warm),
             measured: Duration::from_secs(arguments.seconds),
         };
         for clients in &arguments.clients {
@@ -138,7 +143,13 @@ impl Clusters {
                     if target_node == TargetNode::Standby && nodes == 1 {
                         continue;
                     }
-                    let row = self.row(operation, target_node, *clients, arguments.rounds, window);
+                    let row = self.measure_row(
+                        operation,
+                        target_node,
+                        *clients,
+                        arguments.rounds,
+                        window,
+                    );
                     let row = row.await;
                     let row =
                         row.map_err(|error| format!("{operation} ({target_node}): {error}"))?;
@@ -150,7 +161,7 @@ impl Clusters {
         Ok(())
     }
 
-    async fn row(
+    async fn measure_row(
         &mut self,
         operation: Operation,
         target_node: TargetNode,
@@ -200,7 +211,7 @@ impl Clusters {
         written: WriteStats,
     ) -> Outcome<(Option<Sample>, Option<ServerCounts>)> {
         let sample = match system {
-            System::Plain => {
+            System::TenureWithoutTls => {
                 let measured = self.plain.measure(operation, target_node, clients, window);
                 let (sample, counted) = measured.await?;
                 return Ok((Some(sample), Some(counted)));
@@ -216,7 +227,7 @@ impl Clusters {
                 let measured = cluster.measure(call, target_node, clients, window);
                 Some(measured.await?)
             }
-            System::Tls => {
+            System::TenureWithTls => {
                 let Some(cluster) = &mut self.tls else {
                     return Ok((None, None));
                 };

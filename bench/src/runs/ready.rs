@@ -9,11 +9,11 @@ use std::{
 
 use tenure_tests::server_cluster::{Outcome, Traffic, WAIT_TIMEOUT, wait_until};
 
-use super::{fill, median, milliseconds, temp_dir};
+use super::{format_millis, grant_leases, median, temp_dir};
 use crate::{
     limits::HOUR,
     operation::TargetNode,
-    tenure::{Tenure, request},
+    tenure::{Tenure, token_request},
 };
 
 /// Options of the startup benchmark.
@@ -41,25 +41,25 @@ pub struct Arguments {
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!("| live leases | start → first response | last share → first write | longest |");
     println!("|---|---|---|---|");
-    let mut by_leases = Vec::new();
+    let mut times_by_lease_count = Vec::new();
     for leases in &arguments.leases {
         let temp = temp_dir(dir)?;
         let mut tenure = Tenure::start(temp.path(), 1, false).await?;
-        fill(&mut tenure, *leases).await?;
+        grant_leases(&mut tenure, *leases).await?;
         let (mut starts, mut writes) = (Vec::new(), Vec::new());
         for _ in 0..arguments.rounds {
-            let (start, write) = restart(&mut tenure).await?;
+            let (start, write) = measure_restart(&mut tenure).await?;
             starts.push(start);
             writes.push(write);
         }
         let longest = writes.iter().max().copied().unwrap_or_default();
         println!(
             "| {leases} | {} | {} | {} |",
-            milliseconds(median(&mut starts)),
-            milliseconds(median(&mut writes)),
-            milliseconds(longest)
+            format_millis(median(&mut starts)),
+            format_millis(median(&mut writes)),
+            format_millis(longest)
         );
-        by_leases.push((*leases, median(&mut writes)));
+        times_by_lease_count.push((*leases, median(&mut writes)));
         let remaining = tenure.cluster.client()?.count_leases("").await;
         let remaining = remaining.map_err(|error| format!("failed to count leases: {error}"))?;
         if remaining != *leases as u64 {
@@ -78,30 +78,35 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!(
         "\nStep-down of the active node of three, under load: writes paused for {} (median \
          of {}), at most {}",
-        milliseconds(median(&mut gaps)),
+        format_millis(median(&mut gaps)),
         arguments.rounds,
-        milliseconds(longest)
+        format_millis(longest)
     );
-    check_limits(&arguments, &mut by_leases)
+    check_limits(&arguments, &mut times_by_lease_count)
 }
 
 /// Allowance on top of the growth factor, for an occasional slow fsync.
 const GROWTH_ALLOWANCE: Duration = Duration::from_millis(100);
 
 /// Checks that startup is fast and does not grow with the number of leases.
-fn check_limits(arguments: &Arguments, by_leases: &mut [(usize, Duration)]) -> Outcome<()> {
-    by_leases.sort();
-    let (Some((_, fewest)), Some((leases, most))) = (by_leases.first(), by_leases.last()) else {
+fn check_limits(
+    arguments: &Arguments,
+    times_by_lease_count: &mut [(usize, Duration)],
+) -> Outcome<()> {
+    times_by_lease_count.sort();
+    let (Some((_, time_with_fewest)), Some((leases, time_with_most))) =
+        (times_by_lease_count.first(), times_by_lease_count.last())
+    else {
         return Ok(());
     };
-    let bound = (*fewest * arguments.limit_growth + GROWTH_ALLOWANCE)
+    let bound = (*time_with_fewest * arguments.limit_growth + GROWTH_ALLOWANCE)
         .min(Duration::from_millis(arguments.limit_ms));
-    match *most <= bound {
+    match *time_with_most <= bound {
         true => Ok(()),
         false => Err(format!(
             "the first write took {} with {leases} leases; the limit is {}",
-            milliseconds(*most),
-            milliseconds(bound)
+            format_millis(*time_with_most),
+            format_millis(bound)
         )),
     }
 }
@@ -114,7 +119,7 @@ const WRITES: u64 = 200;
 /// Makes the active node step down, and returns the longest pause in acknowledged writes after the
 /// request.
 async fn step_down_gap(tenure: &mut Tenure) -> Outcome<Duration> {
-    let active = tenure.node(TargetNode::Active).await?;
+    let active = tenure.node_index(TargetNode::Active).await?;
     let cluster = &mut tenure.cluster;
     let all: Vec<usize> = (0..cluster.nodes.len()).collect();
     let traffic = Traffic::start(cluster, &all, WRITERS)?;
@@ -131,8 +136,8 @@ async fn step_down_gap(tenure: &mut Tenure) -> Outcome<Duration> {
 
 /// Kills and restarts the node. Returns the time from process start to the first response, and from
 /// the last key share to the first acknowledged write.
-async fn restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
-    let node = tenure.node(TargetNode::Active).await?;
+async fn measure_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
+    let node = tenure.node_index(TargetNode::Active).await?;
     tenure.cluster.node_mut(node)?.kill();
     let started = Instant::now();
     tenure.cluster.restart(node).await?;
@@ -150,7 +155,7 @@ async fn restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
     let root = tenure.cluster.root_at(node)?;
     let root = root.with_retry_window(Duration::ZERO);
     wait_until("the first write succeeds", WAIT_TIMEOUT, async || {
-        let created = root.create_token(request(HOUR)).await;
+        let created = root.create_token(token_request(HOUR)).await;
         created.map(drop).map_err(|error| error.to_string())
     })
     .await?;

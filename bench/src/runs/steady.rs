@@ -47,7 +47,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             _ => Operation::GrantLease,
         };
         let window = Window {
-            warm: Duration::ZERO,
+            warm_up: Duration::ZERO,
             measured: PHASE,
         };
         let measured = tenure.measure(operation, TargetNode::Active, arguments.clients, window);

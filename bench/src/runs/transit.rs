@@ -14,8 +14,8 @@ use crate::{
     tenure::{Client, Tenure},
 };
 
-const WRITE: &str = "/tenure.v1.SecretsService/Write";
-const ENCRYPT: &str = "transit/encrypt/bench";
+const WRITE_RPC: &str = "/tenure.v1.SecretsService/Write";
+const ENCRYPT_PATH: &str = "transit/encrypt/bench";
 /// A request with 64 bytes of plaintext.
 const PLAINTEXT: &str = r#"{"plaintext":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWYwMTIzNDU2Nzg5YWJjZGVmMDEyMzQ1Njc4OWFiY2RlZg=="}"#;
 
@@ -37,7 +37,7 @@ struct EncryptWorker(Client);
 
 impl Worker for EncryptWorker {
     async fn step(&mut self) -> Result<StepResult, String> {
-        self.0.write(ENCRYPT, PLAINTEXT).await?;
+        self.0.write(ENCRYPT_PATH, PLAINTEXT).await?;
         Ok(StepResult::Served)
     }
 }
@@ -54,7 +54,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     for nodes in arguments.nodes {
         let temp = temp_dir(dir)?;
         let mut tenure = Tenure::start(temp.path(), nodes, false).await?;
-        let active = tenure.node(TargetNode::Active).await?;
+        let active = tenure.node_index(TargetNode::Active).await?;
         for mut client in tenure.clients(active, 1).await? {
             let mount = r#"{"type":"transit"}"#;
             client.write("sys/mounts/transit", mount).await?;
@@ -66,7 +66,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             workers.extend(clients.into_iter().map(EncryptWorker));
         }
         let window = Window {
-            warm: Duration::from_secs(1),
+            warm_up: Duration::from_secs(1),
             measured: Duration::from_secs(arguments.seconds),
         };
         let (clients, before) = (workers.len(), tenure.scrape().await?);
@@ -75,8 +75,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         if let Some(reason) = sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
-        let served = metrics::served_locally(&before, &after, WRITE);
-        let forwarded = metrics::forwarded(&before, &after, WRITE);
+        let served = metrics::served_locally(&before, &after, WRITE_RPC);
+        let forwarded = metrics::forwarded(&before, &after, WRITE_RPC);
         println!(
             "| {nodes} | {clients} | {:.0} ({:.2} / {:.1}) | {served:?} | {forwarded} |",
             sample.rate, sample.p50_ms, sample.p99_ms

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::{median, temp_dir};
 use crate::{
     client::SystemClient,
-    creator::{Created, Creator, TokenCreator, fill, sample},
+    creator::{Created, Creator, TokenCreator, create_many, sample},
     foreground::{Latency, LookupLoad},
     limits::{BASELINE_DURATION, FILL_CLIENTS, HOUR},
     openbao::OpenBao,
@@ -42,9 +42,9 @@ pub struct Arguments {
 }
 
 /// Number of single-token revocations to time, as a baseline.
-const LEAVES: usize = 50;
+const SINGLE_REVOCATIONS: usize = 50;
 /// Number of records to check on every node.
-const SAMPLED: usize = 200;
+const SAMPLE_SIZE: usize = 200;
 /// The path prefix of the leases.
 const PREFIX: &str = "bench/tree";
 /// Maximum staleness of the pending revocations gauge.
@@ -68,9 +68,9 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     tenure.write_creator_policy().await?;
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
-        let row = tree(&mut tenure, count, arguments.lookups).await?;
+        let row = revoke_tree(&mut tenure, count, arguments.lookups).await?;
         row.check_limits(bound)?;
-        let row = prefix(&mut tenure, count, arguments.lookups).await?;
+        let row = revoke_prefix(&mut tenure, count, arguments.lookups).await?;
         row.check_limits(bound)?;
     }
     drop(tenure);
@@ -78,7 +78,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let mut openbao = OpenBao::start(program, &temp.path().join("openbao"), 3).await?;
         openbao.write_creator_policy().await?;
         let count = arguments.openbao_count;
-        tree(&mut openbao, count, arguments.lookups).await?;
+        revoke_tree(&mut openbao, count, arguments.lookups).await?;
     }
     Ok(())
 }
@@ -87,13 +87,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 struct Row {
     scenario: String,
     count: usize,
-    revoked: Duration,
-    leaf: Duration,
-    first_check: Duration,
-    accepted: usize,
-    cleanup: Duration,
-    baseline: Latency,
-    during: Latency,
+    revoke_time: Duration,
+    single_revoke_time: Duration,
+    first_check_time: Duration,
+    accepted_count: usize,
+    cleanup_time: Duration,
+    baseline_latency: Latency,
+    cleanup_latency: Latency,
 }
 
 impl Row {
@@ -103,22 +103,25 @@ impl Row {
             "| {} | {} | {} | {} | {} | {} of {} | {:.2} s | {} | {} |",
             self.scenario,
             self.count,
-            ms(self.revoked),
-            ms(self.leaf),
-            ms(self.first_check),
-            self.accepted,
-            3 * SAMPLED.min(self.count),
-            self.cleanup.as_secs_f64(),
-            self.baseline,
-            self.during,
+            ms(self.revoke_time),
+            ms(self.single_revoke_time),
+            ms(self.first_check_time),
+            self.accepted_count,
+            3 * SAMPLE_SIZE.min(self.count),
+            self.cleanup_time.as_secs_f64(),
+            self.baseline_latency,
+            self.cleanup_latency,
         );
     }
 
     fn check_limits(&self, bound: Duration) -> Outcome<()> {
-        if self.accepted > 0 {
-            return Err(format!("{} revoked records were accepted", self.accepted));
+        if self.accepted_count > 0 {
+            return Err(format!(
+                "{} revoked records were accepted",
+                self.accepted_count
+            ));
         }
-        match self.cleanup <= bound {
+        match self.cleanup_time <= bound {
             true => Ok(()),
             false => Err(format!("cleanup took longer than {bound:?}")),
         }
@@ -126,10 +129,10 @@ impl Row {
 }
 
 /// Revokes a two-level tree of `count` descendants, with about equal fan-out at both levels.
-async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<Row> {
+async fn revoke_tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<Row> {
     let active = system.active().await?;
     let hour = || HOUR;
-    let parent = fill(
+    let parent = create_many(
         token_creators(system, active, 1, Vec::new()).await?,
         1,
         hour,
@@ -142,7 +145,7 @@ async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<
         .clone();
     let branches = count.isqrt().max(1).min(count);
     let parents = vec![parent.clone()];
-    let mut all = fill(
+    let mut all = create_many(
         token_creators(system, active, FILL_CLIENTS, parents).await?,
         branches,
         hour,
@@ -150,10 +153,10 @@ async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<
     .await?;
     let parents = all.iter().map(|created| created.item.clone()).collect();
     let leaves = token_creators(system, active, FILL_CLIENTS, parents).await?;
-    all.extend(fill(leaves, count - branches, hour).await?);
+    all.extend(create_many(leaves, count - branches, hour).await?);
     let mut revoker = single_client(system.connect(active, 1).await?)?;
     // Warm up the connection before timing the revocation.
-    revoker.create().await?;
+    revoker.create_token().await?;
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
         checkers.extend(token_creators(system, node, 1, Vec::new()).await?);
@@ -164,11 +167,11 @@ async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<
 }
 
 /// Revokes `count` of root's leases under one prefix.
-async fn prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outcome<Row> {
+async fn revoke_prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outcome<Row> {
     let active = tenure.active().await?;
     let creators =
         LeaseCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, None, PREFIX);
-    let all = fill(creators, count, || HOUR).await?;
+    let all = create_many(creators, count, || HOUR).await?;
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
         checkers.extend(LeaseCreator::for_clients(
@@ -201,8 +204,8 @@ async fn measure<S: System, M: Creator>(
     lookups: u32,
 ) -> Outcome<Row> {
     let items: Vec<M::Item> = all.iter().map(|created| created.item.clone()).collect();
-    let sampled = sample(&items, SAMPLED);
-    let leaf = leaf(system).await?;
+    let sampled = sample(&items, SAMPLE_SIZE);
+    let leaf = median_single_revoke_time(system).await?;
     for checker in &mut checkers {
         for item in sampled.iter().take(1) {
             if checker.rejects(item).await? {
@@ -212,7 +215,7 @@ async fn measure<S: System, M: Creator>(
     }
     let foreground = LookupLoad::start(system, lookups).await?;
     sleep(BASELINE_DURATION).await;
-    let baseline = foreground.take()?;
+    let baseline = foreground.take_latency()?;
 
     let began = Instant::now();
     revoke.await?;
@@ -231,18 +234,18 @@ async fn measure<S: System, M: Creator>(
     )
     .await?;
     let cleanup = responded.elapsed();
-    let during = foreground.take()?;
+    let during = foreground.take_latency()?;
     let (accepted, first_check) = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {
         scenario,
         count: all.len(),
-        revoked,
-        leaf,
-        first_check,
-        accepted,
-        cleanup,
-        baseline,
-        during,
+        revoke_time: revoked,
+        single_revoke_time: leaf,
+        first_check_time: first_check,
+        accepted_count: accepted,
+        cleanup_time: cleanup,
+        baseline_latency: baseline,
+        cleanup_latency: during,
     };
     row.print();
     Ok(row)
@@ -276,14 +279,14 @@ async fn check_revoked<M: Creator>(
 }
 
 /// Returns the median time to revoke a token without children.
-async fn leaf<S: System>(system: &mut S) -> Outcome<Duration> {
+async fn median_single_revoke_time<S: System>(system: &mut S) -> Outcome<Duration> {
     let active = system.active().await?;
-    let mut calls = single_client(system.connect(active, 1).await?)?;
+    let mut client = single_client(system.connect(active, 1).await?)?;
     let mut times = Vec::new();
-    for _ in 0..LEAVES {
-        let token = calls.create_child(None, HOUR).await?;
+    for _ in 0..SINGLE_REVOCATIONS {
+        let token = client.create_child(None, HOUR).await?;
         let began = Instant::now();
-        calls.revoke(&token).await?;
+        client.revoke(&token).await?;
         times.push(began.elapsed());
     }
     Ok(median(&mut times))

@@ -33,7 +33,7 @@ fn bearer(token: &str) -> Outcome<MetadataValue<Ascii>> {
 }
 
 /// Returns the benchmark's token creation request.
-pub fn request(ttl: Duration) -> CreateTokenRequest {
+pub fn token_request(ttl: Duration) -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["default".to_owned()],
         ttl: duration(ttl),
@@ -42,7 +42,7 @@ pub fn request(ttl: Duration) -> CreateTokenRequest {
 }
 
 /// Returns the benchmark's lease grant request.
-pub fn grant(ttl: Duration) -> GrantLeaseRequest {
+pub fn lease_request(ttl: Duration) -> GrantLeaseRequest {
     GrantLeaseRequest {
         path: "bench/service".to_owned(),
         payload: vec![7; PAYLOAD_BYTES],
@@ -63,7 +63,7 @@ fn with_token<T>(message: T, token: &MetadataValue<Ascii>) -> Request<T> {
     request
 }
 
-fn failed(status: Status) -> String {
+fn describe_status(status: Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
@@ -104,18 +104,18 @@ impl Client {
             ..WriteRequest::default()
         };
         let response = self.secrets.write(with_token(call, &self.root)).await;
-        response.map(drop).map_err(failed)
+        response.map(drop).map_err(describe_status)
     }
 
     /// Creates a batch token that may obtain leases, as root.
     ///
     /// # Errors
     /// Fails if the request fails.
-    pub async fn batch(mut self, ttl: Duration) -> Outcome<Created<Token>> {
+    pub async fn create_batch_token(mut self, ttl: Duration) -> Outcome<Created<Token>> {
         let message = CreateTokenRequest {
             policies: vec![CREATOR_POLICY.to_owned()],
             r#type: TokenType::Batch.into(),
-            ..request(ttl)
+            ..token_request(ttl)
         };
         let sent = Instant::now();
         let response = self
@@ -123,7 +123,7 @@ impl Client {
             .create_token(with_token(message, &self.root))
             .await;
         Ok(Created {
-            item: parse_token(response.map_err(failed)?.into_inner())?,
+            item: parse_token(response.map_err(describe_status)?.into_inner())?,
             earliest_expiry: sent + ttl,
             latest_expiry: Instant::now() + ttl,
         })
@@ -141,52 +141,56 @@ fn parse_token(response: CreateTokenResponse) -> Outcome<Token> {
 impl SystemClient for Client {
     type Token = Token;
 
-    async fn create(&mut self) -> Outcome<Token> {
-        let call = with_token(request(HOUR), &self.root);
-        let response = self.tokens.create_token(call).await.map_err(failed)?;
+    async fn create_token(&mut self) -> Outcome<Token> {
+        let call = with_token(token_request(HOUR), &self.root);
+        let response = self
+            .tokens
+            .create_token(call)
+            .await
+            .map_err(describe_status)?;
         parse_token(response.into_inner())
     }
 
     async fn create_child(&mut self, parent: Option<&Token>, ttl: Duration) -> Outcome<Token> {
-        let mut message = request(ttl);
+        let mut message = token_request(ttl);
         message.policies.push(CREATOR_POLICY.to_owned());
         let caller = parent.map_or(&self.root, |parent| &parent.header);
         let response = self.tokens.create_token(with_token(message, caller)).await;
-        parse_token(response.map_err(failed)?.into_inner())
+        parse_token(response.map_err(describe_status)?.into_inner())
     }
 
-    async fn rejects(&mut self, token: &Token) -> Outcome<bool> {
+    async fn rejects_token(&mut self, token: &Token) -> Outcome<bool> {
         let call = with_token(LookupSelfRequest::default(), &token.header);
         match self.tokens.lookup_self(call).await {
             Ok(_) => Ok(false),
             Err(status) if status.code() == Code::Unauthenticated => Ok(true),
-            Err(status) => Err(failed(status)),
+            Err(status) => Err(describe_status(status)),
         }
     }
 
     async fn lookup_self(&mut self, token: &Token) -> Outcome<()> {
         let call = with_token(LookupSelfRequest::default(), &token.header);
         let response = self.tokens.lookup_self(call).await;
-        response.map(drop).map_err(failed)
+        response.map(drop).map_err(describe_status)
     }
 
     async fn renew_self(&mut self, token: &Token) -> Outcome<()> {
         let call = with_token(RenewSelfRequest::default(), &token.header);
         let response = self.tokens.renew_self(call).await;
-        response.map(drop).map_err(failed)
+        response.map(drop).map_err(describe_status)
     }
 
     async fn revoke(&mut self, token: &Token) -> Outcome<()> {
         let token = token.text.clone();
         let call = with_token(RevokeTokenRequest { token }, &self.root);
         let response = self.tokens.revoke_token(call).await;
-        response.map(drop).map_err(failed)
+        response.map(drop).map_err(describe_status)
     }
 
-    async fn grant(&mut self) -> Outcome<()> {
-        let call = with_token(grant(HOUR), &self.root);
+    async fn grant_lease(&mut self) -> Outcome<()> {
+        let call = with_token(lease_request(HOUR), &self.root);
         let response = self.leases.grant_lease(call).await;
-        response.map(drop).map_err(failed)
+        response.map(drop).map_err(describe_status)
     }
 }
 
@@ -200,12 +204,12 @@ pub struct LeaseCreator {
 impl LeaseCreator {
     /// Returns one creator for each client. The leases belong to `owner`, or else to root.
     pub fn for_clients(clients: Vec<Client>, owner: Option<&Token>, path: &str) -> Vec<Self> {
-        let one = |client: Client| Self {
+        let new_creator = |client: Client| Self {
             owner: owner.map_or(&client.root, |owner| &owner.header).clone(),
             client,
             path: path.to_owned(),
         };
-        clients.into_iter().map(one).collect()
+        clients.into_iter().map(new_creator).collect()
     }
 
     /// Revokes all leases under the path.
@@ -221,7 +225,7 @@ impl LeaseCreator {
         };
         let call = with_token(request, &self.client.root);
         let response = self.client.leases.revoke_prefix(call).await;
-        response.map(drop).map_err(failed)
+        response.map(drop).map_err(describe_status)
     }
 }
 
@@ -231,14 +235,14 @@ impl Creator for LeaseCreator {
     async fn create(&mut self, _number: usize, ttl: Duration) -> Outcome<String> {
         let message = GrantLeaseRequest {
             path: self.path.clone(),
-            ..grant(ttl)
+            ..lease_request(ttl)
         };
         let response = self
             .client
             .leases
             .grant_lease(with_token(message, &self.owner))
             .await;
-        Ok(response.map_err(failed)?.into_inner().lease_id)
+        Ok(response.map_err(describe_status)?.into_inner().lease_id)
     }
 
     async fn rejects(&mut self, id: &String) -> Outcome<bool> {
@@ -247,7 +251,7 @@ impl Creator for LeaseCreator {
         match self.client.leases.lookup_lease(call).await {
             Ok(_) => Ok(false),
             Err(status) if status.code() == Code::NotFound => Ok(true),
-            Err(status) => Err(failed(status)),
+            Err(status) => Err(describe_status(status)),
         }
     }
 }
@@ -262,12 +266,12 @@ pub struct DatabaseUserCreator {
 impl DatabaseUserCreator {
     /// Returns one creator for each client.
     pub fn for_clients(clients: Vec<Client>, owner: &Token, role: &'static str) -> Vec<Self> {
-        let one = |client| Self {
+        let new_creator = |client| Self {
             client,
             owner: owner.header.clone(),
             role,
         };
-        clients.into_iter().map(one).collect()
+        clients.into_iter().map(new_creator).collect()
     }
 }
 
@@ -292,7 +296,7 @@ impl Creator for DatabaseUserCreator {
                 _ => break,
             }
         }
-        response.map_err(failed)
+        response.map_err(describe_status)
     }
 
     /// Tests by renewing, because a revoked lease can still be looked up until its user is dropped.
@@ -308,7 +312,7 @@ impl Creator for DatabaseUserCreator {
         match response.await {
             Ok(_) => Ok(false),
             Err(status) if status.code() == Code::NotFound => Ok(true),
-            Err(status) => Err(failed(status)),
+            Err(status) => Err(describe_status(status)),
         }
     }
 }

@@ -8,7 +8,9 @@ use std::{path::Path, rc::Rc, time::Duration};
 use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
-pub use self::client::{Client, DatabaseUserCreator, LeaseCreator, Token, grant, request};
+pub use self::client::{
+    Client, DatabaseUserCreator, LeaseCreator, Token, lease_request, token_request,
+};
 use crate::{
     client::{Pool, create_pool, create_revocable_tokens, creator_count, measure_operation},
     closed_loop::{Sample, Window},
@@ -18,7 +20,7 @@ use crate::{
     system::{CREATOR_POLICY, CREATOR_POLICY_TEXT, System},
 };
 
-const LOOKUP_SELF: &str = "/tenure.v1.TokenService/LookupSelf";
+const LOOKUP_SELF_RPC: &str = "/tenure.v1.TokenService/LookupSelf";
 
 /// Server-side counts taken during a measurement.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +76,7 @@ impl Tenure {
             tls,
             pool: Rc::default(),
         };
-        let active = tenure.node(TargetNode::Active).await?;
+        let active = tenure.node_index(TargetNode::Active).await?;
         if let Some(client) = tenure.clients(active, 1).await?.pop() {
             tenure.pool = create_pool(client).await?;
         }
@@ -85,7 +87,7 @@ impl Tenure {
     ///
     /// # Errors
     /// Fails if there is no such node.
-    pub async fn node(&mut self, target_node: TargetNode) -> Outcome<usize> {
+    pub async fn node_index(&mut self, target_node: TargetNode) -> Outcome<usize> {
         match target_node {
             TargetNode::Active => self.cluster.wait_active().await,
             TargetNode::Standby => self.cluster.standby().await,
@@ -101,7 +103,7 @@ impl Tenure {
             .map_err(|error| error.to_string())?
             .tcp_nodelay(true);
         if self.tls {
-            let ca = Certificate::from_pem(self.cluster.authority.pem());
+            let ca = Certificate::from_pem(self.cluster.ca.pem());
             let tls = ClientTlsConfig::new().ca_certificate(ca);
             endpoint = endpoint
                 .tls_config(tls)
@@ -113,7 +115,7 @@ impl Tenure {
     }
 
     async fn scrape_active(&mut self) -> Outcome<metrics::MetricValues> {
-        let active = self.node(TargetNode::Active).await?;
+        let active = self.node_index(TargetNode::Active).await?;
         metrics::scrape(self.cluster.node(active)?.metrics).await
     }
 
@@ -128,8 +130,8 @@ impl Tenure {
         clients: usize,
         window: Window,
     ) -> Outcome<(Sample, ServerCounts)> {
-        let node = self.node(target_node).await?;
-        let active = self.node(TargetNode::Active).await?;
+        let node = self.node_index(target_node).await?;
+        let active = self.node_index(TargetNode::Active).await?;
         let revocable = match operation {
             Operation::Revoke => {
                 create_revocable_tokens(self.clients(active, creator_count(clients)).await?, window)
@@ -143,7 +145,7 @@ impl Tenure {
         let after = self.scrape().await?;
         let mut counts = ServerCounts::default();
         if operation.is_read() {
-            counts.served_locally = metrics::served_locally(&before, &after, LOOKUP_SELF);
+            counts.served_locally = metrics::served_locally(&before, &after, LOOKUP_SELF_RPC);
             // Check that only the target node served reads. Without this check, a standby that
             // forwards its reads would be credited with serving them.
             let mut others = (0..)
@@ -189,7 +191,7 @@ impl System for Tenure {
     }
 
     async fn active(&mut self) -> Outcome<usize> {
-        self.node(TargetNode::Active).await
+        self.node_index(TargetNode::Active).await
     }
 
     async fn connect(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {

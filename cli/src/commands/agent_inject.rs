@@ -68,7 +68,7 @@ impl Args for PodArgs {
                 default => format!(". Default: {default}"),
             };
             let about = annotation.about.trim_end_matches('.').replace('`', "");
-            let takes = annotation.value_type;
+            let value_type = annotation.value_type;
             let arg = Arg::new(flag)
                 .long(flag)
                 .help(format!("{about}{default}. Annotation: {}", annotation.name))
@@ -78,9 +78,9 @@ impl Args for PodArgs {
                 .value_parser(move |value: &str| match value {
                     // An empty variable counts as unset.
                     "" => Ok(String::new()),
-                    value => takes.check(value).map(|()| value.to_owned()),
+                    value => value_type.check(value).map(|()| value.to_owned()),
                 });
-            Some(match takes {
+            Some(match value_type {
                 ValueType::Flag => arg
                     .value_name("BOOL")
                     .num_args(0..=1)

@@ -66,11 +66,11 @@ impl<'a> Context<'a> {
     /// Returns a client that sends the current token.
     pub(super) fn client(&mut self, common: &CommonArgs) -> Result<Client, Failure> {
         let client = common.connection.client(self.env, self.console)?;
-        self.wrapping(client, common)
+        self.with_requested_wrapping(client, common)
     }
 
     /// Enables response wrapping on `client` if the flags or the environment request it.
-    pub(super) fn wrapping(
+    pub(super) fn with_requested_wrapping(
         &mut self,
         client: Client,
         common: &CommonArgs,
@@ -110,7 +110,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns a client that sends no token.
-    pub(super) fn anonymous(&self, common: &CommonArgs) -> Result<Client, Failure> {
+    pub(super) fn anonymous_client(&self, common: &CommonArgs) -> Result<Client, Failure> {
         common.connection.anonymous(self.env)
     }
 }

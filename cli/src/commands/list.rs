@@ -93,19 +93,20 @@ async fn fetch_all(
 ) -> Result<(Vec<String>, Vec<String>), Failure> {
     let mut warnings = BTreeSet::new();
     let (mut keys, mut page_token) = (Vec::new(), String::new());
-    let progress = Progress::start("Listing keys", Unit::ListMatch);
+    let progress = Progress::start("Listing keys", Unit::Rows);
     loop {
         let page = fetch_page(depth, client, path, &page_token).await;
-        let (more, next, page_warnings) = page.map_err(|error| Failure::call("listing", &error))?;
-        progress.counter().add(more.len());
-        keys.extend(more);
+        let (page_keys, next_page_token, page_warnings) =
+            page.map_err(|error| Failure::call("listing", &error))?;
+        progress.counter().add(page_keys.len());
+        keys.extend(page_keys);
         warnings.extend(page_warnings);
         if keys.len() > KEYS_MAX {
             return Err(Failure::local(format!(
                 "Error: the path has more than {KEYS_MAX} keys; list a longer prefix"
             )));
         }
-        page_token = next;
+        page_token = next_page_token;
         if page_token.is_empty() {
             keys.sort();
             return Ok((keys, Vec::from_iter(warnings)));

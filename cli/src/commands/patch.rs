@@ -42,7 +42,7 @@ pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
         warnings: patched.warnings,
         ..WriteResponse::default()
     };
-    write::report(
+    write::print_write_result(
         response,
         path,
         client.last_request_id(),

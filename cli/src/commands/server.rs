@@ -70,13 +70,13 @@ pub(crate) fn run(args: &ServerArgs) -> Result<u8, Failure> {
     }
     if args.dev_cluster {
         return dev_cluster::run(&dev_cluster::Options {
-            address: dev(args)?.options.address,
+            address: dev_settings(args)?.options.address,
             root_token: args.dev_root_token_id.clone(),
             store_token: !args.dev_no_store_token,
         });
     }
     match (args.dev, args.config.is_empty()) {
-        (true, _) => tenure_server::dev(dev(args)?).map_err(failed)?,
+        (true, _) => tenure_server::dev(dev_settings(args)?).map_err(failed)?,
         (false, false) => tenure_server::serve(&args.config).map_err(failed)?,
         (false, true) => {
             return Err(Failure::local(
@@ -87,7 +87,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<u8, Failure> {
     Ok(code::OK)
 }
 
-fn dev(args: &ServerArgs) -> Result<Dev, Failure> {
+fn dev_settings(args: &ServerArgs) -> Result<Dev, Failure> {
     let mut options = DevOptions::default();
     if let Some(address) = &args.dev_listen_address {
         options.address = address.parse().map_err(|_| {
@@ -109,13 +109,13 @@ fn dev(args: &ServerArgs) -> Result<Dev, Failure> {
         options,
         config: args.config.clone(),
         root_token: args.dev_root_token_id.clone(),
-        on_ready: Box::new(move |ready| announce(&ready, store_token)),
+        on_ready: Box::new(move |ready| print_dev_banner(&ready, store_token)),
     })
 }
 
 /// Prints the dev server's banner. Like `operator init`, it deliberately prints the root token and
 /// the unseal key.
-fn announce(ready: &DevReady<'_>, store_token: bool) {
+fn print_dev_banner(ready: &DevReady<'_>, store_token: bool) {
     let mut text = format!(
         "==> DEVELOPMENT SERVER. It has no TLS and one unseal key, and its data is deleted \
          on exit.\n    Never use it for real secrets.\n\nIn another terminal:\n\n    export \

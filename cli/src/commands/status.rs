@@ -23,7 +23,7 @@ pub(crate) struct StatusArgs {
 pub(crate) async fn run(args: StatusArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     // Do not retry: a status check should report the current state.
     let client = context
-        .anonymous(&args.common)?
+        .anonymous_client(&args.common)?
         .with_retry_window(Duration::ZERO);
     // Any error exits with 1, because 2 means "sealed" and the seal state is unknown.
     let status = client.seal_status().await.map_err(|error| {

@@ -28,7 +28,7 @@ pub(crate) async fn run(args: UnwrapArgs, context: &mut Context<'_>) -> Result<u
         None => token_file::find(context.env, context.console)?,
     };
     let token = token.ok_or_else(|| Failure::local("Error: specify the wrapping token"))?;
-    let client = context.anonymous(&args.common)?;
+    let client = context.anonymous_client(&args.common)?;
     let unwrapped = client.open_wrapped(token).await;
     let unwrapped = unwrapped.map_err(|error| Failure::call("unwrapping", &error))?;
     let id = client.last_request_id();

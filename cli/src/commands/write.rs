@@ -71,7 +71,7 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
         })
         .await
         .map_err(|error| Failure::call("writing", &error))?;
-    report(
+    print_write_result(
         written,
         path,
         client.last_request_id(),
@@ -81,7 +81,7 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
 }
 
 /// Prints the response to a write or patch of `path`.
-pub(super) fn report(
+pub(super) fn print_write_result(
     written: WriteResponse,
     path: &str,
     request_id: Option<String>,

@@ -9,14 +9,14 @@ use super::{Report, columns, or_na};
 pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Map<String, Value>> {
     let document = devices.iter().map(|device| {
         let path = format!("{}/", device.path);
-        let titles = json!({
+        let entry = json!({
             "type": device.r#type,
             "description": device.description,
             "options": device.options,
             "local": true,
             "path": path,
         });
-        (path, titles)
+        (path, entry)
     });
     let document: Map<_, _> = document.collect();
     let rows = devices.iter().map(|device| {
@@ -33,9 +33,9 @@ pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Ma
         row
     });
     let header = ["Path", "Type", "Description", "Options"];
-    let titles = if detailed { &header[..] } else { &header[..3] };
+    let entry = if detailed { &header[..] } else { &header[..3] };
     Report {
-        table: columns(titles, &rows.collect::<Vec<_>>()),
+        table: columns(entry, &rows.collect::<Vec<_>>()),
         fields: document.clone(),
         document,
         warnings: Vec::new(),

@@ -10,7 +10,7 @@ use crate::duration;
 type Field = (&'static str, Value, String);
 
 /// Builds a table of `rows`. Without a header, builds a key/value table of the single row.
-fn report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value> {
+fn quota_report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value> {
     let object = |row: &[Field]| -> Map<String, Value> {
         let fields = row
             .iter()
@@ -64,7 +64,7 @@ pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], single: bool) -> R
         ]
     });
     let header = ["Name", "Path", "Rate", "Interval", "Block interval"];
-    report((!single).then_some(&header), rows.collect())
+    quota_report((!single).then_some(&header), rows.collect())
 }
 
 /// Builds the output of `quota lease-count list`, or of `read` if `single` is set.
@@ -90,7 +90,7 @@ pub(crate) fn lease_quotas_report(
         ]
     });
     let header = ["Name", "Path", "Max leases", "Count", "Counting"];
-    report((!single).then_some(&header), rows.collect())
+    quota_report((!single).then_some(&header), rows.collect())
 }
 
 /// Builds the output of `quota config`.
@@ -105,5 +105,5 @@ pub(crate) fn quota_config_report(config: &proto::ReadQuotaConfigResponse) -> Re
             headers.to_string(),
         ),
     ];
-    report(None, vec![row])
+    quota_report(None, vec![row])
 }

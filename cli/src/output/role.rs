@@ -108,7 +108,7 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
         .collect();
     Report {
         table: columns(&headers, &rows),
-        document: tokens.iter().map(document).collect(),
+        document: tokens.iter().map(token_json).collect(),
         fields: Map::new(),
         warnings: Vec::new(),
     }
@@ -132,13 +132,13 @@ pub(crate) fn tree_report(tokens: &[(usize, proto::TokenSummary)]) -> Report<Vec
     let headers = ["Token", "Accessor", "Policies", "TTL", "Created"];
     Report {
         table: columns(&headers, &rows.collect::<Vec<_>>()),
-        document: tokens.iter().map(|(_, token)| document(token)).collect(),
+        document: tokens.iter().map(|(_, token)| token_json(token)).collect(),
         fields: Map::new(),
         warnings: Vec::new(),
     }
 }
 
-fn document(token: &proto::TokenSummary) -> Value {
+fn token_json(token: &proto::TokenSummary) -> Value {
     let format_time = |at: &Option<proto::Timestamp>| at.as_ref().map(time);
     json!({
         "accessor": token.accessor,

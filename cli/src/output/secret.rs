@@ -11,7 +11,7 @@ use crate::{duration, failure::Failure};
 type DataEnvelope = Envelope<Fields, ()>;
 
 /// Parses the data of a response and sorts its fields by name.
-fn object(data: &[u8]) -> Result<Fields, Failure> {
+fn parse_sorted_fields(data: &[u8]) -> Result<Fields, Failure> {
     if data.is_empty() {
         return Ok(Fields::default());
     }
@@ -59,7 +59,7 @@ pub(crate) fn data_report(
     warnings: Vec<String>,
     request_id: Option<String>,
 ) -> Result<Report<DataEnvelope, Fields>, Failure> {
-    let data = object(data)?;
+    let data = parse_sorted_fields(data)?;
     let mut table = rows_with_durations(&data);
     let seconds = lease_duration.map_or(0, |duration| duration.seconds);
     if lease_duration.is_some() {
@@ -112,20 +112,20 @@ pub(crate) fn kv_report(
     warnings: Vec<String>,
     request_id: Option<String>,
 ) -> Result<Report<DataEnvelope, Fields>, Failure> {
-    let data = object(data)?;
-    let part = |name: &str| match data.get(name) {
+    let data = parse_sorted_fields(data)?;
+    let nested_object = |name: &str| match data.get(name) {
         Some(ExactJson::Object(fields)) => Some(fields.clone()),
         _ => None,
     };
-    let (fields, metadata) = (part("data"), part("metadata"));
+    let (fields, metadata) = (nested_object("data"), nested_object("metadata"));
     let mut table = String::new();
-    heading(&mut table, "Secret Path", &format!("{path}\n"));
+    push_section(&mut table, "Secret Path", &format!("{path}\n"));
     if let Some(metadata) = &metadata {
-        heading(&mut table, "Metadata", &key_values(&rows(metadata)));
+        push_section(&mut table, "Metadata", &key_values(&rows(metadata)));
     }
     match (&fields, &metadata) {
-        (Some(fields), _) => heading(&mut table, "Data", &key_values(&rows(fields))),
-        (None, None) => heading(&mut table, "Data", &key_values(&rows(&data))),
+        (Some(fields), _) => push_section(&mut table, "Data", &key_values(&rows(fields))),
+        (None, None) => push_section(&mut table, "Data", &key_values(&rows(&data))),
         // A deleted version has no data.
         (None, Some(_)) => {}
     }
@@ -143,7 +143,7 @@ pub(crate) fn kv_report(
     })
 }
 
-fn heading(table: &mut String, title: &str, body: &str) {
+fn push_section(table: &mut String, title: &str, body: &str) {
     let widths = body.lines().map(|line| line.chars().count());
     let bars = widths.max().unwrap_or(0).saturating_sub(title.len() + 2) / 2;
     let bars = "=".repeat(bars.max(3));
@@ -203,7 +203,10 @@ pub(crate) fn mounts_report(
         (mount.path.clone(), entry)
     });
     let document: Map<_, _> = document.collect();
-    let rows: Vec<_> = mounts.iter().map(|mount| cells(mount, detailed)).collect();
+    let rows: Vec<_> = mounts
+        .iter()
+        .map(|mount| mount_cells(mount, detailed))
+        .collect();
     let header = rows.first().into_iter().flatten();
     let header: Vec<_> = header.map(|(title, _)| *title).collect();
     let rows = rows.into_iter().map(|row| {
@@ -232,7 +235,7 @@ fn token_type(mount: &proto::MountInfo) -> Option<&'static str> {
 }
 
 /// Returns the table cells of a mount, with their column titles.
-fn cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)> {
+fn mount_cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)> {
     let ttl = |seconds| match seconds {
         0 => "system".to_owned(),
         seconds => duration::format_seconds(seconds),

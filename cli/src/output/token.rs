@@ -25,7 +25,7 @@ pub(crate) fn token_report(
     token: &proto::TokenInfo,
     request_id: Option<String>,
 ) -> Report<Envelope<Map<String, Value>, ()>> {
-    let data = data(token);
+    let data = lookup_data(token);
     let rows: Vec<(String, String)> = data
         .iter()
         .map(|(key, value)| (key.clone(), cell(key, value)))
@@ -49,7 +49,7 @@ fn cell(key: &str, value: &Value) -> String {
 
 /// Returns the `data` object of Vault's token lookup. Durations are in seconds, 0 means unlimited,
 /// and a missing time is null.
-fn data(token: &proto::TokenInfo) -> Map<String, Value> {
+fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
     let seconds = |duration: &Option<tenure_client::proto::Duration>| {
         duration.as_ref().map_or(0, |duration| duration.seconds)
     };
@@ -112,7 +112,7 @@ fn data(token: &proto::TokenInfo) -> Map<String, Value> {
 mod tests {
     use super::*;
 
-    fn at(seconds: i64) -> Option<tenure_client::proto::Timestamp> {
+    fn timestamp_secs(seconds: i64) -> Option<tenure_client::proto::Timestamp> {
         Some(tenure_client::proto::Timestamp { seconds, nanos: 0 })
     }
 
@@ -129,8 +129,8 @@ mod tests {
             path: "auth/token/root".into(),
             display_name: "root".into(),
             orphan: true,
-            creation_time: at(1_700_000_000),
-            issue_time: at(1_700_000_000),
+            creation_time: timestamp_secs(1_700_000_000),
+            issue_time: timestamp_secs(1_700_000_000),
             ..Default::default()
         }
     }
@@ -173,8 +173,8 @@ mod tests {
                 num_uses: Some(0),
                 ttl: duration_secs(3599),
                 period: duration_secs(3600),
-                expire_time: at(1_700_003_600),
-                last_renewal_time: at(1_700_000_100),
+                expire_time: timestamp_secs(1_700_003_600),
+                last_renewal_time: timestamp_secs(1_700_000_100),
                 meta: [("user".to_owned(), "ann".to_owned())].into(),
                 ..root()
             },

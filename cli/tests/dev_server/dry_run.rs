@@ -98,7 +98,8 @@ fn printed_curl_commands_succeed() {
 fn printed_policies_allow_their_commands() {
     let server = DevServer::start();
     // The token owns the lease, because other tokens' leases require `sudo`.
-    let token = server.token_with(r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#);
+    let token =
+        server.token_with_policy(r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#);
     server.run(&format!(
         "{SETUP}
 TENURE_TOKEN={token} {GRANT}"
@@ -146,7 +147,7 @@ fn unsupported_commands_fail_and_change_nothing() {
         "version",
     ] {
         for flag in ["-output-curl-string", "-output-policy"] {
-            server.fails(
+            server.assert_fails(
                 &format!("tenure {command} {flag}"),
                 1,
                 "are not supported for",

@@ -82,7 +82,7 @@ impl DevServer {
     }
 
     /// Runs a script that must exit with `code` and print `message` to standard error.
-    fn fails(&self, script: &str, code: i32, message: &str) {
+    fn assert_fails(&self, script: &str, code: i32, message: &str) {
         let output = self.shell(script);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{script}\n{stderr}");
@@ -90,7 +90,7 @@ impl DevServer {
     }
 
     /// Returns a token that has only this policy.
-    fn token_with(&self, policy: &str) -> String {
+    fn token_with_policy(&self, policy: &str) -> String {
         std::fs::write(self.home.path().join("only.hcl"), policy).unwrap();
         self.run(
             "tenure policy write only only.hcl >&2

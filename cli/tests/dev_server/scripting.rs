@@ -5,8 +5,8 @@ use crate::DevServer;
 #[test]
 fn flags_after_the_data_are_flags_and_not_fields() {
     let server = DevServer::start();
-    server.fails("tenure kv put secret/a k=v -cas=7", 2, "check-and-set");
-    server.fails(
+    server.assert_fails("tenure kv put secret/a k=v -cas=7", 2, "check-and-set");
+    server.assert_fails(
         "tenure write cubbyhole/a k=v -misspelled=1",
         1,
         "unexpected argument",
@@ -54,9 +54,10 @@ fn kv_patch_rw_works_without_the_patch_capability() {
     let server = DevServer::start();
     server
         .run(r#"echo '{"a":"1","b":"1","n":12345678901234567890123}' | tenure kv put secret/s -"#);
-    let token = server.token_with(r#"path "secret/data/s" { capabilities = ["read", "update"] }"#);
+    let token =
+        server.token_with_policy(r#"path "secret/data/s" { capabilities = ["read", "update"] }"#);
     let patch = format!("TENURE_TOKEN={token} tenure kv patch");
-    server.fails(
+    server.assert_fails(
         &format!("{patch} -method=patch secret/s a=2"),
         2,
         "permission denied",
@@ -65,7 +66,7 @@ fn kv_patch_rw_works_without_the_patch_capability() {
         r#"echo '{{"b":null}}' | {patch} -method=rw secret/s - a=2"#
     ));
     for cas in [0, 1] {
-        server.fails(
+        server.assert_fails(
             &format!("{patch} -method=rw -cas={cas} secret/s a=3"),
             2,
             "check-and-set",
@@ -75,8 +76,8 @@ fn kv_patch_rw_works_without_the_patch_capability() {
     assert_eq!(data, "map[a:2 n:12345678901234567890123]");
 
     server.run("tenure kv delete secret/s");
-    server.fails(&format!("{patch} -method=rw secret/s a=3"), 2, "deleted");
-    server.fails(
+    server.assert_fails(&format!("{patch} -method=rw secret/s a=3"), 2, "deleted");
+    server.assert_fails(
         "tenure kv patch -method=rw secret/missing a=3",
         2,
         "Error reading",
@@ -86,14 +87,14 @@ fn kv_patch_rw_works_without_the_patch_capability() {
 #[test]
 fn errors_name_the_path_and_the_next_step() {
     let server = DevServer::start();
-    server.fails("tenure kv get nowhere/app", 2, "accessing nowhere/app: ");
-    server.fails("tenure kv get nowhere/app", 2, "`tenure secrets list`");
-    server.fails("tenure kv put a=canary b=2", 2, "accessing a=...: ");
-    server.fails("tenure lease revoke database/creds", 2, "add -prefix");
-    let token = server.token_with(r#"path "secret/data/s" { capabilities = ["read"] }"#);
+    server.assert_fails("tenure kv get nowhere/app", 2, "accessing nowhere/app: ");
+    server.assert_fails("tenure kv get nowhere/app", 2, "`tenure secrets list`");
+    server.assert_fails("tenure kv put a=canary b=2", 2, "accessing a=...: ");
+    server.assert_fails("tenure lease revoke database/creds", 2, "add -prefix");
+    let token = server.token_with_policy(r#"path "secret/data/s" { capabilities = ["read"] }"#);
     let denied = format!("TENURE_TOKEN={token} tenure kv get secret/other");
-    server.fails(&denied, 2, "Error reading secret/data/other: ");
-    server.fails(&denied, 2, "tenure token capabilities -explain");
+    server.assert_fails(&denied, 2, "Error reading secret/data/other: ");
+    server.assert_fails(&denied, 2, "tenure token capabilities -explain");
 }
 
 #[test]
@@ -104,17 +105,17 @@ fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
          tenure token create -role=ci -policy=default -field=token > from-role
          tenure token create -policy=default -field=token > other",
     );
-    let token = server.token_with(r#"path "sys/leases/*" { capabilities = ["update"] }"#);
+    let token = server.token_with_policy(r#"path "sys/leases/*" { capabilities = ["update"] }"#);
     let revoke = "tenure token revoke -mode=path auth/token/create/ci/";
-    server.fails(&format!("TENURE_TOKEN={token} {revoke}"), 2, "sudo");
+    server.assert_fails(&format!("TENURE_TOKEN={token} {revoke}"), 2, "sudo");
     for target in ["/", "hvs.token", "@token-file", "-"] {
         let revoke = format!("tenure token revoke -mode=path {target}");
-        server.fails(&revoke, 1, "takes a path under auth/");
+        server.assert_fails(&revoke, 1, "takes a path under auth/");
     }
     server.run(&format!(
         "tenure token lookup @from-role; {revoke}; tenure token lookup @other"
     ));
-    server.fails(
+    server.assert_fails(
         "tenure token lookup @from-role",
         2,
         "Error looking up token",
@@ -125,7 +126,7 @@ fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
 fn entity_alias_is_rejected_without_creating_a_token() {
     let server = DevServer::start();
     let before = server.run("tenure list auth/token/accessors");
-    server.fails("tenure token create -entity-alias=ann", 1, "not supported");
+    server.assert_fails("tenure token create -entity-alias=ann", 1, "not supported");
     assert_eq!(server.run("tenure list auth/token/accessors"), before);
 }
 

@@ -29,65 +29,65 @@ pub(super) trait RenewalApi: Send + 'static {
     fn exchange(
         &mut self,
         message: &v1::KeepAliveRequest,
-        limit: Duration,
+        timeout: Duration,
     ) -> impl Future<Output = Result<v1::KeepAliveResponse, Error>> + Send;
 
     /// Renews the client's token.
     fn renew_token(
         &mut self,
         increment: Option<Duration>,
-        limit: Duration,
+        timeout: Duration,
     ) -> impl Future<Output = Result<TokenGrant, Error>> + Send;
 
     /// Returns the token's remaining TTL, or `None` if it does not expire.
     fn token_ttl(
         &mut self,
-        limit: Duration,
+        timeout: Duration,
     ) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
 }
 
 /// The [`RenewalApi`] of a real cluster.
 pub(super) struct ClusterApi {
     /// The client whose token opens the streams. It may be replaced.
-    clients: watch::Receiver<Client>,
+    current_client: watch::Receiver<Client>,
     keep_alive: KeepAlive,
 }
 
 impl ClusterApi {
-    pub(super) fn new(mut clients: watch::Receiver<Client>) -> Self {
-        let keep_alive = clients
+    pub(super) fn new(mut current_client: watch::Receiver<Client>) -> Self {
+        let keep_alive = current_client
             .borrow_and_update()
             .keep_alive()
             .fail_fast_when_full();
         Self {
-            clients,
+            current_client,
             keep_alive,
         }
     }
 
     fn client(&self) -> Client {
-        self.clients.borrow().clone()
+        self.current_client.borrow().clone()
     }
 
-    async fn over_stream(
+    async fn exchange_over_stream(
         &mut self,
         message: &v1::KeepAliveRequest,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
-        if self.clients.has_changed().unwrap_or(false) {
+        if self.current_client.has_changed().unwrap_or(false) {
             self.keep_alive = self
-                .clients
+                .current_client
                 .borrow_and_update()
                 .keep_alive()
                 .fail_fast_when_full();
         }
-        let end = Instant::now() + limit;
-        let response = self.keep_alive.exchange(message, limit).await;
-        let is_invalid = |response: &Result<_, Error>| {
-            let refused = response.as_ref().err();
-            refused.is_some_and(|error| error.reason() == Some(INVALID_TOKEN))
+        let deadline = Instant::now() + timeout;
+        let response = self.keep_alive.exchange(message, timeout).await;
+        let is_invalid_token = |response: &Result<_, Error>| {
+            let failure = response.as_ref().err();
+            failure.is_some_and(|error| error.reason() == Some(INVALID_TOKEN))
         };
-        if !message.renewals.is_empty() || !is_invalid(&response) {
+        if !message.renewals.is_empty() || !is_invalid_token(&response) {
             return response;
         }
         // The client has no valid token, so try to open the stream with one of the message's
@@ -97,9 +97,9 @@ impl ClusterApi {
                 continue;
             };
             let mut keep_alive = client.keep_alive().fail_fast_when_full();
-            let remaining = end.saturating_duration_since(Instant::now());
+            let remaining = deadline.saturating_duration_since(Instant::now());
             let response = keep_alive.exchange(message, remaining).await;
-            if !is_invalid(&response) {
+            if !is_invalid_token(&response) {
                 self.keep_alive = keep_alive;
                 return response;
             }
@@ -119,13 +119,15 @@ impl RenewalApi for ClusterApi {
     async fn exchange(
         &mut self,
         message: &v1::KeepAliveRequest,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
-        let end = Instant::now() + limit;
-        match self.over_stream(message, limit).await {
+        let deadline = Instant::now() + timeout;
+        match self.exchange_over_stream(message, timeout).await {
             Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
-                let (client, remaining) =
-                    (self.client(), end.saturating_duration_since(Instant::now()));
+                let (client, remaining) = (
+                    self.client(),
+                    deadline.saturating_duration_since(Instant::now()),
+                );
                 let response = unary::exchange(&client, message, remaining).await?;
                 // Move to the next node only if this one renewed nothing, because the next node may
                 // be unresponsive.
@@ -141,22 +143,22 @@ impl RenewalApi for ClusterApi {
     async fn renew_token(
         &mut self,
         increment: Option<Duration>,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<TokenGrant, Error> {
         let client = self.client();
         let response = client
-            .with_deadline(limit)
+            .with_deadline(timeout)
             .renew_self(increment)
             .await
-            .inspect_err(|error| client.avoid(error))?;
+            .inspect_err(|error| client.fail_over_after(error))?;
         Ok(TokenGrant {
             ttl: response.lease_duration.map(to_std_duration),
             warnings: response.warnings,
         })
     }
 
-    async fn token_ttl(&mut self, limit: Duration) -> Result<Option<Duration>, Error> {
-        let response = self.client().with_deadline(limit).lookup_self().await?;
+    async fn token_ttl(&mut self, timeout: Duration) -> Result<Option<Duration>, Error> {
+        let response = self.client().with_deadline(timeout).lookup_self().await?;
         Ok(response.ttl.map(to_std_duration))
     }
 }

@@ -36,7 +36,7 @@ use crate::{
 /// renewals, and the tokens and leases then expire at the end of their TTLs.
 pub struct Renewer {
     /// The client whose token opens the streams.
-    clients: watch::Sender<Client>,
+    current_client: watch::Sender<Client>,
     state: Arc<RenewerState>,
     tasks: JoinSet<()>,
 }
@@ -82,11 +82,11 @@ impl Client {
     pub fn renewer(&self) -> Renewer {
         let state = Arc::new(RenewerState::default());
         let mut tasks = JoinSet::new();
-        let clients = watch::Sender::new(self.clone());
-        let cluster = ClusterApi::new(clients.subscribe());
+        let current_client = watch::Sender::new(self.clone());
+        let cluster = ClusterApi::new(current_client.subscribe());
         tasks.spawn(tasks::renew_leases(Arc::clone(&state), cluster));
         Renewer {
-            clients,
+            current_client,
             state,
             tasks,
         }
@@ -101,7 +101,7 @@ impl Renewer {
     #[must_use]
     pub fn and_token(mut self, increment: Option<Duration>) -> Self {
         let state = Arc::clone(&self.state);
-        let cluster = ClusterApi::new(self.clients.subscribe());
+        let cluster = ClusterApi::new(self.current_client.subscribe());
         self.tasks
             .spawn(tasks::renew_own_token(state, cluster, increment));
         self
@@ -189,7 +189,7 @@ impl Renewer {
     /// Opens future streams with this client's token, for example after a new login. Leases of the
     /// previous client's token do not transfer to the new token.
     pub fn set_client(&self, client: Client) {
-        self.clients.send_replace(client);
+        self.current_client.send_replace(client);
     }
 
     /// Waits for the next event. Only the latest event of each token and lease is buffered, so
@@ -202,7 +202,7 @@ impl Renewer {
 impl fmt::Debug for Renewer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Renewer")
-            .field("client", &*self.clients.borrow())
+            .field("client", &*self.current_client.borrow())
             .field("leases", &self.state.lease_count())
             .finish_non_exhaustive()
     }

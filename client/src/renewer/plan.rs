@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::limits::{
-    RENEWAL_END_MS, RENEWAL_RETRY_FIRST_MS, RENEWAL_RETRY_MS_MAX, RENEWAL_RETRY_SOON_MS,
-    RENEWAL_ROOM_MS, RENEWAL_TRY_MS_MAX, RENEWAL_TRY_MS_MIN,
+    RENEWAL_ATTEMPT_MS_MAX, RENEWAL_ATTEMPT_MS_MIN, RENEWAL_CUTOFF_MS, RENEWAL_FAILOVER_MARGIN_MS,
+    RENEWAL_RETRY_FIRST_MS, RENEWAL_RETRY_MS_MAX, RENEWAL_RETRY_NEAR_EXPIRY_MS,
 };
 
 /// The renewal schedule of one token or lease.
@@ -24,20 +24,20 @@ pub(super) struct RenewalPlan {
     /// The number of consecutive failed renewals.
     failures: u32,
     /// The next renewal. If `None`, the plan only waits for the expiry.
-    next: Option<RenewalWindow>,
+    next_renewal: Option<RenewalWindow>,
 }
 
 /// The time range of a renewal. It may join a batch from `earliest` onwards, and is due by
 /// `due_at`.
 #[derive(Clone, Copy, Debug)]
 struct RenewalWindow {
-    from: Instant,
-    at: Instant,
+    earliest: Instant,
+    due_at: Instant,
 }
 
 /// The state of a plan at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum PlanStatus {
     /// The TTL has run out.
     Expired,
     /// The renewal is due.
@@ -67,7 +67,10 @@ impl RenewalPlan {
             granted_ttl: Duration::ZERO,
             capped: false,
             failures: 0,
-            next: Some(RenewalWindow { from: now, at: now }),
+            next_renewal: Some(RenewalWindow {
+                earliest: now,
+                due_at: now,
+            }),
         }
     }
 
@@ -80,8 +83,11 @@ impl RenewalPlan {
 
     /// Schedules a renewal no later than `at`, to check that the token or lease is still valid.
     pub(super) fn renew_by(&mut self, at: Instant) {
-        let at = self.next.map_or(at, |next| next.at.min(at));
-        self.next = Some(RenewalWindow { from: at, at });
+        let at = self.next_renewal.map_or(at, |next| next.due_at.min(at));
+        self.next_renewal = Some(RenewalWindow {
+            earliest: at,
+            due_at: at,
+        });
     }
 
     pub(super) fn ends_at(&self) -> Option<Instant> {
@@ -89,15 +95,15 @@ impl RenewalPlan {
     }
 
     /// Returns the state of the plan at `now`.
-    pub(super) fn due(&self, now: Instant) -> Due {
-        if self.ends_at.is_some_and(|end| end <= now) {
-            return Due::Expired;
+    pub(super) fn status_at(&self, now: Instant) -> PlanStatus {
+        if self.ends_at.is_some_and(|expiry| expiry <= now) {
+            return PlanStatus::Expired;
         }
-        match self.next {
-            Some(slot) if slot.at <= now => Due::Now,
-            Some(slot) if slot.from <= now => Due::Soon(slot.at),
-            Some(slot) => Due::Later(Some(slot.at)),
-            None => Due::Later(self.ends_at),
+        match self.next_renewal {
+            Some(window) if window.due_at <= now => PlanStatus::Now,
+            Some(window) if window.earliest <= now => PlanStatus::Soon(window.due_at),
+            Some(window) => PlanStatus::Later(Some(window.due_at)),
+            None => PlanStatus::Later(self.ends_at),
         }
     }
 
@@ -108,31 +114,33 @@ impl RenewalPlan {
     /// lowered the TTL, in which case the next renewal grants the same TTL again.
     pub(super) fn record_success(
         &mut self,
-        sent: Instant,
+        sent_at: Instant,
         ttl: Duration,
         random: u64,
     ) -> RenewalOutcome {
-        let end = sent + ttl;
-        let tolerance = Duration::from_millis(RENEWAL_END_MS);
+        let expiry = sent_at + ttl;
+        let tolerance = Duration::from_millis(RENEWAL_CUTOFF_MS);
         // TTLs are whole seconds, so a fixed expiry can appear to move by up to two seconds.
-        let moved = self.ends_at.is_none_or(|before| end > before + tolerance);
+        let expiry_advanced = self
+            .ends_at
+            .is_none_or(|previous_expiry| expiry > previous_expiry + tolerance);
         let outcome = match self.capped {
             false if ttl >= self.granted_ttl => RenewalOutcome::Renewed,
             false => RenewalOutcome::ReachedMax,
-            true if moved => RenewalOutcome::Renewed,
+            true if expiry_advanced => RenewalOutcome::Renewed,
             true if self.failures > 0 => RenewalOutcome::ReachedMax,
             true => RenewalOutcome::StillAtMax,
         };
         self.capped = outcome != RenewalOutcome::Renewed;
         self.granted_ttl = ttl;
-        self.ends_at = Some(end);
+        self.ends_at = Some(expiry);
         self.failures = 0;
         let is_last = ttl.is_zero() || (self.capped && ttl <= tolerance);
-        self.next = (!is_last).then(|| {
+        self.next_renewal = (!is_last).then(|| {
             let wait = renewal_delay(ttl);
             RenewalWindow {
-                from: sent + wait * 4 / 5,
-                at: sent + wait - jitter(wait / 10, random),
+                earliest: sent_at + wait * 4 / 5,
+                due_at: sent_at + wait - jitter(wait / 10, random),
             }
         });
         outcome
@@ -143,38 +151,41 @@ impl RenewalPlan {
     pub(super) fn record_failure(&mut self, now: Instant, random: u64) {
         let max = Duration::from_millis(RENEWAL_RETRY_MS_MAX);
         let cap = self.remaining(now).map_or(max, |remaining| {
-            (remaining / 8).clamp(Duration::from_millis(RENEWAL_RETRY_SOON_MS), max)
+            (remaining / 8).clamp(Duration::from_millis(RENEWAL_RETRY_NEAR_EXPIRY_MS), max)
         });
         let wait = Duration::from_millis(RENEWAL_RETRY_FIRST_MS << self.failures.min(16)).min(cap);
         // Never sleep past the expiry.
-        let end = self.ends_at.unwrap_or(now + wait);
-        let at = end.min(now + wait - jitter(wait / 2, random));
+        let expiry = self.ends_at.unwrap_or(now + wait);
+        let at = expiry.min(now + wait - jitter(wait / 2, random));
         self.failures = self.failures.saturating_add(1);
-        self.next = Some(RenewalWindow { from: at, at });
+        self.next_renewal = Some(RenewalWindow {
+            earliest: at,
+            due_at: at,
+        });
     }
 
     /// Stops renewing, and sets the expiry time if it is known.
     pub(super) fn stop_renewing(&mut self, ends_at: Option<Instant>) {
         self.ends_at = ends_at;
-        self.next = None;
+        self.next_renewal = None;
     }
 
     /// Returns the remaining TTL, if it is known and another renewal is scheduled.
     pub(super) fn remaining_if_renewable(&self, now: Instant) -> Option<Duration> {
-        self.next.and(self.remaining(now))
+        self.next_renewal.and(self.remaining(now))
     }
 
     /// Returns the remaining TTL, if it is known.
     pub(super) fn remaining(&self, now: Instant) -> Option<Duration> {
-        let end = self.ends_at?;
-        Some(end.saturating_duration_since(now))
+        let expiry = self.ends_at?;
+        Some(expiry.saturating_duration_since(now))
     }
 }
 
 /// Returns the timeout of one attempt, which leaves time for retries within the remaining TTL.
 pub(super) fn attempt_timeout(remaining: Option<Duration>) -> Duration {
-    let max = Duration::from_millis(RENEWAL_TRY_MS_MAX);
-    let min = Duration::from_millis(RENEWAL_TRY_MS_MIN);
+    let max = Duration::from_millis(RENEWAL_ATTEMPT_MS_MAX);
+    let min = Duration::from_millis(RENEWAL_ATTEMPT_MS_MIN);
     remaining.map_or(max, |remaining| (remaining / 3).clamp(min, max))
 }
 
@@ -184,7 +195,7 @@ pub(super) fn attempt_timeout(remaining: Option<Duration>) -> Duration {
 /// A short TTL is renewed earlier, to leave time for a failover, but not before one third, as in
 /// etcd's client (`client/v3/lease.go`).
 fn renewal_delay(ttl: Duration) -> Duration {
-    let margin = Duration::from_millis(RENEWAL_ROOM_MS).min(ttl * 2 / 3);
+    let margin = Duration::from_millis(RENEWAL_FAILOVER_MARGIN_MS).min(ttl * 2 / 3);
     ttl - margin.max(ttl / 3)
 }
 

@@ -15,7 +15,7 @@ use tokio::{sync::Notify, time::Instant};
 pub(super) use self::responses::{not_renewable_event, renewal_event};
 use super::{
     event::{Renewable, RenewalEvent},
-    plan::{Due, RenewalPlan},
+    plan::{PlanStatus, RenewalPlan},
 };
 use crate::{
     error::Error,
@@ -30,7 +30,7 @@ pub(super) const EXPIRED: &str = "EXPIRED";
 pub(super) struct RenewerState {
     state: Mutex<State>,
     /// Signalled when a token or lease is added, or its renewal is moved earlier.
-    pub(super) added: Notify,
+    pub(super) schedule_changed: Notify,
     /// Signalled when there are new events.
     event_ready: Notify,
 }
@@ -42,7 +42,7 @@ struct State {
     tokens: BTreeMap<String, Token>,
     events: BTreeMap<Renewable, RenewalEvent>,
     /// The keys of `events`, oldest first.
-    order: VecDeque<Renewable>,
+    event_order: VecDeque<Renewable>,
 }
 
 struct Lease {
@@ -62,7 +62,7 @@ struct Token {
 }
 
 /// The next step for the renewal task.
-pub(super) enum Work {
+pub(super) enum NextStep {
     /// Send this message. `remaining` is the shortest remaining TTL of everything that is still
     /// being renewed, whether or not it is in the message.
     Renew {
@@ -124,7 +124,7 @@ impl RenewerState {
         };
         state.leases.insert(id, lease);
         drop(state);
-        self.added.notify_one();
+        self.schedule_changed.notify_one();
         Ok(())
     }
 
@@ -137,16 +137,16 @@ impl RenewerState {
     ) -> Result<(), Error> {
         let mut state = self.lock();
         state.check_capacity(state.tokens.contains_key(&name))?;
-        let before = state.tokens.remove(&name);
+        let previous = state.tokens.remove(&name);
         let token = Token {
             secret,
             added_at: Instant::now(),
             plan: settings.plan,
-            leases: before.map(|before| before.leases).unwrap_or_default(),
+            leases: previous.map(|previous| previous.leases).unwrap_or_default(),
         };
         state.tokens.insert(name, token);
         drop(state);
-        self.added.notify_one();
+        self.schedule_changed.notify_one();
         Ok(())
     }
 
@@ -160,14 +160,14 @@ impl RenewerState {
             }
         }
         drop(state);
-        self.added.notify_one();
+        self.schedule_changed.notify_one();
     }
 
     pub(super) fn forget(&self, key: &Renewable) {
         let mut state = self.lock();
         for key in state.remove(key) {
             if state.events.remove(&key).is_some() {
-                state.order.retain(|other| *other != key);
+                state.event_order.retain(|other| *other != key);
             }
         }
     }
@@ -202,9 +202,9 @@ impl RenewerState {
 
     /// Returns the next step. When any renewal is due, those that are nearly due join it, so that
     /// leases granted together stay in one message.
-    pub(super) fn next_work(&self, now: Instant) -> Work {
+    pub(super) fn next_step(&self, now: Instant) -> NextStep {
         let mut state = self.lock();
-        let (mut wake, mut due, mut expired) = (None::<Instant>, false, Vec::new());
+        let (mut wake_at, mut any_due, mut expired) = (None::<Instant>, false, Vec::new());
         let mut min_ttl = None::<Duration>;
         let mut batch: Vec<(Option<Duration>, BatchItem<'_>)> = Vec::new();
         let tokens = state.tokens.iter();
@@ -216,34 +216,36 @@ impl RenewerState {
             // so the shortest remaining TTL of all entries limits the request's timeout.
             let remaining = plan.remaining_if_renewable(now);
             min_ttl = min_ttl.into_iter().chain(remaining).min();
-            match plan.due(now) {
-                Due::Expired => expired.push(item.to_renewable()),
-                Due::Now => {
-                    due = true;
+            match plan.status_at(now) {
+                PlanStatus::Expired => expired.push(item.to_renewable()),
+                PlanStatus::Now => {
+                    any_due = true;
                     batch.push((plan.remaining(now), item));
                 }
-                Due::Soon(at) => {
+                PlanStatus::Soon(at) => {
                     batch.push((plan.remaining(now), item));
-                    wake = Some(wake.map_or(at, |wake| wake.min(at)));
+                    wake_at = Some(wake_at.map_or(at, |wake_at| wake_at.min(at)));
                 }
-                Due::Later(Some(at)) => wake = Some(wake.map_or(at, |wake| wake.min(at))),
-                Due::Later(None) => {}
+                PlanStatus::Later(Some(at)) => {
+                    wake_at = Some(wake_at.map_or(at, |wake_at| wake_at.min(at)))
+                }
+                PlanStatus::Later(None) => {}
             }
         }
-        let work = if due {
+        let step = if any_due {
             // Keep the most urgent. An unknown TTL sorts first, because it may run out at any time.
             if batch.len() > KEEP_ALIVE_LEASES_MAX {
                 batch.select_nth_unstable(KEEP_ALIVE_LEASES_MAX);
                 batch.truncate(KEEP_ALIVE_LEASES_MAX);
             }
-            let (message, contents) = state.message(batch.into_iter().map(|(_, item)| item));
-            Work::Renew {
+            let (message, contents) = state.build_message(batch.into_iter().map(|(_, item)| item));
+            NextStep::Renew {
                 message,
                 contents,
                 remaining: min_ttl,
             }
         } else {
-            Work::Sleep(wake)
+            NextStep::Sleep(wake_at)
         };
         let has_events = !expired.is_empty();
         for key in expired {
@@ -253,7 +255,7 @@ impl RenewerState {
         if has_events {
             self.event_ready.notify_waiters();
         }
-        work
+        step
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -290,11 +292,11 @@ impl State {
     }
 
     /// Builds the message that renews these items, grouping leases by token.
-    fn message<'a>(
+    fn build_message<'a>(
         &self,
         items: impl Iterator<Item = BatchItem<'a>>,
     ) -> (v1::KeepAliveRequest, BatchContents) {
-        let mut own = Vec::new();
+        let mut own_leases = Vec::new();
         let mut tokens: BTreeMap<&str, (bool, Vec<v1::LeaseRenewal>)> = BTreeMap::new();
         for item in items {
             match item {
@@ -308,7 +310,7 @@ impl State {
                         increment: lease.increment,
                     };
                     match &lease.owner {
-                        None => own.push(renewal),
+                        None => own_leases.push(renewal),
                         Some(name) => tokens.entry(name).or_default().1.push(renewal),
                     }
                 }
@@ -319,16 +321,16 @@ impl State {
             ids.collect::<Vec<_>>()
         };
         let mut contents = BatchContents {
-            leases: ids(&own),
+            leases: ids(&own_leases),
             tokens: Vec::new(),
         };
-        let mut named = Vec::new();
+        let mut token_renewals = Vec::new();
         for (name, (is_renewed, renewals)) in tokens {
             let Some(token) = self.tokens.get(name) else {
                 continue;
             };
             (contents.tokens).push((name.to_owned(), is_renewed, ids(&renewals)));
-            named.push(v1::TokenRenewal {
+            token_renewals.push(v1::TokenRenewal {
                 token: token.secret.expose().to_owned(),
                 leases_only: !is_renewed,
                 increment: None,
@@ -336,21 +338,21 @@ impl State {
             });
         }
         let message = v1::KeepAliveRequest {
-            renewals: own,
-            tokens: named,
+            renewals: own_leases,
+            tokens: token_renewals,
         };
         (message, contents)
     }
 
     fn pop_event(&mut self) -> Option<(Renewable, RenewalEvent)> {
-        let key = self.order.pop_front()?;
+        let key = self.event_order.pop_front()?;
         let event = self.events.remove(&key)?;
         Some((key, event))
     }
 
     fn emit(&mut self, key: Renewable, event: RenewalEvent) {
         if self.events.insert(key.clone(), event).is_none() {
-            self.order.push_back(key);
+            self.event_order.push_back(key);
         }
     }
 
@@ -358,11 +360,11 @@ impl State {
     fn remove(&mut self, key: &Renewable) -> Vec<Renewable> {
         let leases = match key {
             Renewable::Token => {
-                let own = self
+                let own_leases = self
                     .leases
                     .iter()
                     .filter(|(_, lease)| lease.owner.is_none());
-                own.map(|(id, _)| id.clone()).collect()
+                own_leases.map(|(id, _)| id.clone()).collect()
             }
             Renewable::NamedToken(name) => match self.tokens.remove(name) {
                 Some(token) => token.leases,
@@ -439,8 +441,8 @@ mod tests {
             state.apply_response(sent, &contents, response);
             assert!(state.lock().pop_event().is_none());
             assert!(matches!(
-                state.next_work(Instant::now()),
-                Work::Renew { .. }
+                state.next_step(Instant::now()),
+                NextStep::Renew { .. }
             ));
         }
         state.apply_response(Instant::now(), &contents, failed_renewal("LEASE_NOT_FOUND"));
@@ -461,7 +463,10 @@ mod tests {
             RenewalEvent::NotRenewable { ends_at: None }
         ));
         advance(SECOND).await;
-        assert!(matches!(state.next_work(Instant::now()), Work::Sleep(None)));
+        assert!(matches!(
+            state.next_step(Instant::now()),
+            NextStep::Sleep(None)
+        ));
         assert!(state.lock().pop_event().is_none());
     }
 
@@ -478,11 +483,11 @@ mod tests {
             .add_lease("a".into(), None, RenewalSettings::immediate(None))
             .unwrap();
         state.add_lease("short".into(), None, with_ttl(15)).unwrap();
-        let Work::Renew {
+        let NextStep::Renew {
             contents,
             remaining,
             ..
-        } = state.next_work(Instant::now())
+        } = state.next_step(Instant::now())
         else {
             panic!("nothing is due");
         };

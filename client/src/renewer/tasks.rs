@@ -9,8 +9,8 @@ use tonic::Code;
 use super::{
     api::{RenewalApi, TokenGrant},
     event::{Renewable, RenewalEvent},
-    plan::{Due, RenewalPlan, attempt_timeout},
-    state::{EXPIRED, RenewerState, Work, not_renewable_event, renewal_event},
+    plan::{PlanStatus, RenewalPlan, attempt_timeout},
+    state::{EXPIRED, NextStep, RenewerState, not_renewable_event, renewal_event},
 };
 use crate::{
     error::{Error, INVALID_TOKEN},
@@ -21,8 +21,8 @@ use crate::{
 pub(super) async fn renew_leases<D: RenewalApi>(state: Arc<RenewerState>, mut api: D) {
     loop {
         let now = Instant::now();
-        match state.next_work(now) {
-            Work::Renew {
+        match state.next_step(now) {
+            NextStep::Renew {
                 message,
                 contents,
                 remaining,
@@ -30,9 +30,9 @@ pub(super) async fn renew_leases<D: RenewalApi>(state: Arc<RenewerState>, mut ap
                 let response = api.exchange(&message, attempt_timeout(remaining)).await;
                 state.apply_response(now, &contents, response);
             }
-            Work::Sleep(None) => state.added.notified().await,
-            Work::Sleep(Some(at)) => tokio::select! {
-                () = state.added.notified() => {}
+            NextStep::Sleep(None) => state.schedule_changed.notified().await,
+            NextStep::Sleep(Some(at)) => tokio::select! {
+                () = state.schedule_changed.notified() => {}
                 () = sleep_until(at) => {}
             },
         }
@@ -48,14 +48,14 @@ pub(super) async fn renew_own_token<D: RenewalApi>(
     let mut plan = RenewalPlan::new(Instant::now());
     loop {
         let now = Instant::now();
-        match plan.due(now) {
-            Due::Now => {}
-            Due::Soon(at) | Due::Later(Some(at)) => {
+        match plan.status_at(now) {
+            PlanStatus::Now => {}
+            PlanStatus::Soon(at) | PlanStatus::Later(Some(at)) => {
                 sleep_until(at).await;
                 continue;
             }
-            Due::Later(None) => return,
-            Due::Expired => return state.emit(Renewable::Token, gone(EXPIRED)),
+            PlanStatus::Later(None) => return,
+            PlanStatus::Expired => return state.emit(Renewable::Token, gone_event(EXPIRED)),
         }
         let event = match api
             .renew_token(increment, attempt_timeout(plan.remaining(now)))
@@ -70,7 +70,7 @@ pub(super) async fn renew_own_token<D: RenewalApi>(
                 warnings,
             }) => renewal_event(plan.record_success(now, ttl, random_u64()), &plan, warnings),
             Err(error) if error.reason() == Some(INVALID_TOKEN) => {
-                return state.emit(Renewable::Token, gone(INVALID_TOKEN));
+                return state.emit(Renewable::Token, gone_event(INVALID_TOKEN));
             }
             Err(error) => Some(handle_token_error(&mut plan, &mut api, now, error).await),
         };
@@ -98,17 +98,17 @@ async fn handle_token_error<D: RenewalApi>(
                     // Without permission to look itself up, the token is reported with no expiry
                     // time.
                     Err(error) if error.code() == Code::PermissionDenied => {}
-                    Err(error) => return failing(plan, error),
+                    Err(error) => return record_failed_renewal(plan, error),
                 }
             }
             plan.stop_renewing(ends_at);
             not_renewable_event(at_max, ends_at)
         }
-        _ => failing(plan, error),
+        _ => record_failed_renewal(plan, error),
     }
 }
 
-fn failing(plan: &mut RenewalPlan, error: Error) -> RenewalEvent {
+fn record_failed_renewal(plan: &mut RenewalPlan, error: Error) -> RenewalEvent {
     plan.record_failure(Instant::now(), random_u64());
     RenewalEvent::Failing {
         error,
@@ -116,7 +116,7 @@ fn failing(plan: &mut RenewalPlan, error: Error) -> RenewalEvent {
     }
 }
 
-fn gone(reason: &str) -> RenewalEvent {
+fn gone_event(reason: &str) -> RenewalEvent {
     RenewalEvent::Gone {
         reason: reason.to_owned(),
     }

@@ -15,7 +15,7 @@ use super::{
     Renewer,
     api::{RenewalApi, TokenGrant},
     event::{Renewable, RenewalEvent},
-    plan::{Due, RenewalOutcome, RenewalPlan, attempt_timeout},
+    plan::{PlanStatus, RenewalOutcome, RenewalPlan, attempt_timeout},
     state::{RenewalSettings, RenewerState},
     tasks,
 };
@@ -40,8 +40,8 @@ struct Model {
 #[derive(Clone, Copy)]
 struct ModelLease {
     ttl: Duration,
-    end: Instant,
-    max: Instant,
+    expires_at: Instant,
+    max_expires_at: Instant,
 }
 
 #[derive(Clone, Default)]
@@ -51,7 +51,11 @@ impl Server {
     fn grant(&self, id: &str, ttl: Duration, max: Duration) {
         let now = Instant::now();
         let (end, max) = (now + ttl, now + max);
-        let lease = ModelLease { ttl, end, max };
+        let lease = ModelLease {
+            ttl,
+            expires_at: end,
+            max_expires_at: max,
+        };
         self.0.lock().unwrap().leases.insert(id.to_owned(), lease);
     }
 
@@ -61,7 +65,7 @@ impl Server {
         model
             .leases
             .values()
-            .filter(|lease| lease.end > now)
+            .filter(|lease| lease.expires_at > now)
             .count()
     }
 }
@@ -69,12 +73,15 @@ impl Server {
 impl Model {
     fn renew(&mut self, id: &str) -> Result<Duration, &'static str> {
         let now = Instant::now();
-        let lease = self.leases.get_mut(id).filter(|lease| lease.end > now);
+        let lease = self
+            .leases
+            .get_mut(id)
+            .filter(|lease| lease.expires_at > now);
         let lease = lease.ok_or("LEASE_NOT_FOUND")?;
-        lease.end = (now + lease.ttl).min(lease.max);
+        lease.expires_at = (now + lease.ttl).min(lease.max_expires_at);
         self.renewals += 1;
         // Like the server, round down to whole seconds.
-        Ok(Duration::from_secs((lease.end - now).as_secs()))
+        Ok(Duration::from_secs((lease.expires_at - now).as_secs()))
     }
 
     fn renew_all(&mut self, renewals: &[v1::LeaseRenewal]) -> Vec<v1::LeaseRenewed> {
@@ -157,7 +164,10 @@ impl RenewalApi for Server {
             model.lookup_timeouts -= 1;
             return Err(Error::deadline(limit, "a"));
         }
-        Ok(model.leases.get("").map(|lease| lease.end - Instant::now()))
+        Ok(model
+            .leases
+            .get("")
+            .map(|lease| lease.expires_at - Instant::now()))
     }
 }
 
@@ -168,7 +178,7 @@ fn spawn_lease_task(server: &Server) -> (Arc<RenewerState>, tokio::task::JoinHan
     (state, task)
 }
 
-async fn next(state: &RenewerState) -> (Renewable, RenewalEvent) {
+async fn next_event(state: &RenewerState) -> (Renewable, RenewalEvent) {
     timeout(Duration::from_secs(86_400), state.next())
         .await
         .unwrap()
@@ -180,13 +190,13 @@ async fn renewal_is_due_before_two_thirds_of_the_ttl_with_time_for_failover() {
         for random in [0, 1, u64::MAX / 3, u64::MAX] {
             let (now, ttl) = (Instant::now(), Duration::from_secs(seconds));
             let mut plan = RenewalPlan::new(now);
-            assert_eq!(plan.due(now), Due::Now);
+            assert_eq!(plan.status_at(now), PlanStatus::Now);
             assert_eq!(
                 plan.record_success(now, ttl, random),
                 RenewalOutcome::Renewed
             );
-            let Due::Later(Some(at)) = plan.due(now) else {
-                panic!("{seconds} s: {:?}", plan.due(now));
+            let PlanStatus::Later(Some(at)) = plan.status_at(now) else {
+                panic!("{seconds} s: {:?}", plan.status_at(now));
             };
             let wait = at - now;
             let max = ttl * 2 / 3 + Duration::from_nanos(1);
@@ -197,10 +207,10 @@ async fn renewal_is_due_before_two_thirds_of_the_ttl_with_time_for_failover() {
                 margin >= Duration::from_secs(5).min(ttl * 2 / 3),
                 "{seconds} s: {margin:?} left"
             );
-            assert_eq!(plan.due(at), Due::Now);
+            assert_eq!(plan.status_at(at), PlanStatus::Now);
             // Slightly earlier, the renewal may join a batch.
-            assert_eq!(plan.due(at - wait / 20), Due::Soon(at));
-            assert_eq!(plan.due(now + ttl), Due::Expired);
+            assert_eq!(plan.status_at(at - wait / 20), PlanStatus::Soon(at));
+            assert_eq!(plan.status_at(now + ttl), PlanStatus::Expired);
         }
     }
 }
@@ -238,7 +248,7 @@ async fn max_ttl_is_reported_when_the_ttl_shrinks_and_cleared_when_expiry_advanc
         RenewalOutcome::StillAtMax
     );
     // This close to the expiry, there is no further renewal.
-    assert_eq!(plan.due(at(118)), Due::Later(Some(at(119))));
+    assert_eq!(plan.status_at(at(118)), PlanStatus::Later(Some(at(119))));
     // A lowered TTL looks like the max TTL for one renewal only.
     let mut plan = RenewalPlan::new(now);
     assert_eq!(
@@ -268,17 +278,17 @@ async fn retries_back_off_and_stop_at_expiry() {
         let end = plan.ends_at().unwrap();
         let (mut tries, mut at) = (0, now);
         loop {
-            match plan.due(at) {
-                Due::Now => {
+            match plan.status_at(at) {
+                PlanStatus::Now => {
                     tries += 1;
                     plan.record_failure(at, (u64::MAX / 7).wrapping_mul(tries));
                 }
-                Due::Later(Some(next)) | Due::Soon(next) => {
+                PlanStatus::Later(Some(next)) | PlanStatus::Soon(next) => {
                     assert!(next > at && next <= end, "{next:?} after {at:?}, {end:?}");
                     at = next;
                 }
-                Due::Later(None) => panic!("no retry is scheduled"),
-                Due::Expired => break,
+                PlanStatus::Later(None) => panic!("no retry is scheduled"),
+                PlanStatus::Expired => break,
             }
         }
         assert!(at == end && tries > 5 && tries < max, "{ttl} s: {tries}");
@@ -331,7 +341,10 @@ async fn lease_survives_short_outages_and_expires_in_a_long_one() {
     state
         .add_lease("a".into(), None, RenewalSettings::immediate(None))
         .unwrap();
-    assert!(matches!(next(&state).await.1, RenewalEvent::Renewed { .. }));
+    assert!(matches!(
+        next_event(&state).await.1,
+        RenewalEvent::Renewed { .. }
+    ));
     // Start the outage at various points in the TTL.
     for wait in 0..40 {
         sleep(Duration::from_millis(100 * wait)).await;
@@ -340,7 +353,7 @@ async fn lease_survives_short_outages_and_expires_in_a_long_one() {
         server.0.lock().unwrap().down = false;
         sleep(4 * SECOND).await;
         assert_eq!(server.valid_count(), 1, "round {wait}");
-        let (_, event) = next(&state).await;
+        let (_, event) = next_event(&state).await;
         assert!(
             matches!(event, RenewalEvent::Renewed { .. }),
             "{wait}: {event:?}"
@@ -348,12 +361,12 @@ async fn lease_survives_short_outages_and_expires_in_a_long_one() {
     }
     server.0.lock().unwrap().down = true;
     let start = Instant::now();
-    let (_, event) = next(&state).await;
+    let (_, event) = next_event(&state).await;
     let RenewalEvent::Failing { ends_at, .. } = event else {
         panic!("{event:?}");
     };
     let end = loop {
-        match next(&state).await {
+        match next_event(&state).await {
             (_, RenewalEvent::Failing { .. }) => {}
             (_, RenewalEvent::Gone { reason }) => {
                 assert_eq!(reason, "EXPIRED");
@@ -386,7 +399,7 @@ async fn invalid_lease_is_reported_once_and_removed() {
     sleep(SECOND).await;
     let mut events = BTreeMap::new();
     for _ in 0..4 {
-        let (key, event) = next(&state).await;
+        let (key, event) = next_event(&state).await;
         events.insert(key, event);
     }
     let RenewalEvent::Gone { reason } = &events[&Renewable::Lease("never-was".into())] else {
@@ -397,7 +410,7 @@ async fn invalid_lease_is_reported_once_and_removed() {
     server.0.lock().unwrap().leases.remove("b");
     state.forget(&Renewable::Lease("c".into()));
     let gone = loop {
-        match next(&state).await {
+        match next_event(&state).await {
             (key, RenewalEvent::Gone { reason }) => break (key, reason),
             (_, RenewalEvent::Renewed { .. }) => {}
             event => panic!("{event:?}"),
@@ -433,7 +446,7 @@ async fn token_is_renewed_to_its_max_ttl_and_then_reported_expired() {
     ));
     let mut renewed = 0;
     let ends_at = loop {
-        match next(&state).await {
+        match next_event(&state).await {
             (Renewable::Token, RenewalEvent::Renewed { .. }) => renewed += 1,
             (Renewable::Token, RenewalEvent::ReachedMax { ends_at }) => break ends_at,
             event => panic!("{event:?}"),
@@ -451,7 +464,7 @@ async fn token_is_renewed_to_its_max_ttl_and_then_reported_expired() {
         expires_after > 98 * SECOND && expires_after <= 100 * SECOND,
         "{expires_after:?}"
     );
-    let (_, event) = next(&state).await;
+    let (_, event) = next_event(&state).await;
     assert!(matches!(&event, RenewalEvent::Gone { reason } if reason == "EXPIRED"));
     let end = Instant::now() - start;
     assert!(end > 98 * SECOND && end <= 101 * SECOND, "{end:?}");
@@ -473,7 +486,7 @@ async fn non_renewable_token_is_reported() {
         }
         let (start, state) = (Instant::now(), Arc::new(RenewerState::default()));
         let task = tokio::spawn(tasks::renew_own_token(Arc::clone(&state), server, None));
-        let (_, event) = next(&state).await;
+        let (_, event) = next_event(&state).await;
         let ends_at = match event {
             RenewalEvent::NotRenewable { ends_at } => ends_at,
             RenewalEvent::ReachedMax { ends_at } if reason == "MAX_TTL_REACHED" => Some(ends_at),
@@ -482,7 +495,7 @@ async fn non_renewable_token_is_reported() {
         let remaining = ends_at.map(|end| end.duration_since(start.into_std()));
         assert_eq!(remaining, ttl.map(|ttl| ttl * SECOND));
         if ttl.is_some() {
-            let (_, event) = next(&state).await;
+            let (_, event) = next_event(&state).await;
             assert!(matches!(event, RenewalEvent::Gone { .. }), "{event:?}");
         }
         task.await.unwrap();
@@ -499,11 +512,11 @@ async fn failed_ttl_lookup_is_retried() {
     }
     let state = Arc::new(RenewerState::default());
     let _task = tokio::spawn(tasks::renew_own_token(Arc::clone(&state), server, None));
-    let (_, event) = next(&state).await;
+    let (_, event) = next_event(&state).await;
     assert!(matches!(event, RenewalEvent::Failing { .. }), "{event:?}");
-    let (_, event) = next(&state).await;
-    let has_end = matches!(event, RenewalEvent::NotRenewable { ends_at: Some(_) });
-    assert!(has_end, "{event:?}");
+    let (_, event) = next_event(&state).await;
+    let has_expiry = matches!(event, RenewalEvent::NotRenewable { ends_at: Some(_) });
+    assert!(has_expiry, "{event:?}");
 }
 
 #[tokio::test(start_paused = true)]

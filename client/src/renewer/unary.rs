@@ -21,12 +21,12 @@ use crate::{
 pub(super) async fn exchange(
     client: &Client,
     message: &v1::KeepAliveRequest,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<v1::KeepAliveResponse, Error> {
     let client = &client
-        .with_deadline(limit)
+        .with_deadline(timeout)
         .with_retry_window(Duration::ZERO);
-    let own = message
+    let own_leases = message
         .renewals
         .iter()
         .map(|renewal| renew_lease(client, renewal));
@@ -35,7 +35,7 @@ pub(super) async fn exchange(
             .await
             .unwrap_or_else(|_| invalid_token_result(entry))
     });
-    let (results, tokens) = join(try_join_all(own), join_all(tokens)).await;
+    let (results, tokens) = join(try_join_all(own_leases), join_all(tokens)).await;
     Ok(v1::KeepAliveResponse {
         results: results?,
         tokens,

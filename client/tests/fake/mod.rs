@@ -30,10 +30,10 @@ pub const CREDENTIALS: &str = r#"{"password":"canary = 1"}"#;
 pub const SHARE: [u8; 33] = [7; 33];
 
 /// A response stream of the fake server.
-pub type Scripted<M> = tokio_stream::wrappers::ReceiverStream<Result<M, Status>>;
+pub type ScriptedStream<M> = tokio_stream::wrappers::ReceiverStream<Result<M, Status>>;
 
 /// Returns a response that renews everything in the message for one minute.
-fn renewed(message: &v1::KeepAliveRequest) -> v1::KeepAliveResponse {
+fn renew_all(message: &v1::KeepAliveRequest) -> v1::KeepAliveResponse {
     let results = |renewals: &[v1::LeaseRenewal]| {
         let results = renewals.iter().map(|renewal| v1::LeaseRenewed {
             lease_id: renewal.lease_id.clone(),
@@ -68,17 +68,17 @@ pub struct State {
     /// The scripted messages of the next watches, one list per watch.
     pub watches: VecDeque<Vec<Result<v1::WatchResponse, Status>>>,
     /// The start revision of each watch.
-    pub watched_from: Vec<Option<u64>>,
+    pub watch_start_revisions: Vec<Option<u64>>,
     /// Whether watches stay open after their scripted messages.
-    pub holds_watches: bool,
+    pub keeps_watches_open: bool,
     /// The senders that keep those watches open.
-    held: Vec<tokio::sync::mpsc::Sender<Result<v1::WatchResponse, Status>>>,
+    open_watches: Vec<tokio::sync::mpsc::Sender<Result<v1::WatchResponse, Status>>>,
     /// The tokens that each watch named.
     pub watched_tokens: Vec<Vec<String>>,
     /// The lease IDs from all `KeepAlive` messages, in order.
-    pub renewed: Vec<String>,
+    pub renewed_lease_ids: Vec<String>,
     /// The scripted responses to the next `KeepAlive` messages.
-    pub renewals: VecDeque<Result<v1::KeepAliveResponse, Status>>,
+    pub keep_alive_responses: VecDeque<Result<v1::KeepAliveResponse, Status>>,
     /// Names of the calls, in order.
     pub calls: Vec<String>,
     pub script: VecDeque<Step>,
@@ -225,7 +225,7 @@ impl Fake {
         }
     }
 
-    fn caller<T>(&self, request: &Request<T>) -> Result<String, Status> {
+    fn authenticate<T>(&self, request: &Request<T>) -> Result<String, Status> {
         let denied = || error_status(Code::Unauthenticated, "INVALID_TOKEN", Some("no"));
         let token = request
             .metadata()
@@ -240,12 +240,12 @@ impl Fake {
         }
     }
 
-    fn find(&self, token: &str) -> Result<v1::TokenInfo, Status> {
+    fn find_token(&self, token: &str) -> Result<v1::TokenInfo, Status> {
         let found = self.state().tokens.get(token).cloned();
         found.ok_or_else(|| error_status(Code::NotFound, "TOKEN_NOT_FOUND", Some("no")))
     }
 
-    fn by_accessor(&self, accessor: &str) -> Result<v1::TokenInfo, Status> {
+    fn find_by_accessor(&self, accessor: &str) -> Result<v1::TokenInfo, Status> {
         let state = self.state();
         let found = state
             .tokens
@@ -292,7 +292,7 @@ impl Fake {
         }
     }
 
-    fn renewed(
+    fn renew_auth(
         &self,
         token: &v1::TokenInfo,
         increment: Option<tenure_client::proto::Duration>,
@@ -354,7 +354,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
         self.begin_call("create_token").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let request = request.into_inner();
         let mut state = self.state();
         state.issued += 1;
@@ -392,8 +392,8 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::LookupTokenRequest>,
     ) -> Result<Response<v1::LookupTokenResponse>, Status> {
         self.begin_call("lookup_token").await?;
-        self.caller(&request)?;
-        let token = Some(self.find(&request.get_ref().token)?);
+        self.authenticate(&request)?;
+        let token = Some(self.find_token(&request.get_ref().token)?);
         Ok(Response::new(v1::LookupTokenResponse { token }))
     }
 
@@ -402,7 +402,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::LookupSelfRequest>,
     ) -> Result<Response<v1::LookupSelfResponse>, Status> {
         self.begin_call("lookup_self").await?;
-        let token = Some(self.find(&self.caller(&request)?)?);
+        let token = Some(self.find_token(&self.authenticate(&request)?)?);
         let mut response = Response::new(v1::LookupSelfResponse { token });
         response
             .metadata_mut()
@@ -415,8 +415,8 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::LookupAccessorRequest>,
     ) -> Result<Response<v1::LookupAccessorResponse>, Status> {
         self.begin_call("lookup_accessor").await?;
-        self.caller(&request)?;
-        let token = Some(self.by_accessor(&request.get_ref().accessor)?);
+        self.authenticate(&request)?;
+        let token = Some(self.find_by_accessor(&request.get_ref().accessor)?);
         Ok(Response::new(v1::LookupAccessorResponse { token }))
     }
 
@@ -425,10 +425,10 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RenewTokenRequest>,
     ) -> Result<Response<v1::RenewTokenResponse>, Status> {
         self.begin_call("renew_token").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let request = request.into_inner();
-        let token = self.find(&request.token)?;
-        let auth = Some(self.renewed(&token, request.increment));
+        let token = self.find_token(&request.token)?;
+        let auth = Some(self.renew_auth(&token, request.increment));
         Ok(Response::new(v1::RenewTokenResponse { auth }))
     }
 
@@ -437,8 +437,8 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RenewSelfRequest>,
     ) -> Result<Response<v1::RenewSelfResponse>, Status> {
         self.begin_call("renew_self").await?;
-        let token = self.find(&self.caller(&request)?)?;
-        let auth = Some(self.renewed(&token, request.get_ref().increment));
+        let token = self.find_token(&self.authenticate(&request)?)?;
+        let auth = Some(self.renew_auth(&token, request.get_ref().increment));
         Ok(Response::new(v1::RenewSelfResponse { auth }))
     }
 
@@ -447,10 +447,10 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RenewAccessorRequest>,
     ) -> Result<Response<v1::RenewAccessorResponse>, Status> {
         self.begin_call("renew_accessor").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let request = request.into_inner();
-        let token = self.by_accessor(&request.accessor)?;
-        let auth = Some(self.renewed(&token, request.increment));
+        let token = self.find_by_accessor(&request.accessor)?;
+        let auth = Some(self.renew_auth(&token, request.increment));
         Ok(Response::new(v1::RenewAccessorResponse { auth }))
     }
 
@@ -459,7 +459,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RevokeTokenRequest>,
     ) -> Result<Response<v1::RevokeTokenResponse>, Status> {
         self.begin_call("revoke_token").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         self.state().tokens.remove(&request.get_ref().token);
         Ok(Response::new(v1::RevokeTokenResponse::default()))
     }
@@ -469,7 +469,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RevokeSelfRequest>,
     ) -> Result<Response<v1::RevokeSelfResponse>, Status> {
         self.begin_call("revoke_self").await?;
-        let token = self.caller(&request)?;
+        let token = self.authenticate(&request)?;
         self.state().tokens.remove(&token);
         Ok(Response::new(v1::RevokeSelfResponse::default()))
     }
@@ -479,7 +479,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RevokeOrphanRequest>,
     ) -> Result<Response<v1::RevokeOrphanResponse>, Status> {
         self.begin_call("revoke_orphan").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         self.state().tokens.remove(&request.get_ref().token);
         Ok(Response::new(v1::RevokeOrphanResponse::default()))
     }
@@ -489,7 +489,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::RevokeAccessorRequest>,
     ) -> Result<Response<v1::RevokeAccessorResponse>, Status> {
         self.begin_call("revoke_accessor").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let accessor = &request.get_ref().accessor;
         let mut state = self.state();
         let before = state.tokens.len();
@@ -507,7 +507,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::ListAccessorsRequest>,
     ) -> Result<Response<v1::ListAccessorsResponse>, Status> {
         self.begin_call("list_accessors").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let state = self.state();
         let tokens = state.tokens.values().map(|token| v1::TokenSummary {
             accessor: token.accessor.clone(),
@@ -525,7 +525,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::WriteTokenRoleRequest>,
     ) -> Result<Response<v1::WriteTokenRoleResponse>, Status> {
         self.begin_call("write_token_role").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         self.state().last_role = Some(request.into_inner());
         Ok(Response::new(v1::WriteTokenRoleResponse {}))
     }
@@ -535,7 +535,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::ReadTokenRoleRequest>,
     ) -> Result<Response<v1::ReadTokenRoleResponse>, Status> {
         self.begin_call("read_token_role").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let name = request.into_inner().name;
         let role = Some(v1::TokenRole {
             name,
@@ -549,7 +549,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::DeleteTokenRoleRequest>,
     ) -> Result<Response<v1::DeleteTokenRoleResponse>, Status> {
         self.begin_call("delete_token_role").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::DeleteTokenRoleResponse::default()))
     }
 
@@ -558,7 +558,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::ListTokenRolesRequest>,
     ) -> Result<Response<v1::ListTokenRolesResponse>, Status> {
         self.begin_call("list_token_roles").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let (names, next_page_token) = match request.get_ref().page_token.as_str() {
             "" => (vec!["b".to_owned()], "next".to_owned()),
             _ => (vec!["a".to_owned()], String::new()),
@@ -574,7 +574,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::TuneTokensRequest>,
     ) -> Result<Response<v1::TuneTokensResponse>, Status> {
         self.begin_call("tune_tokens").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         self.state().last_tuning = Some(request.into_inner());
         Ok(Response::new(v1::TuneTokensResponse {}))
     }
@@ -584,7 +584,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::GetTokenTuningRequest>,
     ) -> Result<Response<v1::GetTokenTuningResponse>, Status> {
         self.begin_call("get_token_tuning").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::GetTokenTuningResponse::default()))
     }
 
@@ -593,7 +593,7 @@ impl v1::token_service_server::TokenService for Fake {
         request: Request<v1::TidyTokensRequest>,
     ) -> Result<Response<v1::TidyTokensResponse>, Status> {
         self.begin_call("tidy_tokens").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::TidyTokensResponse::default()))
     }
 }
@@ -712,7 +712,7 @@ impl v1::seal_service_server::SealService for Fake {
         request: Request<v1::SealRequest>,
     ) -> Result<Response<v1::SealResponse>, Status> {
         self.begin_call("seal").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         self.state().sealed = true;
         Ok(Response::new(v1::SealResponse {}))
     }
@@ -725,7 +725,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::GetClusterStatusRequest>,
     ) -> Result<Response<v1::GetClusterStatusResponse>, Status> {
         self.begin_call("get_cluster_status").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let member = |node_id, leader| v1::Member {
             node_id,
             name: format!("node-{node_id}"),
@@ -760,7 +760,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::CreateJoinTokenRequest>,
     ) -> Result<Response<v1::CreateJoinTokenResponse>, Status> {
         self.begin_call("create_join_token").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::CreateJoinTokenResponse {
             join_token: "join-canary".into(),
             expire_time: Some(tenure_client::proto::Timestamp {
@@ -786,7 +786,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::RemovePeerRequest>,
     ) -> Result<Response<v1::RemovePeerResponse>, Status> {
         self.begin_call("remove_peer").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         self.state().removed.extend(request.into_inner().peer);
         Ok(Response::new(v1::RemovePeerResponse {}))
     }
@@ -797,7 +797,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::ListVersionsRequest>,
     ) -> Result<Response<v1::ListVersionsResponse>, Status> {
         self.begin_call("list_versions").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let (version, next) = match request.into_inner().page_token.as_str() {
             "" => ("0.1.0", "second"),
             _ => ("0.2.0", ""),
@@ -816,7 +816,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::RaiseClusterVersionRequest>,
     ) -> Result<Response<v1::RaiseClusterVersionResponse>, Status> {
         self.begin_call("raise_cluster_version").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::RaiseClusterVersionResponse::default()))
     }
 
@@ -825,7 +825,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::GetMetricsRequest>,
     ) -> Result<Response<v1::GetMetricsResponse>, Status> {
         self.begin_call("get_metrics").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::GetMetricsResponse {
             text: "tenure_unsealed 1\n# EOF\n".to_owned(),
         }))
@@ -836,22 +836,22 @@ impl v1::cluster_service_server::ClusterService for Fake {
         request: Request<v1::StepDownRequest>,
     ) -> Result<Response<v1::StepDownResponse>, Status> {
         self.begin_call("step_down").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::StepDownResponse {}))
     }
 }
 
 #[tonic::async_trait]
 impl v1::lease_service_server::LeaseService for Fake {
-    type KeepAliveStream = Scripted<v1::KeepAliveResponse>;
-    type WatchStream = Scripted<v1::WatchResponse>;
+    type KeepAliveStream = ScriptedStream<v1::KeepAliveResponse>;
+    type WatchStream = ScriptedStream<v1::WatchResponse>;
 
     async fn keep_alive(
         &self,
         request: Request<tonic::Streaming<v1::KeepAliveRequest>>,
     ) -> Result<Response<Self::KeepAliveStream>, Status> {
         self.begin_call("keep_alive").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let mut messages = request.into_inner();
         let state = Arc::clone(&self.0);
         let (send, responses) = tokio::sync::mpsc::channel(1);
@@ -859,15 +859,15 @@ impl v1::lease_service_server::LeaseService for Fake {
             while let Ok(Some(message)) = messages.message().await {
                 let next = {
                     let mut state = state.lock().unwrap();
-                    let named = message.tokens.iter().flat_map(|token| &token.renewals);
-                    let renewed = message.renewals.iter().chain(named);
+                    let token_leases = message.tokens.iter().flat_map(|token| &token.renewals);
+                    let renewed = message.renewals.iter().chain(token_leases);
                     let ids = renewed.map(|renewal| renewal.lease_id.clone());
-                    state.renewed.extend(ids);
-                    state.renewals.pop_front()
+                    state.renewed_lease_ids.extend(ids);
+                    state.keep_alive_responses.pop_front()
                 };
                 let response = match next {
                     Some(response) => response,
-                    None => Ok(renewed(&message)),
+                    None => Ok(renew_all(&message)),
                 };
                 let is_error = response.is_err();
                 if send.send(response).await.is_err() || is_error {
@@ -875,7 +875,7 @@ impl v1::lease_service_server::LeaseService for Fake {
                 }
             }
         });
-        Ok(Response::new(Scripted::new(responses)))
+        Ok(Response::new(ScriptedStream::new(responses)))
     }
 
     /// Records the start revision, and sends the next scripted messages.
@@ -884,11 +884,11 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         self.begin_call("watch").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let script = {
             let mut state = self.state();
             let start = request.get_ref().start_revision;
-            state.watched_from.push(start);
+            state.watch_start_revisions.push(start);
             (state.watched_tokens).push(request.get_ref().tokens.clone());
             state.watches.pop_front().unwrap_or_default()
         };
@@ -897,10 +897,10 @@ impl v1::lease_service_server::LeaseService for Fake {
             let _ = send.try_send(step);
         }
         let mut state = self.state();
-        if state.holds_watches {
-            state.held.push(send);
+        if state.keeps_watches_open {
+            state.open_watches.push(send);
         }
-        Ok(Response::new(Scripted::new(messages)))
+        Ok(Response::new(ScriptedStream::new(messages)))
     }
 
     async fn grant_lease(
@@ -908,7 +908,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::GrantLeaseRequest>,
     ) -> Result<Response<v1::GrantLeaseResponse>, Status> {
         self.begin_call("grant_lease").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let request = request.into_inner();
         let mut state = self.state();
         state.issued += 1;
@@ -938,8 +938,8 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::LookupLeaseRequest>,
     ) -> Result<Response<v1::LookupLeaseResponse>, Status> {
         self.begin_call("lookup_lease").await?;
-        self.caller(&request)?;
-        let lease = Some(self.lease(&request.get_ref().lease_id)?);
+        self.authenticate(&request)?;
+        let lease = Some(self.find_lease(&request.get_ref().lease_id)?);
         Ok(Response::new(v1::LookupLeaseResponse { lease }))
     }
 
@@ -948,8 +948,8 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::ReadLeasePayloadRequest>,
     ) -> Result<Response<v1::ReadLeasePayloadResponse>, Status> {
         self.begin_call("read_lease_payload").await?;
-        self.caller(&request)?;
-        let lease = Some(self.lease(&request.get_ref().lease_id)?);
+        self.authenticate(&request)?;
+        let lease = Some(self.find_lease(&request.get_ref().lease_id)?);
         Ok(Response::new(v1::ReadLeasePayloadResponse { lease }))
     }
 
@@ -958,9 +958,9 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::RenewLeaseRequest>,
     ) -> Result<Response<v1::RenewLeaseResponse>, Status> {
         self.begin_call("renew_lease").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let request = request.into_inner();
-        let lease = self.lease(&request.lease_id)?;
+        let lease = self.find_lease(&request.lease_id)?;
         self.state().last_increment = request.increment;
         Ok(Response::new(v1::RenewLeaseResponse {
             lease_id: lease.lease_id,
@@ -975,8 +975,8 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::RevokeLeaseRequest>,
     ) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
         self.begin_call("revoke_lease").await?;
-        self.caller(&request)?;
-        self.lease(&request.get_ref().lease_id)?;
+        self.authenticate(&request)?;
+        self.find_lease(&request.get_ref().lease_id)?;
         self.state().leases.remove(&request.get_ref().lease_id);
         Ok(Response::new(v1::RevokeLeaseResponse {}))
     }
@@ -986,11 +986,11 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::RevokePrefixRequest>,
     ) -> Result<Response<v1::RevokePrefixResponse>, Status> {
         self.begin_call("revoke_prefix").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let prefix = request.into_inner().prefix;
         let mut state = self.state();
-        let under = format!("{prefix}/");
-        state.leases.retain(|id, _| !id.starts_with(&under));
+        let directory = format!("{prefix}/");
+        state.leases.retain(|id, _| !id.starts_with(&directory));
         state.last_prefix = Some(prefix);
         Ok(Response::new(v1::RevokePrefixResponse::default()))
     }
@@ -1001,9 +1001,9 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::ListLeasesRequest>,
     ) -> Result<Response<v1::ListLeasesResponse>, Status> {
         self.begin_call("list_leases").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let (page, next_page_token) =
-            self.page(&request.get_ref().prefix, &request.get_ref().page_token);
+            self.lease_page(&request.get_ref().prefix, &request.get_ref().page_token);
         let leases = page.into_iter().map(|lease| v1::LeaseSummary {
             lease_id: lease.lease_id,
             renewable: lease.renewable,
@@ -1025,9 +1025,9 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::CountLeasesRequest>,
     ) -> Result<Response<v1::CountLeasesResponse>, Status> {
         self.begin_call("count_leases").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         let (page, next_page_token) =
-            self.page(&request.get_ref().prefix, &request.get_ref().page_token);
+            self.lease_page(&request.get_ref().prefix, &request.get_ref().page_token);
         Ok(Response::new(v1::CountLeasesResponse {
             count: page.len() as u64,
             next_page_token,
@@ -1041,24 +1041,24 @@ impl v1::lease_service_server::LeaseService for Fake {
         request: Request<v1::TidyLeasesRequest>,
     ) -> Result<Response<v1::TidyLeasesResponse>, Status> {
         self.begin_call("tidy_leases").await?;
-        self.caller(&request)?;
+        self.authenticate(&request)?;
         Ok(Response::new(v1::TidyLeasesResponse::default()))
     }
 }
 
 impl Fake {
-    fn lease(&self, id: &str) -> Result<v1::LeaseInfo, Status> {
+    fn find_lease(&self, id: &str) -> Result<v1::LeaseInfo, Status> {
         let found = self.state().leases.get(id).cloned();
         found.ok_or_else(|| error_status(Code::NotFound, "LEASE_NOT_FOUND", Some("no")))
     }
 
-    fn page(&self, prefix: &str, after: &str) -> (Vec<v1::LeaseInfo>, String) {
+    fn lease_page(&self, prefix: &str, after: &str) -> (Vec<v1::LeaseInfo>, String) {
         let state = self.state();
-        let under = state
+        let matching = state
             .leases
             .values()
             .filter(|lease| lease.lease_id.starts_with(prefix) && lease.lease_id.as_str() > after);
-        let mut page: Vec<_> = under.take(3).cloned().collect();
+        let mut page: Vec<_> = matching.take(3).cloned().collect();
         let next = match page.len() {
             3 => page.get(1).map(|lease| lease.lease_id.clone()),
             _ => None,

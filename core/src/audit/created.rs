@@ -5,7 +5,10 @@ use crate::{
     barrier::{NameChain, RequestHash, TokenHash},
     lease,
     random::Random,
-    state::{Dedupes, Due, DueKind, EventKind, Leases, Op, Table, TimeIndex, Tokens, Txn, strip},
+    state::{
+        Dedupes, Due, DueKind, EventKind, Leases, Op, Table, TimeIndex, Tokens, Txn,
+        strip_table_prefix,
+    },
     token::{self, Context, TokenError},
 };
 
@@ -31,9 +34,9 @@ impl CreatedRecords {
             else {
                 continue;
             };
-            created.tokens.extend(key_in::<Tokens>(key));
-            created.leases.extend(key_in::<Leases>(key));
-            created.responses.extend(key_in::<Dedupes>(key));
+            created.tokens.extend(decode_table_key::<Tokens>(key));
+            created.leases.extend(decode_table_key::<Leases>(key));
+            created.responses.extend(decode_table_key::<Dedupes>(key));
         }
         created
     }
@@ -61,7 +64,7 @@ impl CreatedRecords {
         }
         for hash in &self.tokens {
             if let Some(entry) = token::find_by_hash(context, hash)? {
-                token::end_token(context, &mut txn, &entry, random)?;
+                token::revoke_token_entry(context, &mut txn, &entry, random)?;
             }
         }
         for hash in &self.responses {
@@ -77,9 +80,9 @@ impl CreatedRecords {
     }
 }
 
-/// Decodes a storage key if it belongs to table `T`.
-fn key_in<T: Table>(key: &[u8]) -> Option<T::Key> {
-    T::read_key(strip::<T>(key)?)
+/// Decodes a storage key if it belongs to table `START_MS`.
+fn decode_table_key<T: Table>(key: &[u8]) -> Option<T::Key> {
+    T::read_key(strip_table_prefix::<T>(key)?)
 }
 
 #[cfg(test)]

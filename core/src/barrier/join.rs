@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use super::{
     aead::{AeadKey, NONCE_BYTES},
     keyring::RootKey,
-    sealed::{Layout, ROOT_TERM},
+    sealed::{CiphertextHeader, ROOT_TERM},
 };
 use crate::{
     random::{Random, array},
@@ -88,7 +88,12 @@ impl JoinKey {
         random: &mut dyn Random,
     ) -> Result<Vec<u8>, JoinError> {
         let response = Secret::new(array(random));
-        self.seal(&response, &associated(joiner_key), expires, random)
+        self.seal(
+            &response,
+            &challenge_associated_data(joiner_key),
+            expires,
+            random,
+        )
     }
 
     /// Encrypts a random key that replaces the root key for one exchange. Only this cluster can
@@ -130,11 +135,11 @@ impl JoinKey {
         plaintext[..CHALLENGE_SECRET_BYTES].copy_from_slice(secret.expose());
         plaintext[CHALLENGE_SECRET_BYTES..].copy_from_slice(&expires.get().to_be_bytes());
         let nonce: [u8; NONCE_BYTES] = array(random);
-        let mut out = Layout {
+        let mut out = CiphertextHeader {
             term: ROOT_TERM,
             nonce: &nonce,
         }
-        .start(plaintext.len());
+        .start_buffer(plaintext.len());
         self.challenge
             .seal(&nonce, associated, plaintext.as_slice(), &mut out)
             .map_err(|_| JoinError::Challenge)?;
@@ -148,7 +153,9 @@ impl JoinKey {
         joiner_key: &[u8],
         challenge: &[u8],
     ) -> Result<ChallengeSecret, JoinError> {
-        Ok(self.open(&associated(joiner_key), challenge)?.0)
+        Ok(self
+            .open(&challenge_associated_data(joiner_key), challenge)?
+            .0)
     }
 
     /// On the cluster: checks that it issued the challenge, that the challenge has not expired, and
@@ -160,7 +167,7 @@ impl JoinKey {
         response: &[u8],
         now: UnixMillis,
     ) -> Result<ChallengeSecret, JoinError> {
-        let (expected, expires) = self.open(&associated(joiner_key), challenge)?;
+        let (expected, expires) = self.open(&challenge_associated_data(joiner_key), challenge)?;
         if now >= expires {
             return Err(JoinError::Expired);
         }
@@ -223,7 +230,8 @@ impl JoinKey {
         associated: &[u8],
         challenge: &[u8],
     ) -> Result<(ChallengeSecret, UnixMillis), JoinError> {
-        let (layout, ciphertext) = Layout::parse_root(challenge).ok_or(JoinError::Challenge)?;
+        let (layout, ciphertext) =
+            CiphertextHeader::parse_root(challenge).ok_or(JoinError::Challenge)?;
         let plaintext = self
             .challenge
             .open(layout.nonce, associated, ciphertext)
@@ -239,7 +247,7 @@ impl JoinKey {
     }
 }
 
-fn associated(joiner_key: &[u8]) -> Vec<u8> {
+fn challenge_associated_data(joiner_key: &[u8]) -> Vec<u8> {
     [CHALLENGE_CONTEXT, joiner_key].concat()
 }
 
@@ -258,7 +266,7 @@ mod tests {
     use crate::testing::TestRandom;
 
     const NOW: UnixMillis = UnixMillis::new(1_000);
-    const END: UnixMillis = UnixMillis::new(2_000);
+    const EXPIRY: UnixMillis = UnixMillis::new(2_000);
 
     #[test]
     fn both_sides_prove_the_root_key() {
@@ -268,7 +276,7 @@ mod tests {
             JoinKey::derive(&root).unwrap(),
             JoinKey::derive(&root).unwrap(),
         );
-        let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
+        let challenge = cluster.challenge(b"joiner", EXPIRY, &mut random).unwrap();
         let response = joiner.respond(b"joiner", &challenge).unwrap();
         let verified = cluster
             .verify(b"joiner", &challenge, response.expose(), NOW)
@@ -298,10 +306,10 @@ mod tests {
         let cluster = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
         let other = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
         let key = RootKey::generate(&mut random);
-        let wrapped = cluster.wrap_key(&key, END, &mut random).unwrap();
+        let wrapped = cluster.wrap_key(&key, EXPIRY, &mut random).unwrap();
         assert!(cluster.unwrap_key(&wrapped, NOW).unwrap() == key);
         assert_eq!(
-            cluster.unwrap_key(&wrapped, END).err(),
+            cluster.unwrap_key(&wrapped, EXPIRY).err(),
             Some(JoinError::Expired)
         );
         assert_eq!(
@@ -310,7 +318,7 @@ mod tests {
         );
         // A wrapped key and a challenge are not interchangeable.
         assert!(cluster.respond(b"joiner", &wrapped).is_err());
-        let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
+        let challenge = cluster.challenge(b"joiner", EXPIRY, &mut random).unwrap();
         assert!(cluster.unwrap_key(&challenge, NOW).is_err());
     }
 
@@ -319,7 +327,7 @@ mod tests {
         let mut random = TestRandom::new(2);
         let cluster = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
         let outsider = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
-        let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
+        let challenge = cluster.challenge(b"joiner", EXPIRY, &mut random).unwrap();
         assert_eq!(
             outsider.respond(b"joiner", &challenge).err(),
             Some(JoinError::Challenge)
@@ -341,7 +349,7 @@ mod tests {
             Some(JoinError::Challenge)
         );
         assert_eq!(
-            verify(b"joiner", response.expose(), END),
+            verify(b"joiner", response.expose(), EXPIRY),
             Some(JoinError::Expired)
         );
         assert_eq!(verify(b"joiner", response.expose(), NOW), None);

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::{
     aead::{AeadKey, KEY_BYTES, NONCE_BYTES},
-    sealed::{Layout, ROOT_TERM},
+    sealed::{CiphertextHeader, ROOT_TERM},
 };
 use crate::{
     random::{Random, array},
@@ -65,7 +65,7 @@ struct BarrierKey {
     key: Key,
     created: UnixMillis,
     /// The state's revision when the key was created.
-    since: u64,
+    since_revision: u64,
 }
 
 /// Barrier keys by term, and the keys that never rotate.
@@ -85,7 +85,7 @@ impl Keyring {
         let first = BarrierKey {
             key: key(),
             created: now,
-            since: 0,
+            since_revision: 0,
         };
         Self {
             names: key(),
@@ -99,12 +99,12 @@ impl Keyring {
 
     /// Returns a copy with a new barrier key, which encrypts writes after `since_revision`.
     #[must_use]
-    pub fn rotated(&self, now: UnixMillis, since: u64, random: &mut dyn Random) -> Self {
+    pub fn rotated(&self, now: UnixMillis, since_revision: u64, random: &mut dyn Random) -> Self {
         let mut barrier = self.barrier.clone();
         let next = BarrierKey {
             key: Secret::new(array(random)),
             created: now,
-            since,
+            since_revision,
         };
         barrier.insert(self.term().saturating_add(1), next);
         Self {
@@ -135,7 +135,7 @@ impl Keyring {
     pub fn term_since(&self) -> u64 {
         self.barrier
             .last_key_value()
-            .map_or(0, |(_, key)| key.since)
+            .map_or(0, |(_, key)| key.since_revision)
     }
 
     /// Returns the key that encrypts batch tokens.
@@ -164,7 +164,7 @@ impl Keyring {
                     term,
                     key: bytes(&key.key),
                     created_ms: key.created.get(),
-                    since_revision: key.since,
+                    since_revision: key.since_revision,
                 })
                 .collect(),
             names_key: bytes(&self.names),
@@ -175,11 +175,11 @@ impl Keyring {
         };
         let plaintext = Zeroizing::new(plaintext.encode_to_vec());
         let nonce: [u8; NONCE_BYTES] = array(random);
-        let mut out = Layout {
+        let mut out = CiphertextHeader {
             term: ROOT_TERM,
             nonce: &nonce,
         }
-        .start(plaintext.len());
+        .start_buffer(plaintext.len());
         AeadKey::new(root.expose())
             .and_then(|key| key.seal(&nonce, KEYRING_CONTEXT, &plaintext, &mut out))
             .map_err(|_| KeyringError::Malformed)?;
@@ -188,7 +188,8 @@ impl Keyring {
 
     /// Decrypts a keyring. Success also verifies that `root` is the correct root key.
     pub fn open(root: &RootKey, sealed: &[u8]) -> Result<Self, KeyringError> {
-        let (layout, ciphertext) = Layout::parse_root(sealed).ok_or(KeyringError::Malformed)?;
+        let (layout, ciphertext) =
+            CiphertextHeader::parse_root(sealed).ok_or(KeyringError::Malformed)?;
         let plaintext = AeadKey::new(root.expose())
             .and_then(|key| key.open(layout.nonce, KEYRING_CONTEXT, ciphertext))
             .map_err(|_| KeyringError::WrongKey)?;
@@ -210,7 +211,7 @@ impl Keyring {
                 BarrierKey {
                     key: key(&entry.key)?,
                     created,
-                    since: entry.since_revision,
+                    since_revision: entry.since_revision,
                 },
             );
             if entry.term == ROOT_TERM || duplicate.is_some() {
@@ -294,11 +295,11 @@ mod tests {
         plaintext.format = 2;
         let plaintext = plaintext.encode_to_vec();
         let nonce = [0; NONCE_BYTES];
-        let mut sealed = Layout {
+        let mut sealed = CiphertextHeader {
             term: ROOT_TERM,
             nonce: &nonce,
         }
-        .start(plaintext.len());
+        .start_buffer(plaintext.len());
         let key = AeadKey::new(root.expose()).unwrap();
         key.seal(&nonce, KEYRING_CONTEXT, &plaintext, &mut sealed)
             .unwrap();

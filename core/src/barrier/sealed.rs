@@ -24,14 +24,14 @@ pub(super) const ROOT_TERM: u32 = 0;
 const HEADER_BYTES: usize = 1 + 4 + NONCE_BYTES;
 
 /// The header that precedes the ciphertext.
-pub(super) struct Layout<'a> {
+pub(super) struct CiphertextHeader<'a> {
     pub(super) term: u32,
     pub(super) nonce: &'a [u8; NONCE_BYTES],
 }
 
-impl<'a> Layout<'a> {
+impl<'a> CiphertextHeader<'a> {
     /// Returns a buffer that contains the header and has capacity for the ciphertext.
-    pub(super) fn start(&self, plaintext_bytes: usize) -> Vec<u8> {
+    pub(super) fn start_buffer(&self, plaintext_bytes: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER_BYTES + plaintext_bytes + TAG_BYTES);
         out.push(FORMAT);
         out.extend_from_slice(&self.term.to_be_bytes());
@@ -141,11 +141,11 @@ impl Barrier {
         let key = self.keys.get(&term);
         let key = key.ok_or(BarrierError::UnknownTerm(term))?;
         let nonce: [u8; NONCE_BYTES] = array(random);
-        let mut out = Layout {
+        let mut out = CiphertextHeader {
             term,
             nonce: &nonce,
         }
-        .start(plaintext.len());
+        .start_buffer(plaintext.len());
         key.seal(&nonce, storage_key, plaintext, &mut out)
             .map_err(|_| BarrierError::Key)?;
         Ok(out)
@@ -157,7 +157,7 @@ impl Barrier {
         storage_key: &[u8],
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, BarrierError> {
-        let (layout, ciphertext) = Layout::parse(sealed).ok_or(BarrierError::Layout)?;
+        let (layout, ciphertext) = CiphertextHeader::parse(sealed).ok_or(BarrierError::Layout)?;
         let key = self
             .keys
             .get(&layout.term)

@@ -32,12 +32,12 @@ pub struct EventTidy {
     segment_bytes: u64,
     loaded: bool,
     /// Closed segments with their last revision, oldest first.
-    marks: VecDeque<(u64, EventMark)>,
+    closed_segments: VecDeque<(u64, EventMark)>,
     /// The last revision that was counted.
-    counted: u64,
+    counted_revision: u64,
     /// Size of the open segment in bytes. `open_segment_since` is when its first event was counted.
-    bytes: u64,
-    since: Option<UnixMillis>,
+    open_segment_bytes: u64,
+    open_segment_since: Option<UnixMillis>,
 }
 
 /// The effect of a planned tidy step.
@@ -62,10 +62,10 @@ impl EventTidy {
             bytes_max,
             segment_bytes,
             loaded: false,
-            marks: VecDeque::new(),
-            counted: 0,
-            bytes: 0,
-            since: None,
+            closed_segments: VecDeque::new(),
+            counted_revision: 0,
+            open_segment_bytes: 0,
+            open_segment_since: None,
         }
     }
 
@@ -76,11 +76,11 @@ impl EventTidy {
         now: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<Option<(Txn, EventTidyStep)>, TokenError> {
-        self.load(view)?;
-        self.count(view, now)?;
+        self.load_closed_segments(view)?;
+        self.count_new_events(view, now)?;
         let mut txn = Txn::default();
         if self.exceeds_limits(now)
-            && let Some((to, _)) = self.marks.front().copied()
+            && let Some((to, _)) = self.closed_segments.front().copied()
         {
             // Start at the previous floor: RocksDB's cost is quadratic in overlapping deletions.
             let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
@@ -89,14 +89,20 @@ impl EventTidy {
             txn.insert::<EventFloor>(view.barrier(), &(), &to, random)?;
             return Ok(Some((txn, EventTidyStep::Deleted(to))));
         }
-        let old = |since: UnixMillis| now.get().saturating_sub(since.get()) >= EVENT_SEGMENT_MS;
-        if self.bytes >= self.segment_bytes || self.since.is_some_and(old) {
+        let is_too_old =
+            |since: UnixMillis| now.get().saturating_sub(since.get()) >= EVENT_SEGMENT_MS;
+        if self.open_segment_bytes >= self.segment_bytes
+            || self.open_segment_since.is_some_and(is_too_old)
+        {
             let mark = EventMark {
-                bytes: self.bytes,
+                bytes: self.open_segment_bytes,
                 closed: now,
             };
-            txn.insert::<EventMarks>(view.barrier(), &self.counted, &mark, random)?;
-            return Ok(Some((txn, EventTidyStep::Closed(self.counted, mark))));
+            txn.insert::<EventMarks>(view.barrier(), &self.counted_revision, &mark, random)?;
+            return Ok(Some((
+                txn,
+                EventTidyStep::Closed(self.counted_revision, mark),
+            )));
         }
         Ok(None)
     }
@@ -105,14 +111,14 @@ impl EventTidy {
     pub fn record_commit(&mut self, step: EventTidyStep) {
         match step {
             EventTidyStep::Closed(to, mark) => {
-                self.marks.push_back((to, mark));
-                (self.bytes, self.since) = (0, None);
+                self.closed_segments.push_back((to, mark));
+                (self.open_segment_bytes, self.open_segment_since) = (0, None);
             }
-            EventTidyStep::Deleted(to) => self.marks.retain(|(mark, _)| *mark != to),
+            EventTidyStep::Deleted(to) => self.closed_segments.retain(|(mark, _)| *mark != to),
         }
     }
 
-    fn load(&mut self, view: &View<'_>) -> Result<(), ReadError> {
+    fn load_closed_segments(&mut self, view: &View<'_>) -> Result<(), ReadError> {
         if self.loaded {
             return Ok(());
         }
@@ -127,26 +133,30 @@ impl EventTidy {
             marks.extend(rows.into_iter().map(|row| (row.key, row.value)));
         }
         let floor = super::floor(view)?;
-        self.counted = marks.back().map_or(floor, |(to, _)| *to);
-        self.marks = marks;
+        self.counted_revision = marks.back().map_or(floor, |(to, _)| *to);
+        self.closed_segments = marks;
         self.loaded = true;
         Ok(())
     }
 
-    fn count(&mut self, view: &View<'_>, now: UnixMillis) -> Result<(), ReadError> {
-        let after = Events::range_after(self.counted);
+    fn count_new_events(&mut self, view: &View<'_>, now: UnixMillis) -> Result<(), ReadError> {
+        let after = Events::range_after(self.counted_revision);
         for (revision, bytes) in view.peek_sizes::<Events>(after, EVENT_ROWS_COUNTED_MAX)? {
-            self.counted = revision;
-            self.bytes += u64::try_from(bytes).unwrap_or(u64::MAX);
-            self.since = self.since.or(Some(now));
+            self.counted_revision = revision;
+            self.open_segment_bytes += u64::try_from(bytes).unwrap_or(u64::MAX);
+            self.open_segment_since = self.open_segment_since.or(Some(now));
         }
         Ok(())
     }
 
     fn exceeds_limits(&self, now: UnixMillis) -> bool {
-        let bytes: u64 = self.marks.iter().map(|(_, mark)| mark.bytes).sum();
-        let oldest = self.marks.front().map(|(_, mark)| mark.closed);
+        let bytes: u64 = self
+            .closed_segments
+            .iter()
+            .map(|(_, mark)| mark.bytes)
+            .sum();
+        let oldest = self.closed_segments.front().map(|(_, mark)| mark.closed);
         let age = oldest.map_or(0, |closed| now.get().saturating_sub(closed.get()));
-        bytes.saturating_add(self.bytes) > self.bytes_max || age > EVENT_AGE_MS_MAX
+        bytes.saturating_add(self.open_segment_bytes) > self.bytes_max || age > EVENT_AGE_MS_MAX
     }
 }

@@ -144,7 +144,8 @@ impl WatchFilter {
             return false;
         }
         let all_paths = self.prefix.is_none();
-        let under = |holds: &dyn Fn(&Path) -> bool| self.prefix.as_ref().is_none_or(holds);
+        let prefix_satisfies =
+            |predicate: &dyn Fn(&Path) -> bool| self.prefix.as_ref().is_none_or(predicate);
         match (&event.subject, &self.token) {
             // Each affected lease gets its own event.
             (EventSubject::Prefix(_) | EventSubject::Token(_), _) if self.readable_by.is_some() => {
@@ -153,9 +154,9 @@ impl WatchFilter {
             (EventSubject::Lease(id), token) => {
                 let is_owner = |token: &FilterToken| event.token == Some(token.hash);
                 token.as_ref().is_none_or(is_owner)
-                    && under(&|prefix| is_under_prefix(id.path(), prefix))
+                    && prefix_satisfies(&|prefix| is_under_prefix(id.path(), prefix))
             }
-            (EventSubject::Prefix(revoked), None) => under(&|prefix| {
+            (EventSubject::Prefix(revoked), None) => prefix_satisfies(&|prefix| {
                 is_under_prefix(revoked, prefix) || is_under_prefix(prefix, revoked)
             }),
             // Each of the token's affected leases gets its own event.

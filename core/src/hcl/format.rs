@@ -31,10 +31,10 @@ impl Printer {
         }
     }
 
-    fn comments(&mut self, comments: &[Comment], first: bool, separate: bool) {
+    fn comments(&mut self, comments: &[Comment], first: bool, needs_blank_line: bool) {
         for (index, comment) in comments.iter().enumerate() {
             let is_start = index == 0;
-            if !(first && is_start) && (comment.blank_before || separate && is_start) {
+            if !(first && is_start) && (comment.blank_before || needs_blank_line && is_start) {
                 self.out.push('\n');
             }
             self.line_start();
@@ -57,10 +57,11 @@ impl Printer {
             let (first, trivia) = (index == 0, &item.trivia);
             // Top-level items are always separated by a blank line. Nested items keep the author's
             // spacing.
-            let separate = self.depth == 0;
-            self.comments(&trivia.before, first, separate);
+            let needs_blank_line = self.depth == 0;
+            self.comments(&trivia.before, first, needs_blank_line);
             let is_start = trivia.before.is_empty();
-            if trivia.blank_before && !(first && is_start) || separate && is_start && !first {
+            if trivia.blank_before && !(first && is_start) || needs_blank_line && is_start && !first
+            {
                 self.out.push('\n');
             }
             self.line_start();

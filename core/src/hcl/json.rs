@@ -37,8 +37,8 @@ impl Parser<'_> {
         self.cursor.peek()
     }
 
-    fn eat(&mut self, mark: char) -> bool {
-        let found = self.peek() == Some(mark);
+    fn eat(&mut self, punctuation: char) -> bool {
+        let found = self.peek() == Some(punctuation);
         if found {
             self.cursor.next();
         }
@@ -108,8 +108,8 @@ impl Parser<'_> {
         let digits = text.strip_prefix('-').unwrap_or(text);
         let mut bytes = digits.bytes();
         // Reject HCL's octal and hexadecimal forms, which are not valid JSON.
-        let marks_radix = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'x' | b'X');
-        if bytes.next() == Some(b'0') && bytes.next().is_some_and(marks_radix)
+        let is_radix_marker = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'x' | b'X');
+        if bytes.next() == Some(b'0') && bytes.next().is_some_and(is_radix_marker)
             || number(text).is_none()
         {
             return Err(error);

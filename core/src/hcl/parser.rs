@@ -34,8 +34,8 @@ impl Parser<'_> {
         Ok(std::mem::replace(&mut self.token, next))
     }
 
-    fn at_punct(&self, mark: char) -> bool {
-        matches!(self.token.kind, TokenKind::Punct(found) if found == mark)
+    fn at_punct(&self, punctuation: char) -> bool {
+        matches!(self.token.kind, TokenKind::Punct(found) if found == punctuation)
     }
 
     /// Moves comments from the middle of an item to before it.
@@ -178,8 +178,8 @@ impl Parser<'_> {
         }
     }
 
-    fn close(&mut self, mark: char, expected: &'static str) -> Result<(), SyntaxError> {
-        if !self.at_punct(mark) {
+    fn close(&mut self, punctuation: char, expected: &'static str) -> Result<(), SyntaxError> {
+        if !self.at_punct(punctuation) {
             return Err(self.expected(expected));
         }
         self.advance()?;

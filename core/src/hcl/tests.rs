@@ -3,26 +3,26 @@
 use super::*;
 
 /// Renders the parsed tree on one line, without positions or comments.
-fn shape(text: &str) -> String {
+fn render_parsed(text: &str) -> String {
     match read(text) {
-        Ok(document) => items(&document.items),
+        Ok(document) => render_items(&document.items),
         Err(error) => format!("{error}"),
     }
 }
 
-fn items(parsed: &[Item]) -> String {
-    let one = |item: &Item| {
+fn render_items(parsed: &[Item]) -> String {
+    let render_item = |item: &Item| {
         let labels: String = item
             .labels
             .iter()
             .map(|l| format!("<{}>", l.text))
             .collect();
-        format!("{}{labels}={}", item.key.text, node(&item.node))
+        format!("{}{labels}={}", item.key.text, render_node(&item.node))
     };
-    parsed.iter().map(one).collect::<Vec<_>>().join(" ")
+    parsed.iter().map(render_item).collect::<Vec<_>>().join(" ")
 }
 
-fn node(node_: &Node) -> String {
+fn render_node(node_: &Node) -> String {
     match &node_.kind {
         NodeKind::Null => "null".into(),
         NodeKind::Bool(value) => value.to_string(),
@@ -33,10 +33,13 @@ fn node(node_: &Node) -> String {
         },
         NodeKind::Text(word) => format!("{:?}", word.text),
         NodeKind::List(elements, _) => {
-            let rendered: Vec<_> = elements.iter().map(|one| node(&one.node)).collect();
+            let rendered: Vec<_> = elements
+                .iter()
+                .map(|element| render_node(&element.node))
+                .collect();
             format!("[{}]", rendered.join(" "))
         }
-        NodeKind::Object(inner, _) => format!("{{{}}}", items(inner)),
+        NodeKind::Object(inner, _) => format!("{{{}}}", render_items(inner)),
     }
 }
 
@@ -86,7 +89,7 @@ fn parses_hcl_syntax() {
         ("", ""),
         ("\u{feff}", ""),
     ] {
-        assert_eq!(shape(text), expected, "{text}");
+        assert_eq!(render_parsed(text), expected, "{text}");
     }
 }
 
@@ -104,7 +107,7 @@ fn json_parses_to_the_same_tree() {
         ),
         ("{}", ""),
     ] {
-        assert_eq!(shape(text), expected, "{text}");
+        assert_eq!(render_parsed(text), expected, "{text}");
     }
     let blocks = |text: &str| {
         let item = read(text).unwrap().items.remove(0);
@@ -114,7 +117,7 @@ fn json_parses_to_the_same_tree() {
                 .iter()
                 .map(|label| label.text.as_str())
                 .collect();
-            format!("{}({})", labels.join(","), items(&block.items))
+            format!("{}({})", labels.join(","), render_items(&block.items))
         });
         rendered.collect::<Vec<_>>().join(" ")
     };
@@ -215,7 +218,7 @@ fn errors_include_a_position_and_a_hint() {
             "line 1, column 2: expected a key in double quotes",
         ),
     ] {
-        let actual = shape(text);
+        let actual = render_parsed(text);
         assert!(actual.starts_with(expected), "{text:?}: {actual}");
     }
 }
@@ -229,7 +232,11 @@ fn formatting_preserves_heredocs() {
         "a = [<<E\nE\n]",
     ] {
         let formatted = format(&read(text).unwrap());
-        assert_eq!(shape(&formatted), shape(text), "{formatted}");
+        assert_eq!(
+            render_parsed(&formatted),
+            render_parsed(text),
+            "{formatted}"
+        );
         assert_eq!(format(&read(&formatted).unwrap()), formatted);
         assert_eq!(formatted.contains("one"), text.contains("one"));
     }
@@ -239,8 +246,8 @@ fn formatting_preserves_heredocs() {
 fn deep_nesting_does_not_overflow_the_stack() {
     for open in ["a {", "{\"a\":", "{\"a\":["] {
         let deep = open.repeat(50_000);
-        assert!(shape(&deep).ends_with("levels deep"), "{open}");
+        assert!(render_parsed(&deep).ends_with("levels deep"), "{open}");
     }
     let deep = format!("a = {}", "[".repeat(50_000));
-    assert!(shape(&deep).ends_with("levels deep"));
+    assert!(render_parsed(&deep).ends_with("levels deep"));
 }

@@ -10,7 +10,7 @@ use crate::{
     types::{AliasId, EntityId, Path, PolicySet},
 };
 
-fn named(name: &str) -> EntityChange {
+fn with_name(name: &str) -> EntityChange {
     EntityChange {
         name: Some(name.to_owned()),
         ..EntityChange::default()
@@ -59,7 +59,7 @@ impl TestCluster {
 #[test]
 fn entity_is_written_by_name_or_id() {
     let (mut cluster, _) = TestCluster::with_root(1);
-    let created = cluster.write_entity(None, named("Ann")).unwrap();
+    let created = cluster.write_entity(None, with_name("Ann")).unwrap();
     let id = created.entity.id;
     assert!(created.is_new);
     // Entity names are case-insensitive.
@@ -69,7 +69,7 @@ fn entity_is_written_by_name_or_id() {
     };
     let written = cluster.write_entity(None, change).unwrap();
     assert!(!written.is_new && written.entity.id == id);
-    cluster.write_entity(Some(id), named("Eve")).unwrap();
+    cluster.write_entity(Some(id), with_name("Eve")).unwrap();
     let eve = cluster.entity("EVE").unwrap();
     assert_eq!((eve.id, eve.policies), (id, policies(&["p"])));
     assert_eq!(cluster.entity("ann"), None);
@@ -79,11 +79,11 @@ fn entity_is_written_by_name_or_id() {
     let other = Some(unnamed.entity.id);
     let unknown = EntityId::issue(&mut cluster.random);
     for (id, change) in [
-        (other, named("eve")),
-        (other, named("")),
-        (other, named("a\nb")),
+        (other, with_name("eve")),
+        (other, with_name("")),
+        (other, with_name("a\nb")),
         (other, with_policies(PolicySet::root())),
-        (Some(unknown), named("x")),
+        (Some(unknown), with_name("x")),
     ] {
         let result = cluster.write_entity(id, change);
         assert_eq!(reason(result), "INVALID_ARGUMENT");
@@ -93,8 +93,13 @@ fn entity_is_written_by_name_or_id() {
 #[test]
 fn deleting_an_entity_removes_its_index_rows() {
     let (mut cluster, _, mount) = TestCluster::with_auth_method(2);
-    let ids =
-        ["a", "b", "c"].map(|name| cluster.write_entity(None, named(name)).unwrap().entity.id);
+    let ids = ["a", "b", "c"].map(|name| {
+        cluster
+            .write_entity(None, with_name(name))
+            .unwrap()
+            .entity
+            .id
+    });
     let alias = alias_at(&mount, "ann", Some(ids[0]));
     let (_, alias) = cluster.write_alias(None, alias).unwrap();
     let (mut listed, mut after) = (Vec::new(), None);
@@ -124,7 +129,7 @@ fn deleting_an_entity_removes_its_index_rows() {
 fn login_resolves_the_entity_by_alias() {
     let (mut cluster, _, mount) = TestCluster::with_auth_method(3);
     let [one, two] = ["one", "two"].map(|name| {
-        let created = cluster.write_entity(None, named(name)).unwrap();
+        let created = cluster.write_entity(None, with_name(name)).unwrap();
         created.entity.id
     });
     let (_, alias) = cluster

@@ -24,7 +24,7 @@ pub struct PrefixCursor {
     /// Key of the last lease visited.
     after: Option<NameChain>,
     /// Whether this pass has deleted a lease.
-    found: bool,
+    deleted_any: bool,
 }
 
 /// Progress of a prefix cleanup after a step.
@@ -72,9 +72,9 @@ pub fn clean_up_prefix(
         context.view.depend_on::<Leases>(&row.key);
         let termination = Termination::new(EventKind::Revoked, context.now);
         remove(context.view.barrier(), &mut txn, row, termination);
-        cursor.found = true;
+        cursor.deleted_any = true;
     }
-    let response = match (last, cursor.found) {
+    let response = match (last, cursor.deleted_any) {
         (Some(last), _) => PrefixProgress::More(PrefixCursor {
             after: Some(last),
             ..cursor
@@ -95,7 +95,7 @@ pub(crate) fn delete_token_leases(
     context: Context<'_>,
     txn: &mut Txn,
     token: &TokenHash,
-    until: u64,
+    max_revision: u64,
     limit: usize,
 ) -> Result<usize, ReadError> {
     let view = context.view;
@@ -104,7 +104,10 @@ pub(crate) fn delete_token_leases(
     let rows = view.scan::<LeasesByToken>(range, limit.max(1))?;
     let mut deleted = 0;
     // Newer leases belong to a different token that reuses the same custom ID.
-    for row in rows.iter().filter(|row| row.create_revision <= until) {
+    for row in rows
+        .iter()
+        .filter(|row| row.create_revision <= max_revision)
+    {
         let (_, key) = &row.key;
         match view.get::<Leases>(key)? {
             Some(lease) => remove(view.barrier(), txn, &lease, termination),
@@ -122,7 +125,7 @@ pub(crate) fn delete_batch_token_leases(
     context: Context<'_>,
     txn: &mut Txn,
     path: &NameChain,
-    until: u64,
+    max_revision: u64,
     after: Option<&(NameChain, NameChain)>,
     limit: usize,
 ) -> Result<(Option<(NameChain, NameChain)>, bool), ReadError> {
@@ -134,17 +137,20 @@ pub(crate) fn delete_batch_token_leases(
     }
     let rows = view.peek::<BatchLeases>((start, end), limit)?;
     let last = rows.last().map(|row| row.key.clone());
-    let mut found = false;
+    let mut deleted_any = false;
     // A batch token issued before the tombstone cannot be granted a lease after it. A lease newer
     // than the tombstone therefore belongs to an unaffected token.
-    for row in rows.iter().filter(|row| row.create_revision <= until) {
+    for row in rows
+        .iter()
+        .filter(|row| row.create_revision <= max_revision)
+    {
         match view.get::<Leases>(&row.key.1)? {
             Some(lease) => remove(view.barrier(), txn, &lease, termination),
             None => txn.delete::<BatchLeases>(&row.key),
         }
-        found = true;
+        deleted_any = true;
     }
-    Ok((last, found))
+    Ok((last, deleted_any))
 }
 
 /// How and when a lease terminated, as reported to watchers.

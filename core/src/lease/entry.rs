@@ -7,7 +7,7 @@ use super::LeaseError;
 use crate::{
     barrier::{NameChain, TokenHash},
     state::{Event, EventKind, EventSubject, Leases, PrefixTombstones, Row},
-    token::{CallerToken, Context, Permit, TokenEntry, batch_lives, find_by_hash},
+    token::{CallerToken, Context, Permit, TokenEntry, find_by_hash, is_batch_token_valid},
     types::{Accessor, DisplayName, LeaseId, RoleName, UnixMillis},
 };
 
@@ -96,7 +96,7 @@ pub(super) fn validate_including_issuing(
         return Ok(None);
     }
     if let Some(batch) = row.value.batch.clone() {
-        let is_valid = batch_lives(context, &batch)?;
+        let is_valid = is_batch_token_valid(context, &batch)?;
         return Ok(is_valid.then_some(ValidLease {
             row,
             accessor: None,

@@ -84,19 +84,19 @@ pub(super) fn create_lease(
     if caller.is_last_use() {
         return Err(LeasePrecondition::LastUse.into());
     }
-    let terms = RequestedTtls {
+    let requested_ttls = RequestedTtls {
         ttl: new.ttl,
         ..RequestedTtls::default()
     };
-    let mut granted = token::grant(&new.bounds, terms, context.now);
+    let mut granted = token::grant(&new.bounds, requested_ttls, context.now);
     let mut ttl = granted.ttl.unwrap_or(new.bounds.default_ttl());
     let batch = owner_if_batch(caller.entry());
     let mut expires = context.now.saturating_add(ttl);
-    if let Some(end) = batch.as_ref().map(|batch| batch.expires)
-        && end < expires
+    if let Some(batch_token_expiry) = batch.as_ref().map(|batch| batch.expires)
+        && batch_token_expiry < expires
     {
-        expires = end;
-        ttl = end.remaining(context.now);
+        expires = batch_token_expiry;
+        ttl = batch_token_expiry.remaining(context.now);
         granted.warnings.push(batch_token_cap_warning(ttl));
     }
     let (view, barrier) = (context.view, context.view.barrier());

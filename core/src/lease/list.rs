@@ -196,7 +196,7 @@ fn walk(
         };
         walk_all(permit, &prefix, after, limit, extra, visit)
     } else {
-        walk_own(permit, &prefix, after, limit, visit)
+        walk_caller_leases(permit, &prefix, after, limit, visit)
     }
 }
 
@@ -271,7 +271,7 @@ fn walk_all(
     Ok(next)
 }
 
-fn walk_own(
+fn walk_caller_leases(
     permit: &Permit<'_, ListLeases>,
     prefix: &NameChain,
     after: Option<&NameChain>,
@@ -287,7 +287,7 @@ fn walk_own(
         start = successor(&key_of::<LeasesByToken>(&(*owner, after.clone())));
     }
     let rows = context.view.scan::<LeasesByToken>((start, end), limit)?;
-    let full = rows.len() == limit;
+    let is_full_page = rows.len() == limit;
     for row in rows {
         let (_, key) = row.key;
         // A batch token's leases are also indexed under its parent, but the parent does not own
@@ -300,5 +300,5 @@ fn walk_own(
         }
         last = Some(key);
     }
-    Ok(last.filter(|_| full))
+    Ok(last.filter(|_| is_full_page))
 }

@@ -132,11 +132,11 @@ pub fn irrevocable(
             page.next = None;
             break;
         };
-        let (in_stage, _) =
+        let (irrevocable_start, _) =
             CredentialQueue::stage_range(&queued.connection, RevocationStage::Irrevocable);
         start = match queued.stage {
             // Skip ahead to this connection's irrevocable rows, if it has any.
-            RevocationStage::Revoked | RevocationStage::Expired => in_stage,
+            RevocationStage::Revoked | RevocationStage::Expired => irrevocable_start,
             RevocationStage::Live => CredentialQueue::connection_range(&queued.connection).1,
             RevocationStage::Irrevocable => {
                 if let Some(Row { value, .. }) = view.peek_row::<Credentials>(&queued.lease)? {

@@ -51,14 +51,16 @@ pub fn renew(
         None => context.ttl.max_ttl(),
         Some(credential) => credential::max_ttl(context, credential)?,
     };
-    let end = extend(requested, max, record.created, context.now, &mut warnings)
+    let new_expiry = extend(requested, max, record.created, context.now, &mut warnings)
         .ok_or(LeasePrecondition::MaxTtlReached)?;
-    let mut end = end;
-    if let Some(last) = record.batch.as_ref().map(|batch| batch.expires)
-        && last < end
+    let mut new_expiry = new_expiry;
+    if let Some(batch_token_expiry) = record.batch.as_ref().map(|batch| batch.expires)
+        && batch_token_expiry < new_expiry
     {
-        end = last;
-        warnings.push(batch_token_cap_warning(last.remaining(context.now)));
+        new_expiry = batch_token_expiry;
+        warnings.push(batch_token_cap_warning(
+            batch_token_expiry.remaining(context.now),
+        ));
     }
     let barrier = context.view.barrier();
     let due = |at| Due {
@@ -67,8 +69,8 @@ pub fn renew(
     };
     let mut txn = Txn::default();
     txn.delete::<TimeIndex>(&due(record.expires));
-    txn.insert::<TimeIndex>(barrier, &due(end), &(), random)?;
-    record.expires = end;
+    txn.insert::<TimeIndex>(barrier, &due(new_expiry), &(), random)?;
+    record.expires = new_expiry;
     record.last_renewal = Some(context.now);
     txn.update(barrier, &lease.row, random)?;
     txn.emit(lease.event(EventKind::Renewed, context.now));

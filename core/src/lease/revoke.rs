@@ -53,7 +53,7 @@ fn revoke_token(
     let mut txn = Txn::default();
     // A caller on its last use is already being revoked.
     if !(permit.caller.is_last_use() && token.hash() == permit.caller.entry().hash()) {
-        token::end_token(permit.context, &mut txn, &token, random)?;
+        token::revoke_token_entry(permit.context, &mut txn, &token, random)?;
     }
     Ok(Plan { txn, response: () })
 }
@@ -81,7 +81,7 @@ pub fn revoke_prefix(
     let mut txn = Txn::default();
     let barrier = permit.context.view.barrier();
     let prefix = barrier.name_chain(permit.action.prefix().segments());
-    revoke_own(permit, &mut txn, &prefix)?;
+    revoke_caller_leases(permit, &mut txn, &prefix)?;
     Ok(Plan { txn, response: () })
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn write_prefix_tombstone(
     Ok(Plan { txn, response: () })
 }
 
-fn revoke_own(
+fn revoke_caller_leases(
     permit: &Permit<'_, RevokePrefix>,
     txn: &mut Txn,
     prefix: &NameChain,

@@ -38,18 +38,18 @@ impl TestCluster {
     fn grant(
         &mut self,
         caller: &TokenId,
-        under: &str,
+        lease_path: &str,
         request: GrantRequest,
     ) -> Result<GrantedLease, LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
-            let action = GrantLease(path(under));
+            let action = GrantLease(path(lease_path));
             grant(&authorize(context, &caller, action)?, request, random)
         })
     }
 
-    fn grant_default(&mut self, caller: &TokenId, under: &str) -> LeaseId {
-        let granted = self.grant(caller, under, request(TtlRequest::Default));
+    fn grant_default(&mut self, caller: &TokenId, lease_path: &str) -> LeaseId {
+        let granted = self.grant(caller, lease_path, request(TtlRequest::Default));
         granted.unwrap().info.id
     }
 

@@ -27,11 +27,11 @@ pub enum ManageMounts {
     /// Read the tunable settings of the mount at this path.
     ReadTuning(Path),
     /// Read the remount status of the mount with this ID.
-    ReadMove(MountId),
+    ReadRemountStatus(MountId),
     /// Look up the mount that serves a path. The second field is that mount's path, if there is
     /// one. Any capability within the mount is enough, because clients use this as a preflight
     /// request to learn the mount's type.
-    Show(Path, Option<String>),
+    LookupByPath(Path, Option<String>),
 }
 
 impl Action for ManageMounts {
@@ -48,10 +48,10 @@ impl Action for ManageMounts {
             }
             Self::Read(path) => mount_access(Operation::Read, path, ""),
             Self::ReadTuning(path) => mount_access(Operation::Read, path, "/tune"),
-            Self::ReadMove(id) => {
+            Self::ReadRemountStatus(id) => {
                 RequiredAccess::new(Operation::Read, format!("sys/remount/status/{id}"))
             }
-            Self::Show(path, mount) => {
+            Self::LookupByPath(path, mount) => {
                 let path = format!("sys/internal/ui/mounts/{}", path.as_str());
                 RequiredAccess {
                     fallback_prefix: mount.as_deref(),

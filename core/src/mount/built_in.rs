@@ -25,7 +25,7 @@ const SYSTEM: &str = "sys";
 const TOKENS: &str = "auth/token";
 
 /// Returns whether the token or system services, rather than a backend, serve this mount.
-pub(super) fn has_services(mount: &MountRecord) -> bool {
+pub(super) fn is_served_by_system(mount: &MountRecord) -> bool {
     [SYSTEM, TOKENS].contains(&mount.path.as_str())
 }
 

@@ -54,7 +54,7 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
         ManageMounts::ListVisible => {
             let lookups = mounts
                 .iter()
-                .map(|info| show_action(&info.mount.path, Some(&info.mount)));
+                .map(|info| lookup_by_path_action(&info.mount.path, Some(&info.mount)));
             let allowed = allowed(permit.context, &permit.caller, lookups)?;
             let visible = mounts.into_iter().zip(allowed);
             let visible = visible.filter_map(|(info, allowed)| allowed.then_some(info));
@@ -72,7 +72,7 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
 /// Fails if storage cannot be read.
 pub fn lookup_action(context: Context<'_>, path: &Path) -> Result<ManageMounts, MountError> {
     let found = resolve_mount(context, path)?.map(|(mount, _)| mount);
-    Ok(show_action(path, found.as_ref()))
+    Ok(lookup_by_path_action(path, found.as_ref()))
 }
 
 /// Returns the mount that the permit's action identifies: by its path, by its ID, or by a path that
@@ -83,12 +83,14 @@ pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> 
         Ok::<_, ReadError>(mounts.find(|info| is_match(&info.mount)))
     };
     match &permit.action {
-        ManageMounts::Show(path, _) => {
+        ManageMounts::LookupByPath(path, _) => {
             let (mount, _) = resolve_mount(permit.context, path)?.ok_or(MountError::NotFound)?;
             Ok(MountInfo::new(mount, permit.context.ttl).without_previous_path())
         }
         // A mount keeps its ID when it moves.
-        ManageMounts::ReadMove(id) => find(&|mount| mount.id == *id)?.ok_or(MountError::NotFound),
+        ManageMounts::ReadRemountStatus(id) => {
+            find(&|mount| mount.id == *id)?.ok_or(MountError::NotFound)
+        }
         ManageMounts::Read(path) | ManageMounts::ReadTuning(path) => {
             find(&|mount| mount.path == *path)?.ok_or_else(|| MountError::NoMount(path.clone()))
         }
@@ -116,7 +118,7 @@ fn all_mounts(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
 }
 
 /// Returns the action for looking up `path`, which `mount` serves.
-fn show_action(path: &Path, mount: Option<&MountRecord>) -> ManageMounts {
+fn lookup_by_path_action(path: &Path, mount: Option<&MountRecord>) -> ManageMounts {
     let mount = mount.map(|mount| mount.path.as_str().to_owned());
-    ManageMounts::Show(path.clone(), mount)
+    ManageMounts::LookupByPath(path.clone(), mount)
 }

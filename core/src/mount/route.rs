@@ -2,7 +2,7 @@
 
 use super::{
     MountError,
-    built_in::{BUILT_IN, built_in, has_services},
+    built_in::{BUILT_IN, built_in, is_served_by_system},
     table::strip_mount,
 };
 use crate::{
@@ -28,7 +28,7 @@ pub struct Route<'p> {
 pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, MountError> {
     match resolve_mount(context, path)? {
         None => Err(MountError::NotFound),
-        Some((mount, _)) if has_services(&mount) => Err(MountError::Reserved),
+        Some((mount, _)) if is_served_by_system(&mount) => Err(MountError::Reserved),
         Some((mount, _)) if mount.closing => Err(MountError::NotFound),
         Some((mount, subpath)) => Ok(Route {
             mount,

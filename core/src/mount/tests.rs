@@ -17,9 +17,9 @@ fn path(text: &str) -> Path {
     Path::parse(text).unwrap()
 }
 
-fn kv(at: &str) -> NewMount {
+fn kv(mount_path: &str) -> NewMount {
     NewMount {
-        path: path(at),
+        path: path(mount_path),
         kind: MountKind::Secrets,
         backend: "kv".into(),
         options: [].into(),
@@ -32,11 +32,11 @@ fn kv(at: &str) -> NewMount {
     }
 }
 
-fn userpass(at: &str) -> NewMount {
+fn userpass(mount_path: &str) -> NewMount {
     NewMount {
         kind: MountKind::Auth,
         backend: "userpass".into(),
-        ..kv(at)
+        ..kv(mount_path)
     }
 }
 
@@ -67,12 +67,12 @@ impl TestCluster {
         })
     }
 
-    fn unmount(&mut self, caller: &TokenId, at: &str) -> Result<bool, MountError> {
+    fn unmount(&mut self, caller: &TokenId, mount_path: &str) -> Result<bool, MountError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             unmount(
-                &authorize(context, &caller, ManageMounts::Unmount(path(at)))?,
-                &path(at),
+                &authorize(context, &caller, ManageMounts::Unmount(path(mount_path)))?,
+                &path(mount_path),
                 random,
             )
         })
@@ -81,13 +81,13 @@ impl TestCluster {
     fn tune(
         &mut self,
         caller: &TokenId,
-        at: &str,
+        mount_path: &str,
         to: MountChange,
     ) -> Result<MountInfo, MountError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
-            let permit = authorize(context, &caller, ManageMounts::Tune(path(at)))?;
-            tune(&permit, &path(at), to, random)
+            let permit = authorize(context, &caller, ManageMounts::Tune(path(mount_path)))?;
+            tune(&permit, &path(mount_path), to, random)
         })
     }
 
@@ -101,13 +101,13 @@ impl TestCluster {
     }
 
     /// Routes a path and returns the mount path and the remainder.
-    fn routed(&self, text: &str) -> Option<(String, String)> {
+    fn resolve_route(&self, text: &str) -> Option<(String, String)> {
         let path = path(text);
         match self.read(|context| route(context, &path)) {
             Ok(Route {
                 mount,
-                subpath: below,
-            }) => Some((mount.path.as_str().to_owned(), below.join("/"))),
+                subpath: segments,
+            }) => Some((mount.path.as_str().to_owned(), segments.join("/"))),
             Err(MountError::Reserved) => Some(("reserved".to_owned(), String::new())),
             Err(MountError::NotFound) => None,
             Err(error) => panic!("failed to route {text}: {error}"),
@@ -129,12 +129,16 @@ impl TestCluster {
         token
     }
 
-    fn list_mounts(&self, caller: &TokenId, which: ManageMounts) -> Vec<MountRecord> {
+    fn list_mounts(&self, caller: &TokenId, action: ManageMounts) -> Vec<MountRecord> {
         let listed = self.read(|context| {
             let caller = identify(context, caller)?;
-            list(&authorize(context, &caller, which)?)
+            list(&authorize(context, &caller, action)?)
         });
-        listed.unwrap().into_iter().map(|one| one.mount).collect()
+        listed
+            .unwrap()
+            .into_iter()
+            .map(|entry| entry.mount)
+            .collect()
     }
 }
 
@@ -142,22 +146,22 @@ impl TestCluster {
 #[test]
 fn routing_matches_whole_segments() {
     let (mut cluster, root) = TestCluster::with_root(1);
-    for at in ["a", "b/c/d", "a b", "ab"] {
-        cluster.mount(&root, kv(at)).unwrap();
+    for mount_path in ["a", "b/c/d", "a b", "ab"] {
+        cluster.mount(&root, kv(mount_path)).unwrap();
     }
     cluster.mount(&root, userpass("auth/up")).unwrap();
-    let routed = |text| cluster.routed(text);
+    let resolve_route = |text| cluster.resolve_route(text);
     let to = |mount: &str, rest: &str| Some((mount.to_owned(), rest.to_owned()));
-    assert_eq!(routed("a"), to("a", ""));
-    assert_eq!(routed("a/x/y"), to("a", "x/y"));
-    assert_eq!(routed("ab/x"), to("ab", "x"));
-    assert_eq!(routed("a b/x"), to("a b", "x"));
-    assert_eq!(routed("b/c/d/e"), to("b/c/d", "e"));
-    assert_eq!(routed("cubbyhole/x"), to("cubbyhole", "x"));
-    assert_eq!(routed("identity/x/y"), to("identity", "x/y"));
-    assert_eq!(routed("auth/up/login/x"), to("auth/up", "login/x"));
+    assert_eq!(resolve_route("a"), to("a", ""));
+    assert_eq!(resolve_route("a/x/y"), to("a", "x/y"));
+    assert_eq!(resolve_route("ab/x"), to("ab", "x"));
+    assert_eq!(resolve_route("a b/x"), to("a b", "x"));
+    assert_eq!(resolve_route("b/c/d/e"), to("b/c/d", "e"));
+    assert_eq!(resolve_route("cubbyhole/x"), to("cubbyhole", "x"));
+    assert_eq!(resolve_route("identity/x/y"), to("identity", "x/y"));
+    assert_eq!(resolve_route("auth/up/login/x"), to("auth/up", "login/x"));
     for reserved in ["sys", "sys/mounts", "auth/token/create", "auth/token"] {
-        assert_eq!(routed(reserved), to("reserved", ""), "{reserved}");
+        assert_eq!(resolve_route(reserved), to("reserved", ""), "{reserved}");
     }
     for unmatched in [
         "b",
@@ -170,7 +174,7 @@ fn routing_matches_whole_segments() {
         "auth/upx",
         "up/login/x",
     ] {
-        assert_eq!(routed(unmatched), None, "{unmatched}");
+        assert_eq!(resolve_route(unmatched), None, "{unmatched}");
     }
 }
 
@@ -179,11 +183,11 @@ fn routing_matches_whole_segments() {
 fn mounts_cannot_be_nested() {
     let (mut cluster, root) = TestCluster::with_root(2);
     cluster.mount(&root, kv("a/b")).unwrap();
-    for at in ["a", "a/b", "a/b/c"] {
+    for mount_path in ["a", "a/b", "a/b/c"] {
         assert_eq!(
-            reason(cluster.mount(&root, kv(at))),
+            reason(cluster.mount(&root, kv(mount_path))),
             "MOUNT_PATH_IN_USE",
-            "{at}"
+            "{mount_path}"
         );
     }
     cluster.mount(&root, kv("a/bb")).unwrap();
@@ -200,17 +204,21 @@ fn mounts_cannot_be_nested() {
 #[test]
 fn built_in_mounts_cannot_be_changed() {
     let (mut cluster, root) = TestCluster::with_root(3);
-    for at in ["sys", "auth/token", "cubbyhole"] {
-        assert_eq!(reason(cluster.unmount(&root, at)), "BUILT_IN_MOUNT", "{at}");
-        let tuned = cluster.tune(&root, at, MountChange::default());
-        assert_eq!(reason(tuned), "BUILT_IN_MOUNT", "{at}");
+    for mount_path in ["sys", "auth/token", "cubbyhole"] {
         assert_eq!(
-            reason(cluster.remount(&root, at, "x")),
+            reason(cluster.unmount(&root, mount_path)),
             "BUILT_IN_MOUNT",
-            "{at}"
+            "{mount_path}"
+        );
+        let tuned = cluster.tune(&root, mount_path, MountChange::default());
+        assert_eq!(reason(tuned), "BUILT_IN_MOUNT", "{mount_path}");
+        assert_eq!(
+            reason(cluster.remount(&root, mount_path, "x")),
+            "BUILT_IN_MOUNT",
+            "{mount_path}"
         );
     }
-    for at in [
+    for mount_path in [
         "sys/x",
         "auth/x",
         "cubbyhole",
@@ -223,9 +231,9 @@ fn built_in_mounts_cannot_be_changed() {
         "a/tune",
     ] {
         assert_eq!(
-            reason(cluster.mount(&root, kv(at))),
+            reason(cluster.mount(&root, kv(mount_path))),
             "INVALID_ARGUMENT",
-            "{at}"
+            "{mount_path}"
         );
     }
     cluster.mount(&root, kv("a")).unwrap();
@@ -237,7 +245,7 @@ fn built_in_mounts_cannot_be_changed() {
     }
     let mounts = cluster.list_mounts(&root, ManageMounts::List);
     let listed: Vec<_> = (mounts.iter())
-        .map(|one| (one.path.as_str(), one.backend.as_str()))
+        .map(|entry| (entry.path.as_str(), entry.backend.as_str()))
         .collect();
     let expected = [
         ("a", "kv"),
@@ -252,7 +260,7 @@ fn built_in_mounts_cannot_be_changed() {
 #[test]
 fn only_auth_methods_are_mounted_under_auth() {
     let (mut cluster, root) = TestCluster::with_root(12);
-    for (at, expected) in [
+    for (mount_path, expected) in [
         ("up", "INVALID_ARGUMENT"),
         ("auth", "INVALID_ARGUMENT"),
         ("authx/up", "INVALID_ARGUMENT"),
@@ -263,7 +271,11 @@ fn only_auth_methods_are_mounted_under_auth() {
         ("auth/up/x", "MOUNT_PATH_IN_USE"),
         ("auth/team/up", "OK"),
     ] {
-        assert_eq!(reason(cluster.mount(&root, userpass(at))), expected, "{at}");
+        assert_eq!(
+            reason(cluster.mount(&root, userpass(mount_path))),
+            expected,
+            "{mount_path}"
+        );
     }
     cluster.mount(&root, kv("a")).unwrap();
     for (from, to, expected) in [
@@ -275,7 +287,7 @@ fn only_auth_methods_are_mounted_under_auth() {
         assert_eq!(reason(cluster.remount(&root, from, to)), expected, "{from}");
     }
     let methods = cluster.list_mounts(&root, ManageMounts::ListAuth);
-    let listed = methods.iter().map(|one| one.path.as_str());
+    let listed = methods.iter().map(|entry| entry.path.as_str());
     assert_eq!(
         listed.collect::<Vec<_>>(),
         ["auth/team/up", "auth/token", "auth/up2"]
@@ -288,8 +300,8 @@ fn only_auth_methods_are_mounted_under_auth() {
 #[test]
 fn disabling_or_moving_an_auth_method_revokes_its_tokens() {
     let (mut cluster, root) = TestCluster::with_root(13);
-    for at in ["auth/a", "auth/ab", "auth/c"] {
-        cluster.mount(&root, userpass(at)).unwrap();
+    for mount_path in ["auth/a", "auth/ab", "auth/c"] {
+        cluster.mount(&root, userpass(mount_path)).unwrap();
     }
     cluster.mount(&root, kv("kv")).unwrap();
     let [a, ab, c, other] = [
@@ -298,7 +310,7 @@ fn disabling_or_moving_an_auth_method_revokes_its_tokens() {
         "auth/c/login/x",
         "kv/x",
     ]
-    .map(|at| cluster.token_from_path(&root, at));
+    .map(|mount_path| cluster.token_from_path(&root, mount_path));
     let alive = |cluster: &TestCluster| [&a, &ab, &c, &other].map(|token| cluster.is_valid(token));
     assert!(cluster.unmount(&root, "auth/a").unwrap());
     assert_eq!(alive(&cluster), [false, true, true, true]);
@@ -434,8 +446,8 @@ fn options_are_size_limited_and_merged() {
 #[test]
 fn unmount_deletes_only_that_mounts_data() {
     let (mut cluster, root) = TestCluster::with_root(6);
-    for at in ["a", "b"] {
-        let info = cluster.mount(&root, kv(at)).unwrap();
+    for mount_path in ["a", "b"] {
+        let info = cluster.mount(&root, kv(mount_path)).unwrap();
         let id = info.mount.id;
         let key = crate::names::NamePath::new(&cluster.barrier, id, &["x"]).key();
         let record = SecretRecord {
@@ -455,7 +467,7 @@ fn unmount_deletes_only_that_mounts_data() {
         cluster.apply(txn);
     }
     assert_eq!(cluster.rows::<Secrets>().len(), 2);
-    let before = cluster.routed("a").is_some();
+    let before = cluster.resolve_route("a").is_some();
     assert!(before && cluster.unmount(&root, "a").unwrap());
     assert_eq!(cluster.rows::<Secrets>().len(), 1);
     assert_eq!(cluster.rows::<BackendRows>().len(), 1);
@@ -489,8 +501,8 @@ fn default_policy_cannot_manage_mounts() {
 #[test]
 fn mount_is_visible_with_any_capability_in_it() {
     let (mut cluster, root) = TestCluster::with_root(10);
-    for at in ["kv", "kv2", "team/a"] {
-        cluster.mount(&root, kv(at)).unwrap();
+    for mount_path in ["kv", "kv2", "team/a"] {
+        cluster.mount(&root, kv(mount_path)).unwrap();
     }
     for (policy, listed) in [
         (r#"path "kv/x" { capabilities = ["read"] }"#, vec!["kv"]),
@@ -511,23 +523,25 @@ fn mount_is_visible_with_any_capability_in_it() {
     ] {
         cluster.write_policy("p", policy);
         let token = cluster.child(&root, "p");
-        let seen = cluster.read(|context| visible(context, &identify(context, &token)?));
+        let seen = cluster.read(|context| list_visible(context, &identify(context, &token)?));
         let seen = seen.unwrap().into_iter();
-        let mut seen: Vec<_> = seen.map(|one| one.mount.path.as_str().to_owned()).collect();
+        let mut seen: Vec<_> = seen
+            .map(|entry| entry.mount.path.as_str().to_owned())
+            .collect();
         // Every token has capabilities in the built-in mounts.
-        seen.retain(|at| !BUILT_IN.contains(&at.as_str()));
+        seen.retain(|mount_path| !BUILT_IN.contains(&mount_path.as_str()));
         assert_eq!(seen, listed, "{policy}");
-        for at in ["kv", "kv2", "team/a"] {
+        for mount_path in ["kv", "kv2", "team/a"] {
             let found = cluster.read(|context| {
                 look_up_mount(
                     context,
                     &identify(context, &token)?,
-                    &path(&format!("{at}/y")),
+                    &path(&format!("{mount_path}/y")),
                 )
             });
-            let expected = listed.contains(&at) && !policy.contains("internal");
+            let expected = listed.contains(&mount_path) && !policy.contains("internal");
             let actual = reason(found);
-            assert_eq!(actual == "OK", expected, "{policy} {at} {actual}");
+            assert_eq!(actual == "OK", expected, "{policy} {mount_path} {actual}");
             assert!(expected || actual == "PERMISSION_DENIED", "{actual}");
         }
         // A caller without access cannot learn whether a mount exists.
@@ -541,7 +555,7 @@ fn mount_is_visible_with_any_capability_in_it() {
     assert_eq!(reason(result), "MOUNT_NOT_FOUND");
 }
 
-fn visible(context: Context<'_>, caller: &CallerToken) -> Result<Vec<MountInfo>, MountError> {
+fn list_visible(context: Context<'_>, caller: &CallerToken) -> Result<Vec<MountInfo>, MountError> {
     list(&authorize(context, caller, ManageMounts::ListVisible)?)
 }
 
@@ -564,7 +578,7 @@ fn moved_mount_reports_its_previous_path() {
         read(&authorize(
             context,
             &caller,
-            ManageMounts::ReadMove(created.id),
+            ManageMounts::ReadRemountStatus(created.id),
         )?)
     });
     let found = found.unwrap().mount;
@@ -572,14 +586,20 @@ fn moved_mount_reports_its_previous_path() {
     // A caller with access to the mount may have had none at its old path, so that path is hidden.
     let listed = cluster.read(|context| {
         let caller = identify(context, &root)?;
-        let mut listed = visible(context, &caller)?;
+        let mut listed = list_visible(context, &caller)?;
         listed.push(look_up_mount(context, &caller, &path("b/x"))?);
         Ok::<_, MountError>(listed)
     });
-    let listed = listed.unwrap().into_iter().map(|one| one.mount);
+    let listed = listed.unwrap().into_iter().map(|entry| entry.mount);
     let listed: Vec<_> = listed.collect();
-    assert_eq!(listed.iter().filter(|one| one.path == path("b")).count(), 2);
-    assert!(listed.iter().all(|one| one.moved_from.is_none()));
+    assert_eq!(
+        listed
+            .iter()
+            .filter(|entry| entry.path == path("b"))
+            .count(),
+        2
+    );
+    assert!(listed.iter().all(|entry| entry.moved_from.is_none()));
 }
 
 #[test]

@@ -147,13 +147,13 @@ impl Acl {
         }
         let trimmed = prefix.trim_end_matches('/');
         let prefix = [trimmed, "/"].concat();
-        let grants = |rule: usize| {
+        let grants_anything = |rule: usize| {
             let grant = self.grants.get(rule);
             grant.is_some_and(|(grant, _)| !grant.capabilities.grants_nothing())
         };
         let start = self.exact.partition_point(|(path, _)| **path < *prefix);
         let exact = self.exact.get(start..).unwrap_or_default().iter();
-        let mut inside = exact.take_while(|(path, _)| path.starts_with(&*prefix));
+        let mut exact_under_prefix = exact.take_while(|(path, _)| path.starts_with(&*prefix));
         let is_granted = |path: &String| {
             // A list treats a trailing slash as a directory, and other operations treat it as part
             // of the path. Check both.
@@ -166,14 +166,14 @@ impl Acl {
         let wildcards = self
             .wildcards
             .candidates_under(&prefix)
-            .filter(|(rule, paths)| grants(*rule) && !paths.is_empty());
+            .filter(|(rule, paths)| grants_anything(*rule) && !paths.is_empty());
         let mut examined = 0;
         let mut wildcards = wildcards.map(|(_, paths)| {
             examined += 1;
             examined > ACL_SHADOW_CHECKS_MAX || paths.iter().any(is_granted)
         });
-        self.exact(trimmed).is_some_and(grants)
-            || inside.any(|(_, rule)| grants(*rule))
+        self.exact(trimmed).is_some_and(grants_anything)
+            || exact_under_prefix.any(|(_, rule)| grants_anything(*rule))
             || wildcards.any(|reached| reached)
     }
 

@@ -224,7 +224,7 @@ impl AclCache {
         if let Some(cached) = cached.filter(is_current) {
             return Ok(cached);
         }
-        let (parsed, size) = read(view, policies)?;
+        let (parsed, size) = read_policies(view, policies)?;
         let acl = Acl::compile(&parsed.iter().collect::<Vec<_>>(), None, now);
         let entry = Arc::new(CompiledSet {
             rows,
@@ -271,7 +271,7 @@ fn identity(entity: &EntityRecord) -> Identity {
 }
 
 /// Reads and parses the policies. Also returns the total size of their texts in bytes.
-fn read(view: &View<'_>, policies: &PolicySet) -> Result<(Vec<Policy>, usize), ReadError> {
+fn read_policies(view: &View<'_>, policies: &PolicySet) -> Result<(Vec<Policy>, usize), ReadError> {
     let (mut parsed, mut size) = (Vec::new(), 0);
     for name in policies.iter() {
         if let Some(text) = text(view, name)? {

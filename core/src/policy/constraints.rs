@@ -64,14 +64,16 @@ impl Constraints {
         if self.denied.contains_key(ANY_NAME) {
             return true;
         }
-        let values = |name: &str| self.denied.get(lower(name).as_ref());
+        let values = |name: &str| self.denied.get(lowercase_name(name).as_ref());
         let mut raw = parameters.raw.iter().flatten();
         let mut parsed = parameters.parsed.iter();
-        raw.any(|(name, value)| values(name).is_some_and(|values| listed(value, values)))
+        raw.any(|(name, value)| values(name).is_some_and(|values| matches_any(value, values)))
             || parsed.any(|parsed| {
-                let means = |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Any);
+                let is_equivalent_to =
+                    |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Any);
                 let values = values(&parsed.name);
-                values.is_some_and(|values| values.is_empty() || values.iter().any(means))
+                values
+                    .is_some_and(|values| values.is_empty() || values.iter().any(is_equivalent_to))
             })
     }
 
@@ -81,13 +83,13 @@ impl Constraints {
             return true;
         }
         let allowed = |name: &str, is_listed: &dyn Fn(&[Value<'static>]) -> bool| {
-            let values = self.allowed.get(lower(name).as_ref());
+            let values = self.allowed.get(lowercase_name(name).as_ref());
             values.map_or(any_name, |values| values.is_empty() || is_listed(values))
         };
         let parsed = &parameters.parsed;
         let is_allowed = |parsed: &ParsedParameter<'_>| {
-            let means = |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Only);
-            allowed(&parsed.name, &|values| values.iter().any(means))
+            let is_equivalent_to = |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Only);
+            allowed(&parsed.name, &|values| values.iter().any(is_equivalent_to))
         };
         let Some(raw) = &parameters.raw else {
             return parsed
@@ -101,16 +103,18 @@ impl Constraints {
                     .iter()
                     .filter(|parsed| parsed.name == *name)
                     .peekable();
-                parsed.peek().is_some() && parsed.all(|parsed| listed(&parsed.value, values))
+                parsed.peek().is_some() && parsed.all(|parsed| matches_any(&parsed.value, values))
             };
             allowed(name, &|values| {
-                listed(value, values) || parsed_is_listed(values)
+                matches_any(value, values) || parsed_is_listed(values)
             })
         });
         // A parameter that was sent under an unrestricted alias must still satisfy the values
         // allowed for its canonical name.
         let mut renamed = parsed.iter().filter(|parsed| {
-            let is_restricted = self.allowed.contains_key(lower(&parsed.name).as_ref());
+            let is_restricted = self
+                .allowed
+                .contains_key(lowercase_name(&parsed.name).as_ref());
             is_restricted && !raw.iter().any(|(name, _)| *name == parsed.name)
         });
         raw_allowed && renamed.all(is_allowed)
@@ -140,7 +144,7 @@ fn merge_values(into: &mut ValuesByName, other: &ValuesByName) {
     }
 }
 
-fn lower(name: &str) -> Cow<'_, str> {
+fn lowercase_name(name: &str) -> Cow<'_, str> {
     if name
         .bytes()
         .all(|b| b.is_ascii() && !b.is_ascii_uppercase())
@@ -151,7 +155,7 @@ fn lower(name: &str) -> Cow<'_, str> {
     }
 }
 
-fn listed(value: &Value<'_>, values: &[Value<'static>]) -> bool {
+fn matches_any(value: &Value<'_>, values: &[Value<'static>]) -> bool {
     values.is_empty() || values.iter().any(|pattern| matches(pattern, value))
 }
 

@@ -38,7 +38,7 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
     let json = hcl::is_json(text);
     for item in hcl::read(text)?.items {
         if item.key.text != "path" {
-            top_level(&item, &mut policy)?;
+            parse_top_level_item(&item, &mut policy)?;
             continue;
         }
         // In JSON, the path is a nested key rather than a label, and rules may be wrapped in lists.
@@ -90,7 +90,7 @@ pub fn parse_base64(text: &str) -> Result<Policy, PolicyError> {
     parse(&decode_base64(text)?)
 }
 
-fn top_level(item: &Item, policy: &mut Policy) -> Result<(), PolicyError> {
+fn parse_top_level_item(item: &Item, policy: &mut Policy) -> Result<(), PolicyError> {
     let at = item.key.at;
     if item.key.text != "name" {
         return Err(PolicyError::at(at, Kind::UnknownKey).with_word(&item.key.text));
@@ -144,7 +144,7 @@ fn add_rule(
         return Err(PolicyError::at(path.at, Kind::PathTooLong));
     }
     let template = PathTemplate::parse(&path.text).map_err(|e| PolicyError::at(path.at, e));
-    let rule = template.and_then(|template| rule(template, path.at, items));
+    let rule = template.and_then(|template| parse_rule(template, path.at, items));
     let rule = rule.map_err(|error| error.in_path(&path.text))?;
     let denies = rule.grant.capabilities.contains(Capability::Deny);
     let ineffective_deny = match second {
@@ -179,7 +179,7 @@ fn add_rule(
     Ok(())
 }
 
-fn rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, PolicyError> {
+fn parse_rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, PolicyError> {
     let (mut grant, mut expires) = (Grant::default(), None);
     let mut seen: Vec<&str> = Vec::new();
     for item in items {
@@ -194,10 +194,14 @@ fn rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, Policy
             "capabilities" => {
                 grant.capabilities = grant.capabilities.union(capabilities(&item.node)?);
             }
-            "policy" => grant.capabilities = grant.capabilities.union(legacy(&item.node)?),
+            "policy" => {
+                grant.capabilities = grant.capabilities.union(parse_legacy_policy(&item.node)?)
+            }
             "allowed_parameters" => grant.constraints.allowed = values_by_name(&item.node)?,
             "denied_parameters" => grant.constraints.denied = values_by_name(&item.node)?,
-            "required_parameters" => grant.constraints.required = names(&item.node)?,
+            "required_parameters" => {
+                grant.constraints.required = parse_parameter_names(&item.node)?
+            }
             "min_wrapping_ttl" => grant.wrapping.min = ttl(&item.node)?,
             "max_wrapping_ttl" => grant.wrapping.max = ttl(&item.node)?,
             "expiration" => expires = timestamp(&item.node)?,
@@ -283,16 +287,16 @@ fn list_filter(node: &Node) -> Result<Option<ListFilter>, PolicyError> {
 }
 
 fn capabilities(node: &Node) -> Result<CapabilitySet, PolicyError> {
-    let one = |element: &Node| {
+    let parse_capability = |element: &Node| {
         let name = text(element)?;
         Capability::parse(name)
             .ok_or_else(|| PolicyError::at(element.at, Kind::UnknownCapability).with_word(name))
     };
-    list(node)?.map(one).collect()
+    list(node)?.map(parse_capability).collect()
 }
 
 /// Converts the legacy `policy` key of early Vault versions to capabilities.
-fn legacy(node: &Node) -> Result<CapabilitySet, PolicyError> {
+fn parse_legacy_policy(node: &Node) -> Result<CapabilitySet, PolicyError> {
     use Capability::{Create, Delete, Deny, List, Read, Sudo, Update};
     let word = text(node)?;
     let capabilities: &[Capability] = match word {
@@ -346,7 +350,7 @@ fn value(node: &Node) -> Result<Value<'static>, PolicyError> {
     }
 }
 
-fn names(node: &Node) -> Result<Vec<String>, PolicyError> {
+fn parse_parameter_names(node: &Node) -> Result<Vec<String>, PolicyError> {
     let mut names = list(node)?
         .map(|element| text(element).map(str::to_lowercase))
         .collect::<Result<Vec<_>, _>>()?;

@@ -8,7 +8,7 @@ pub(super) struct Pattern {
     /// The path without its trailing `*`.
     text: String,
     /// The byte offsets of the `+` wildcard segments, in ascending order.
-    plus: Vec<usize>,
+    plus_offsets: Vec<usize>,
     /// Whether the pattern ends in `*`.
     glob: bool,
 }
@@ -16,29 +16,37 @@ pub(super) struct Pattern {
 impl Pattern {
     /// Creates a pattern. `substituted_offsets` holds the offsets at which template values were
     /// substituted; a substituted `+` is not a wildcard.
-    pub fn new(text: String, glob: bool, filled: &[usize]) -> Self {
-        let mut plus = Vec::new();
+    pub fn new(text: String, glob: bool, substituted_offsets: &[usize]) -> Self {
+        let mut plus_offsets = Vec::new();
         let mut start = 0;
         for segment in text.split('/') {
             let end = start + segment.len();
             // Checking the segment's start is enough: substituted values are never empty, so
             // `+{{x}}` never equals `+`.
             let last_of_glob = glob && end == text.len();
-            if segment == "+" && !last_of_glob && !filled.contains(&start) {
-                plus.push(start);
+            if segment == "+" && !last_of_glob && !substituted_offsets.contains(&start) {
+                plus_offsets.push(start);
             }
             start = end + 1;
         }
-        Self { text, plus, glob }
+        Self {
+            text,
+            plus_offsets,
+            glob,
+        }
     }
 
     pub fn is_exact(&self) -> bool {
-        self.plus.is_empty() && !self.glob
+        self.plus_offsets.is_empty() && !self.glob
     }
 
     /// Returns the text before the first wildcard, or all of it for an exact pattern.
     pub fn head(&self) -> &str {
-        let end = self.plus.first().copied().unwrap_or(self.text.len());
+        let end = self
+            .plus_offsets
+            .first()
+            .copied()
+            .unwrap_or(self.text.len());
         self.text.get(..end).unwrap_or_default()
     }
 
@@ -46,7 +54,7 @@ impl Pattern {
     pub fn precedence(&self) -> impl Ord + '_ {
         (
             !self.glob,
-            std::cmp::Reverse(self.plus.len()),
+            std::cmp::Reverse(self.plus_offsets.len()),
             self.text.len(),
             self.text.as_str(),
         )
@@ -54,14 +62,14 @@ impl Pattern {
 
     /// Returns the part of the pattern after the head.
     pub fn tail(&self) -> Tail {
-        if self.plus.is_empty() {
+        if self.plus_offsets.is_empty() {
             return Tail::Anything;
         }
         let head = self.head().len();
         let mut start = head;
         let rest = self.text.get(head..).unwrap_or_default();
         let segments = rest.split('/').map(|segment| {
-            let is_wildcard = self.plus.binary_search(&start).is_ok();
+            let is_wildcard = self.plus_offsets.binary_search(&start).is_ok();
             start += segment.len() + 1;
             (!is_wildcard).then(|| segment.into())
         });
@@ -81,9 +89,9 @@ impl fmt::Display for Pattern {
 }
 
 /// A placeholder segment for sample paths, which no rule is expected to contain.
-const ANY: &str = "\u{10ffff}";
+const SAMPLE_SEGMENT: &str = "\u{10ffff}";
 /// [`SAMPLE_SEGMENT`] with a leading slash.
-const ANY_BELOW: &str = "/\u{10ffff}";
+const SLASH_SAMPLE_SEGMENT: &str = "/\u{10ffff}";
 
 /// The part of a wildcard pattern after its head.
 pub(super) enum Tail {
@@ -104,8 +112,8 @@ impl Tail {
     pub fn samples_under(&self, head: &str, prefix: &str) -> Vec<String> {
         let expand_glob = |start: &str| {
             vec![
-                [start, ANY].concat(),
-                [start, ANY, &ANY_BELOW.repeat(8)].concat(),
+                [start, SAMPLE_SEGMENT].concat(),
+                [start, SAMPLE_SEGMENT, &SLASH_SAMPLE_SEGMENT.repeat(8)].concat(),
             ]
         };
         let Self::Segments { segments, glob } = self else {
@@ -119,7 +127,7 @@ impl Tail {
         let expand_segments = |start: &str, remaining: &[Option<Box<str>>]| {
             let remaining: Vec<&str> = remaining
                 .iter()
-                .map(|s| s.as_deref().unwrap_or(ANY))
+                .map(|s| s.as_deref().unwrap_or(SAMPLE_SEGMENT))
                 .collect();
             let path = [start, &remaining.join("/")].concat();
             if *glob {

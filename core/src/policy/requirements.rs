@@ -33,10 +33,10 @@ impl Requirements {
 /// A `list_scan_response_keys_filter_path` template, such as `{{ .path }}{{ .key }}`. `.path` is
 /// the listed directory and `.key` an entry in it. Either may be followed by `| replace "a" "b"`.
 #[derive(Clone, PartialEq)]
-pub(super) struct ListFilter(Vec<Piece>);
+pub(super) struct ListFilter(Vec<Part>);
 
 #[derive(Clone, PartialEq)]
-enum Piece {
+enum Part {
     Text(String),
     Directory(Vec<(String, String)>),
     Name(Vec<(String, String)>),
@@ -45,32 +45,34 @@ enum Piece {
 impl ListFilter {
     /// Parses a template. Returns `None` if it uses unsupported syntax or lacks `.key`.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.split("{{");
-        let mut pieces = vec![Piece::Text(parts.next()?.to_owned())];
-        for part in parts {
+        let mut fragments = text.split("{{");
+        let mut template_parts = vec![Part::Text(fragments.next()?.to_owned())];
+        for part in fragments {
             let (action, text) = part.split_once("}}")?;
             let mut steps = action.split('|').map(str::trim);
             let variable = steps.next()?;
-            let replacements = steps.map(replacement).collect::<Option<Vec<_>>>()?;
-            pieces.push(match variable {
-                ".path" => Piece::Directory(replacements),
-                ".key" => Piece::Name(replacements),
+            let replacements = steps.map(parse_replace_step).collect::<Option<Vec<_>>>()?;
+            template_parts.push(match variable {
+                ".path" => Part::Directory(replacements),
+                ".key" => Part::Name(replacements),
                 _ => return None,
             });
-            pieces.push(Piece::Text(text.to_owned()));
+            template_parts.push(Part::Text(text.to_owned()));
         }
-        let has_key = pieces.iter().any(|piece| matches!(piece, Piece::Name(_)));
-        has_key.then_some(Self(pieces))
+        let has_key = template_parts
+            .iter()
+            .any(|template_part| matches!(template_part, Part::Name(_)));
+        has_key.then_some(Self(template_parts))
     }
 
     /// Builds the path for entry `name` in `directory`, which must end in a slash.
     pub fn render(&self, directory: &str, name: &str) -> String {
         let mut path = String::new();
-        for piece in &self.0 {
-            match piece {
-                Piece::Text(text) => path.push_str(text),
-                Piece::Directory(replacements) => path.push_str(&replace(directory, replacements)),
-                Piece::Name(replacements) => path.push_str(&replace(name, replacements)),
+        for template_part in &self.0 {
+            match template_part {
+                Part::Text(text) => path.push_str(text),
+                Part::Directory(replacements) => path.push_str(&replace(directory, replacements)),
+                Part::Name(replacements) => path.push_str(&replace(name, replacements)),
             }
         }
         path
@@ -78,15 +80,16 @@ impl ListFilter {
 }
 
 /// Parses a `replace "a" "b"` step.
-fn replacement(step: &str) -> Option<(String, String)> {
+fn parse_replace_step(step: &str) -> Option<(String, String)> {
     let rest = step
         .strip_prefix("replace")?
         .trim_start()
         .strip_prefix('"')?;
     let (from, rest) = rest.split_once('"')?;
     let to = rest.trim_start().strip_prefix('"')?.strip_suffix('"')?;
-    let plain = |text: &str| !text.contains(['"', '\\']);
-    (plain(from) && plain(to) && !from.is_empty()).then(|| (from.to_owned(), to.to_owned()))
+    let has_no_escapes = |text: &str| !text.contains(['"', '\\']);
+    (has_no_escapes(from) && has_no_escapes(to) && !from.is_empty())
+        .then(|| (from.to_owned(), to.to_owned()))
 }
 
 fn replace(text: &str, replacements: &[(String, String)]) -> String {

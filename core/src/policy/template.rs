@@ -184,7 +184,7 @@ impl PathTemplate {
                 Piece::Literal(literal) => text.push_str(literal),
                 Piece::Directive(directive) => {
                     let value = directive.value(identity?)?;
-                    if !fits_segment(value) {
+                    if !is_single_segment(value) {
                         return None;
                     }
                     filled.push(text.len());
@@ -196,7 +196,7 @@ impl PathTemplate {
     }
 }
 
-fn fits_segment(value: &str) -> bool {
+fn is_single_segment(value: &str) -> bool {
     !value.is_empty() && !value.chars().any(|c| c == '/' || c.is_control())
 }
 

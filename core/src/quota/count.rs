@@ -17,7 +17,8 @@ use crate::{
     random::Random,
     state::{
         CountedPath, Credentials, LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord,
-        LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, Tokens, Txn, View, strip,
+        LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, Tokens, Txn, View,
+        strip_table_prefix,
     },
     types::Path,
 };
@@ -127,8 +128,9 @@ pub(super) fn live_count(
     removals: Option<&Row<LeaseQuotaRemovals>>,
 ) -> u64 {
     let added = added.map_or(0, |row| row.value);
-    let (found, removals) = removals.map_or((0, 0), |row| (row.value.found, row.value.removed));
-    added.saturating_add(found).saturating_sub(removals)
+    let (preexisting, removals) =
+        removals.map_or((0, 0), |row| (row.value.found, row.value.removed));
+    added.saturating_add(preexisting).saturating_sub(removals)
 }
 
 /// Converts the transaction's tally into counter updates. Call it exactly once, after all other
@@ -215,14 +217,14 @@ fn count_removals(
 /// then tokens.
 fn was_scanned(counter: &LeaseQuotaRemovalRecord, key: &Bytes) -> bool {
     let position = match key {
-        key if strip::<Tokens>(key).is_some() => (2, key),
-        key if strip::<Credentials>(key).is_some() => (1, key),
+        key if strip_table_prefix::<Tokens>(key).is_some() => (2, key),
+        key if strip_table_prefix::<Credentials>(key).is_some() => (1, key),
         key => (0, key),
     };
     match &counter.scan {
-        QuotaScan::Leases(at) => position < (0, at),
-        QuotaScan::Credentials(at) => position < (1, at),
-        QuotaScan::Tokens(at) => position < (2, at),
+        QuotaScan::Leases(scan_cursor) => position < (0, scan_cursor),
+        QuotaScan::Credentials(scan_cursor) => position < (1, scan_cursor),
+        QuotaScan::Tokens(scan_cursor) => position < (2, scan_cursor),
         QuotaScan::Done => true,
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{
     QuotaError,
     count::counted_path,
-    lease_count::{load, store},
+    lease_count::{load_quotas, store_quotas},
 };
 use crate::{
     barrier::NameChain,
@@ -28,7 +28,7 @@ pub fn count_existing(
     limit: usize,
     random: &mut dyn Random,
 ) -> Result<Plan<bool>, QuotaError> {
-    let (mut row, mut txn) = (load(view)?, Txn::default());
+    let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
     let Some(index) = row.value.quotas.iter().position(|quota| quota.counting) else {
         return Ok(Plan {
             txn,
@@ -52,7 +52,7 @@ pub fn count_existing(
         // The quota's count is exact from this commit on. Lease grants that are in flight conflict
         // with this commit and are planned again.
         row.value.quotas[index].counting = false;
-        store(view, &mut txn, &row, random)?;
+        store_quotas(view, &mut txn, &row, random)?;
     }
     Ok(Plan {
         txn,

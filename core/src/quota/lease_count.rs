@@ -3,7 +3,7 @@
 use super::{
     DeleteLeaseCount, ListLeaseCounts, QuotaError, QuotaPath, ReadLeaseCount, WriteLeaseCount,
     count::live_count,
-    rate_limit::{check_name, page},
+    rate_limit::{check_name, paginate},
 };
 use crate::{
     random::Random,
@@ -33,7 +33,7 @@ pub struct LeaseCountPage {
     pub next: Option<Path>,
 }
 
-pub(super) fn load(view: &View<'_>) -> Result<Row<LeaseQuotas>, QuotaError> {
+pub(super) fn load_quotas(view: &View<'_>) -> Result<Row<LeaseQuotas>, QuotaError> {
     Ok(view.get::<LeaseQuotas>(&())?.unwrap_or(Row {
         key: (),
         value: LeaseQuotasRecord::default(),
@@ -42,7 +42,7 @@ pub(super) fn load(view: &View<'_>) -> Result<Row<LeaseQuotas>, QuotaError> {
     }))
 }
 
-pub(super) fn store(
+pub(super) fn store_quotas(
     view: &View<'_>,
     txn: &mut Txn,
     row: &Row<LeaseQuotas>,
@@ -74,7 +74,7 @@ pub fn write_lease_count(
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
     let view = permit.context().view;
     let barrier = view.barrier();
-    let (mut row, mut txn) = (load(view)?, Txn::default());
+    let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
     let record = &mut row.value;
     let others = record
         .quotas
@@ -129,7 +129,7 @@ pub fn write_lease_count(
     record
         .quotas
         .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
-    store(view, &mut txn, &row, random)?;
+    store_quotas(view, &mut txn, &row, random)?;
     Ok(Plan {
         txn,
         response: counting,
@@ -164,7 +164,7 @@ pub fn lease_count_usage(view: &View<'_>) -> Result<Vec<LeaseCount>, ReadError> 
 /// The quota does not exist.
 pub fn read_lease_count(permit: &Permit<'_, ReadLeaseCount>) -> Result<LeaseCount, QuotaError> {
     let view = permit.context().view;
-    let found = load(view)?.value.quotas.into_iter();
+    let found = load_quotas(view)?.value.quotas.into_iter();
     let mut found = found.filter(|quota| quota.name == permit.action().0);
     Ok(with_count(view, found.next().ok_or(QuotaError::NotFound)?)?)
 }
@@ -179,7 +179,12 @@ pub fn list_lease_counts(
     limit: usize,
 ) -> Result<LeaseCountPage, QuotaError> {
     let view = permit.context().view;
-    let (quotas, next) = page(load(view)?.value.quotas, |quota| &quota.name, after, limit);
+    let (quotas, next) = paginate(
+        load_quotas(view)?.value.quotas,
+        |quota| &quota.name,
+        after,
+        limit,
+    );
     let quotas = quotas.into_iter().map(|quota| with_count(view, quota));
     Ok(LeaseCountPage {
         quotas: quotas.collect::<Result<_, _>>()?,
@@ -196,12 +201,12 @@ pub fn delete_lease_count(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, QuotaError> {
     let view = permit.context().view;
-    let (mut row, mut txn) = (load(view)?, Txn::default());
+    let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
     let name = &permit.action().0;
     let quotas = &mut row.value.quotas;
     if let Some(index) = quotas.iter().position(|quota| quota.name == *name) {
         delete_counters(&mut txn, quotas.remove(index).id);
-        store(view, &mut txn, &row, random)?;
+        store_quotas(view, &mut txn, &row, random)?;
     }
     Ok(Plan { txn, response: () })
 }

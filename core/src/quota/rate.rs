@@ -55,14 +55,14 @@ impl RateRules {
         if self.rules.is_empty() || self.exempt.iter().any(|exempt| exempt.covers(path)) {
             return None;
         }
-        let mut covering = path.trim_end_matches('/');
+        let mut prefix = path.trim_end_matches('/');
         loop {
-            if let Some(rule) = self.rules.get(covering) {
+            if let Some(rule) = self.rules.get(prefix) {
                 return Some(rule);
             }
-            covering = match covering.rsplit_once('/') {
+            prefix = match prefix.rsplit_once('/') {
                 Some((parent, _)) => parent,
-                None if covering.is_empty() => return None,
+                None if prefix.is_empty() => return None,
                 None => "",
             };
         }
@@ -76,7 +76,7 @@ pub struct RateWindow {
     /// The number of requests in the current interval.
     used: u32,
     /// The end of the current interval. The first request starts one.
-    ends_ms: u64,
+    interval_end_ms: u64,
     /// The time until which the client is blocked.
     blocked_until_ms: u64,
 }
@@ -96,9 +96,9 @@ impl RateWindow {
         if now_ms < self.blocked_until_ms {
             return RateDecision::Rejected(self.blocked_until_ms - now_ms);
         }
-        if now_ms >= self.ends_ms {
+        if now_ms >= self.interval_end_ms {
             self.used = 0;
-            self.ends_ms = now_ms.saturating_add(rule.interval_ms);
+            self.interval_end_ms = now_ms.saturating_add(rule.interval_ms);
         }
         if self.used < rule.rate {
             self.used += 1;
@@ -108,7 +108,7 @@ impl RateWindow {
             self.blocked_until_ms = now_ms.saturating_add(block_ms);
         }
         RateDecision::Rejected(
-            self.ends_ms
+            self.interval_end_ms
                 .max(self.blocked_until_ms)
                 .saturating_sub(now_ms)
                 .max(1),
@@ -117,6 +117,6 @@ impl RateWindow {
 
     /// Returns whether the window is equivalent to a new one, and can therefore be discarded.
     pub fn is_expired(&self, now_ms: u64) -> bool {
-        now_ms >= self.ends_ms && now_ms >= self.blocked_until_ms
+        now_ms >= self.interval_end_ms && now_ms >= self.blocked_until_ms
     }
 }

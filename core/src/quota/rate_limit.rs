@@ -28,7 +28,7 @@ pub struct RateLimitPage {
     pub next: Option<Path>,
 }
 
-fn load(view: &View<'_>) -> Result<Row<RateLimits>, QuotaError> {
+fn load_rate_limits(view: &View<'_>) -> Result<Row<RateLimits>, QuotaError> {
     Ok(view.get::<RateLimits>(&())?.unwrap_or(Row {
         key: (),
         value: RateLimitsRecord::default(),
@@ -37,7 +37,7 @@ fn load(view: &View<'_>) -> Result<Row<RateLimits>, QuotaError> {
     }))
 }
 
-fn store(
+fn store_rate_limits(
     view: &View<'_>,
     row: &Row<RateLimits>,
     random: &mut dyn Random,
@@ -92,7 +92,7 @@ pub fn write_rate_limit(
     let path =
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
     let view = permit.context().view;
-    let mut row = load(view)?;
+    let mut row = load_rate_limits(view)?;
     let record = &mut row.value;
     let others = record
         .limits
@@ -122,7 +122,7 @@ pub fn write_rate_limit(
     record
         .limits
         .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
-    store(view, &row, random)
+    store_rate_limits(view, &row, random)
 }
 
 /// Returns a rate limit.
@@ -130,7 +130,7 @@ pub fn write_rate_limit(
 /// # Errors
 /// The limit does not exist.
 pub fn read_rate_limit(permit: &Permit<'_, ReadRateLimit>) -> Result<RateLimitRecord, QuotaError> {
-    let row = load(permit.context().view)?;
+    let row = load_rate_limits(permit.context().view)?;
     let found = row.value.limits.into_iter();
     let mut found = found.filter(|limit| limit.name == permit.action().0);
     found.next().ok_or(QuotaError::NotFound)
@@ -145,13 +145,13 @@ pub fn list_rate_limits(
     after: Option<&Path>,
     limit: usize,
 ) -> Result<RateLimitPage, QuotaError> {
-    let limits = load(permit.context().view)?.value.limits;
-    let (limits, next) = page(limits, |limit| &limit.name, after, limit);
+    let limits = load_rate_limits(permit.context().view)?.value.limits;
+    let (limits, next) = paginate(limits, |limit| &limit.name, after, limit);
     Ok(RateLimitPage { limits, next })
 }
 
 /// Returns one page of a list that is sorted by name, and the cursor for the next page.
-pub(super) fn page<T>(
+pub(super) fn paginate<T>(
     quotas: Vec<T>,
     name: impl Fn(&T) -> &Path,
     after: Option<&Path>,
@@ -177,7 +177,7 @@ pub fn delete_rate_limit(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, QuotaError> {
     let view = permit.context().view;
-    let mut row = load(view)?;
+    let mut row = load_rate_limits(view)?;
     let before = row.value.limits.len();
     let name = &permit.action().0;
     row.value.limits.retain(|limit| limit.name != *name);
@@ -187,7 +187,7 @@ pub fn delete_rate_limit(
             response: (),
         });
     }
-    store(view, &row, random)
+    store_rate_limits(view, &row, random)
 }
 
 /// Updates the settings shared by all rate limits.
@@ -207,12 +207,12 @@ pub fn write_config(
         return Err(QuotaError::argument("rate_limit_exempt_paths", problem));
     }
     let view = permit.context().view;
-    let mut row = load(view)?;
+    let mut row = load_rate_limits(view)?;
     if let Some(exempt) = exempt {
         row.value.exempt.clone_from(exempt);
     }
     row.value.headers = headers.unwrap_or(row.value.headers);
-    store(view, &row, random)
+    store_rate_limits(view, &row, random)
 }
 
 /// Returns the exempt paths, and whether responses include rate limit headers.
@@ -222,6 +222,6 @@ pub fn write_config(
 pub fn read_config(
     permit: &Permit<'_, ReadQuotaConfig>,
 ) -> Result<(Vec<QuotaPath>, bool), QuotaError> {
-    let record = load(permit.context().view)?.value;
+    let record = load_rate_limits(permit.context().view)?.value;
     Ok((record.exempt, record.headers))
 }

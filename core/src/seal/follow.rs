@@ -30,7 +30,7 @@ fn root_key(store: &dyn Store, barrier: &Barrier) -> Result<RootKey, SealError> 
     let key = key_of::<RootKeys>(&());
     let sealed = store.get(&key).map_err(crate::state::ReadError::from)?;
     let sealed = sealed.ok_or(SealError::Missing(RootKeys::NAME))?;
-    let opened = match barrier.open(&key, &sealed.value) {
+    let decrypted = match barrier.open(&key, &sealed.value) {
         // The node missed a rotation. Use the copy that is encrypted with its newest key.
         Err(BarrierError::UnknownTerm(_)) => {
             let term = barrier.term();
@@ -38,7 +38,7 @@ fn root_key(store: &dyn Store, barrier: &Barrier) -> Result<RootKey, SealError> 
             let copy = copy.ok_or(SealError::Missing(RootKeysBefore::NAME))?;
             barrier.open(&key_of::<RootKeysBefore>(&term), &copy)?
         }
-        opened => opened?,
+        decrypted => decrypted?,
     };
-    RootKeys::decode(&opened).ok_or(SealError::Missing(RootKeys::NAME))
+    RootKeys::decode(&decrypted).ok_or(SealError::Missing(RootKeys::NAME))
 }

@@ -49,11 +49,11 @@ pub fn migrate(
 ) -> Result<Txn, SealError> {
     check_can_migrate(view)?;
     quorum.check(view)?;
-    let (barrier, shared) = (view.barrier(), shared_key(view)?);
+    let (barrier, key_from_shares) = (view.barrier(), shared_key(view)?);
     let mut txn = Txn::default();
     let (old_kind, new_kind) = match seal {
         NewSeal::Shamir => {
-            replace_root_key(view, &mut txn, &shared, random)?;
+            replace_root_key(view, &mut txn, &key_from_shares, random)?;
             txn.delete::<StoredRootKeys>(&());
             txn.delete::<RecoveryKeys>(&());
             (ShareKind::Recovery, ShareKind::Root)
@@ -61,7 +61,7 @@ pub fn migrate(
         NewSeal::Provider(root, stored) => {
             replace_root_key(view, &mut txn, root, random)?;
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;
-            txn.insert::<RecoveryKeys>(barrier, &(), &shared, random)?;
+            txn.insert::<RecoveryKeys>(barrier, &(), &key_from_shares, random)?;
             (ShareKind::Root, ShareKind::Recovery)
         }
     };

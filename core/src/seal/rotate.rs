@@ -1,12 +1,12 @@
 //! Barrier key rotation. The new key encrypts all later writes, and existing data stays readable.
 
-use super::{SealError, rotation::operations};
+use super::{SealError, rotation::operation_count};
 use crate::{
     barrier::{Barrier, Keyring, RootKey},
     random::Random,
     state::{Keyrings, RootKeys, RootKeysBefore, Table, Txn, View, key_of, range_of},
     token::{Administer, Permit},
-    types::{UnixMillis, limits::TERMS_FOLLOWED},
+    types::{UnixMillis, limits::ROOT_KEY_COPY_TERMS_MAX},
 };
 
 /// The status of the current barrier key.
@@ -39,7 +39,7 @@ pub fn key_status(permit: &Permit<'_, Administer>) -> Result<KeyStatus, SealErro
     Ok(KeyStatus {
         term: keyring.term(),
         created: keyring.term_created(),
-        operations: operations(view, &keyring)?,
+        operations: operation_count(view, &keyring)?,
     })
 }
 
@@ -57,21 +57,21 @@ pub(super) fn add_key(
     now: UnixMillis,
     random: &mut dyn Random,
 ) -> Result<Txn, SealError> {
-    let (root, before) = open_keyring(view)?;
-    let after = before.rotated(now, view.revision(), random);
-    let barrier = Barrier::new(&after)?;
+    let (root, old_keyring) = open_keyring(view)?;
+    let new_keyring = old_keyring.rotated(now, view.revision(), random);
+    let barrier = Barrier::new(&new_keyring)?;
     let mut txn = Txn::default();
-    txn.insert_plain::<Keyrings>(&(), &after.seal(&root, random)?.into())?;
+    txn.insert_plain::<Keyrings>(&(), &new_keyring.seal(&root, random)?.into())?;
     txn.insert::<RootKeys>(&barrier, &(), &root, random)?;
     // Keep a copy under the previous term, so that nodes with the old keyring can recover the root
     // key.
-    let term = before.term();
+    let term = old_keyring.term();
     let key = key_of::<RootKeysBefore>(&term);
     let copy = view
         .barrier()
         .seal_under(term, &key, &RootKeys::encode(&root), random)?;
     txn.insert_plain::<RootKeysBefore>(&term, &copy.into())?;
-    if let Some(oldest) = term.checked_sub(TERMS_FOLLOWED) {
+    if let Some(oldest) = term.checked_sub(ROOT_KEY_COPY_TERMS_MAX) {
         txn.delete::<RootKeysBefore>(&oldest);
     }
     Ok(txn)
@@ -81,7 +81,7 @@ pub(super) fn add_key(
 /// key changes.
 pub(super) fn root_key_copy_terms(view: &View<'_>) -> Result<Vec<u32>, SealError> {
     let range = range_of::<RootKeysBefore>(&[]);
-    let limit = TERMS_FOLLOWED as usize + 1;
+    let limit = ROOT_KEY_COPY_TERMS_MAX as usize + 1;
     let rows = view.scan::<RootKeysBefore>(range, limit)?;
     Ok(rows.into_iter().map(|row| row.key).collect())
 }

@@ -36,7 +36,7 @@ impl Action for WriteRotationConfig {
     }
 }
 
-fn config(view: &View<'_>) -> Result<Option<Row<RotationConfigs>>, SealError> {
+fn load_config_row(view: &View<'_>) -> Result<Option<Row<RotationConfigs>>, SealError> {
     Ok(view.get::<RotationConfigs>(&())?)
 }
 
@@ -45,7 +45,7 @@ fn config(view: &View<'_>) -> Result<Option<Row<RotationConfigs>>, SealError> {
 /// # Errors
 /// Fails if storage cannot be read.
 pub fn rotation_config(permit: &Permit<'_, Administer>) -> Result<RotationConfig, SealError> {
-    let row = config(permit.context().view)?;
+    let row = load_config_row(permit.context().view)?;
     Ok(row.map_or_else(RotationConfig::default, |row| row.value))
 }
 
@@ -65,7 +65,7 @@ pub(super) fn write_config(
     change: &WriteRotationConfig,
     random: &mut dyn Random,
 ) -> Result<Txn, SealError> {
-    let row = config(view)?;
+    let row = load_config_row(view)?;
     let mut updated = row
         .as_ref()
         .map_or_else(RotationConfig::default, |row| row.value);
@@ -105,7 +105,7 @@ pub(super) fn write_config(
 
 /// Returns the number of operations since the newest key was created or the state was restored,
 /// whichever is later.
-pub(super) fn operations(view: &View<'_>, keyring: &Keyring) -> Result<u64, SealError> {
+pub(super) fn operation_count(view: &View<'_>, keyring: &Keyring) -> Result<u64, SealError> {
     let restored = view.mod_revision::<RestoreMarks>(&())?.unwrap_or(0);
     let since = keyring.term_since().max(restored);
     Ok(view.revision().saturating_sub(since))
@@ -120,12 +120,12 @@ pub fn rotate_when_due(
     now: UnixMillis,
     random: &mut dyn Random,
 ) -> Result<Option<Txn>, SealError> {
-    let config = config(view)?.map_or_else(RotationConfig::default, |row| row.value);
+    let config = load_config_row(view)?.map_or_else(RotationConfig::default, |row| row.value);
     if !config.enabled {
         return Ok(None);
     }
     let (_, keyring) = open_keyring(view)?;
-    let is_exhausted = operations(view, &keyring)? >= config.max_operations;
+    let is_exhausted = operation_count(view, &keyring)? >= config.max_operations;
     let is_old = config
         .interval
         .is_some_and(|interval| keyring.term_created().saturating_add(interval) <= now);

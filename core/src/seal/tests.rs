@@ -20,8 +20,8 @@ use crate::{
     types::{
         ClusterVersion, PolicyName, Secret, Ttl, UnixMillis,
         limits::{
-            ROTATION_INTERVAL_SECONDS_MIN, ROTATION_OPERATIONS_MAX, ROTATION_OPERATIONS_MIN,
-            TERMS_FOLLOWED,
+            ROOT_KEY_COPY_TERMS_MAX, ROTATION_INTERVAL_SECONDS_MIN, ROTATION_OPERATIONS_MAX,
+            ROTATION_OPERATIONS_MIN,
         },
     },
 };
@@ -68,11 +68,11 @@ impl TestCluster {
 
     fn commit(&mut self, txn: Txn) {
         self.store.commit(txn.into_ops());
-        self.active = self.follower(&self.active).unwrap();
+        self.active = self.caught_up_barrier(&self.active).unwrap();
     }
 
     /// Returns the barrier that a node holding `barrier` has after following the current state.
-    fn follower(&self, barrier: &Barrier) -> Result<Barrier, SealError> {
+    fn caught_up_barrier(&self, barrier: &Barrier) -> Result<Barrier, SealError> {
         let followed = follow(&self.store, barrier)?;
         Ok(Barrier::new(&followed.keyring)?)
     }
@@ -91,7 +91,7 @@ impl TestCluster {
         let quorum = self
             .verify_quorum(&self.shares[..self.threshold.into()])
             .unwrap();
-        let (candidate, new) =
+        let (candidate, new_shares) =
             CandidateKey::generate(ShareKind::Root, shares, threshold, &mut self.random).unwrap();
         let view = View::new(&self.store, &self.active);
         assert!(!candidate.is_installed(&view).unwrap());
@@ -100,7 +100,7 @@ impl TestCluster {
         self.commit(txn);
         let view = View::new(&self.store, &self.active);
         assert!(candidate.is_installed(&view).unwrap());
-        (self.shares, self.threshold) = (new, threshold);
+        (self.shares, self.threshold) = (new_shares, threshold);
     }
 
     fn write(&mut self) {
@@ -141,7 +141,7 @@ proptest! {
         steps in prop::collection::vec((0u8..3, prop::collection::vec(any::<bool>(), 3)), 1..24),
     ) {
         let mut cluster = TestCluster::new(seed);
-        let mut nodes: Vec<Barrier> = (0..3).map(|_| cluster.follower(&cluster.active).unwrap()).collect();
+        let mut nodes: Vec<Barrier> = (0..3).map(|_| cluster.caught_up_barrier(&cluster.active).unwrap()).collect();
         let mut old_shares: Vec<Vec<Share>> = Vec::new();
         for (step, follows) in steps {
             match step {
@@ -155,14 +155,14 @@ proptest! {
             }
             for (node, follows) in nodes.iter_mut().zip(follows) {
                 if follows {
-                    *node = cluster.follower(node).unwrap();
+                    *node = cluster.caught_up_barrier(node).unwrap();
                     prop_assert_eq!(node.term(), cluster.active.term());
                     cluster.assert_reads_all(node);
                 }
             }
         }
         for node in &nodes {
-            let node = cluster.follower(node).unwrap();
+            let node = cluster.caught_up_barrier(node).unwrap();
             prop_assert_eq!(node.term(), cluster.active.term());
             cluster.assert_reads_all(&node);
         }
@@ -208,25 +208,25 @@ fn rotation_applies_only_to_new_writes() {
 #[test]
 fn following_fails_after_too_many_missed_rotations() {
     let mut cluster = TestCluster::new(2);
-    let start = cluster.follower(&cluster.active).unwrap();
-    for _ in 0..TERMS_FOLLOWED {
+    let start = cluster.caught_up_barrier(&cluster.active).unwrap();
+    for _ in 0..ROOT_KEY_COPY_TERMS_MAX {
         cluster.rotate();
     }
-    assert!(cluster.follower(&start).is_ok());
+    assert!(cluster.caught_up_barrier(&start).is_ok());
     cluster.rotate();
     assert!(matches!(
-        cluster.follower(&start),
+        cluster.caught_up_barrier(&start),
         Err(SealError::Missing(_))
     ));
     let copies = range_of::<RootKeysBefore>(&[]);
     let copy_count = cluster.store.records().range(copies.0..copies.1).count();
-    assert_eq!(copy_count, TERMS_FOLLOWED as usize);
+    assert_eq!(copy_count, ROOT_KEY_COPY_TERMS_MAX as usize);
 }
 
 #[test]
 fn another_cluster_is_not_followed() {
     let (cluster, other) = (TestCluster::new(3), TestCluster::new(4));
-    assert!(cluster.follower(&other.active).is_err());
+    assert!(cluster.caught_up_barrier(&other.active).is_err());
 }
 
 /// A quorum that was verified before a rekey is no longer valid.
@@ -266,7 +266,7 @@ fn auto_unseal_uses_recovery_shares_for_the_quorum() {
     let now = UnixMillis::new(4);
     let candidate = |kind| CandidateKey::generate(kind, 5, 3, &mut TestRandom::new(8)).unwrap();
     let (root_candidate, _) = candidate(ShareKind::Root);
-    let (recovery_candidate, new) = candidate(ShareKind::Recovery);
+    let (recovery_candidate, new_shares) = candidate(ShareKind::Recovery);
     let view = View::new(&cluster.store, &cluster.active);
     let result = rekey(
         &view,
@@ -287,7 +287,7 @@ fn auto_unseal_uses_recovery_shares_for_the_quorum() {
     drop(view);
     cluster.commit(txn);
     assert!(cluster.verify_quorum(&shares[1..]).is_err());
-    assert!(cluster.verify_quorum(&new[..3]).is_ok());
+    assert!(cluster.verify_quorum(&new_shares[..3]).is_ok());
     let after: Option<Bytes> = read_plain::<Keyrings>(&cluster.store, &()).unwrap();
     assert_eq!(before, after);
     let shamir_cluster = TestCluster::new(7);
@@ -319,19 +319,19 @@ fn root_key_can_be_replaced_under_auto_unseal() {
         .unwrap();
     cluster.commit(txn);
     cluster.write();
-    let lagging = cluster.follower(&cluster.active).unwrap();
+    let lagging = cluster.caught_up_barrier(&cluster.active).unwrap();
     cluster.rotate();
     let before = read_plain::<SealConfigs>(&cluster.store, &()).unwrap();
     let quorum = cluster.verify_quorum(&shares[..2]).unwrap();
-    let new = RootKey::generate(&mut cluster.random);
-    let candidate = CandidateKey::from_provider(new.clone(), stored("new"));
+    let new_root_key = RootKey::generate(&mut cluster.random);
+    let candidate = CandidateKey::from_provider(new_root_key.clone(), stored("new"));
     let view = View::new(&cluster.store, &cluster.active);
     let now = UnixMillis::new(4);
     let txn = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1)).unwrap();
     drop(view);
     cluster.commit(txn);
-    assert!(follow(&cluster.store, &lagging).unwrap().root == new);
-    cluster.assert_reads_all(&cluster.follower(&lagging).unwrap());
+    assert!(follow(&cluster.store, &lagging).unwrap().root == new_root_key);
+    cluster.assert_reads_all(&cluster.caught_up_barrier(&lagging).unwrap());
     let stored_key = read_plain::<StoredRootKeys>(&cluster.store, &()).unwrap();
     assert_eq!(stored_key, Some(stored("new")));
     let config = read_plain::<SealConfigs>(&cluster.store, &()).unwrap();
@@ -466,7 +466,7 @@ impl TestCluster {
 #[test]
 fn migrations_keep_the_shares_and_retire_the_old_seal() {
     let mut cluster = TestCluster::new(1);
-    let lagging = cluster.follower(&cluster.active).unwrap();
+    let lagging = cluster.caught_up_barrier(&cluster.active).unwrap();
     let backup = SharesBackup {
         nonce: "backup".to_owned(),
         shares: Vec::new(),
@@ -497,7 +497,7 @@ fn migrations_keep_the_shares_and_retire_the_old_seal() {
         assert_eq!(cluster.is_unsealed_by(shared.expose()), !to_provider);
         previous = current;
         cluster.verify_quorum(&cluster.shares[2..]).unwrap();
-        cluster.assert_reads_all(&cluster.follower(&lagging).unwrap());
+        cluster.assert_reads_all(&cluster.caught_up_barrier(&lagging).unwrap());
         let view = View::new(&cluster.store, &cluster.active);
         let has_backup = |kind| view.get::<SharesBackups>(&kind).unwrap().is_some();
         assert_eq!(has_backup(ShareKind::Recovery), to_provider);

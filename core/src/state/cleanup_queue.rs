@@ -7,7 +7,7 @@
 
 use zeroize::Zeroizing;
 
-use super::table::{Table, strip};
+use super::table::{Table, strip_table_prefix};
 use crate::barrier::{NameChain, TokenHash};
 
 /// The queue of cleanup tasks.
@@ -29,7 +29,7 @@ const CUBBYHOLE: u8 = 2;
 impl CleanupQueue {
     /// Returns whether a storage key belongs to this table.
     pub fn owns_key(key: &[u8]) -> bool {
-        strip::<Self>(key).is_some()
+        strip_table_prefix::<Self>(key).is_some()
     }
 }
 

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use super::table::{Table, range_of, strip};
+use super::table::{Table, range_of, strip_table_prefix};
 use crate::{
     barrier::{NameChain, NameHash},
     types::{MountId, UnixMillis},
@@ -72,7 +72,7 @@ impl ConnectionKey {
 impl CredentialQueue {
     /// Returns whether a storage key belongs to a credential that awaits revocation.
     pub fn awaits_revocation(key: &[u8]) -> bool {
-        let row = strip::<Self>(key).and_then(Self::read_key);
+        let row = strip_table_prefix::<Self>(key).and_then(Self::read_key);
         row.is_some_and(|row| row.stage != RevocationStage::Live)
     }
 

@@ -49,11 +49,11 @@ impl fmt::Debug for CubbyholeSecretRecord {
 impl CubbyholeSecretKey {
     /// Returns the key of a path in a token's cubbyhole.
     pub fn new(barrier: &Barrier, token: TokenHash, path: &str) -> Self {
-        let top = NameHash::for_token(&token);
-        let below = |parent, name| barrier.name_hash(&parent, name);
+        let root_hash = NameHash::for_token(&token);
+        let child_hash = |parent, name| barrier.name_hash(&parent, name);
         Self {
             token,
-            name: path.split('/').fold(top, below),
+            name: path.split('/').fold(root_hash, child_hash),
         }
     }
 }

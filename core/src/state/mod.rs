@@ -157,7 +157,7 @@ pub use share_digests::{ShareDigestSets, ShareDigests};
 pub use shares_backup::{EncryptedShare, SharesBackup, SharesBackups};
 pub use store::{Store, StoreError, StoredRecord};
 pub use stored_root_key::{StoredRootKey, StoredRootKeys};
-pub(crate) use table::strip;
+pub(crate) use table::strip_table_prefix;
 pub use table::{Row, TAG, Table, key_of, range_of};
 pub(crate) use tally::{CountedPath, Tally};
 pub use time_index::{Due, DueCursor, DueKind, TimeIndex};

@@ -83,7 +83,7 @@ fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the key without its tag and table ID, or `None` if it belongs to another table.
-pub(crate) fn strip<T: Table>(key: &[u8]) -> Option<&[u8]> {
+pub(crate) fn strip_table_prefix<T: Table>(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[TAG, T::ID])
 }
 

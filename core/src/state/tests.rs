@@ -227,28 +227,28 @@ proptest! {
         assert_round_trip::<TimeIndex>(&due, &());
         // A row is due from exactly its expiry time.
         let raw = key_of::<TimeIndex>(&due);
-        let within = |cursor: &DueCursor, now| {
+        let is_in_due_range = |cursor: &DueCursor, now| {
             let (start, end) = TimeIndex::due_range(cursor, now);
             start <= raw && raw < end
         };
         let start = DueCursor::default();
         prop_assert_eq!(TimeIndex::time_of(&raw), Some(at));
-        prop_assert!(within(&start, at));
-        prop_assert!(within(&start, UnixMillis::new(u64::MAX)));
-        prop_assert!(within(&DueCursor::at(at), at));
-        let mut behind = DueCursor::after(&due);
-        prop_assert!(!within(&behind, UnixMillis::new(u64::MAX)));
-        behind.rewind(at);
-        prop_assert_eq!(&behind, &DueCursor::at(at));
-        behind.rewind(at);
-        prop_assert!(within(&behind, at));
+        prop_assert!(is_in_due_range(&start, at));
+        prop_assert!(is_in_due_range(&start, UnixMillis::new(u64::MAX)));
+        prop_assert!(is_in_due_range(&DueCursor::at(at), at));
+        let mut cursor_past_row = DueCursor::after(&due);
+        prop_assert!(!is_in_due_range(&cursor_past_row, UnixMillis::new(u64::MAX)));
+        cursor_past_row.rewind(at);
+        prop_assert_eq!(&cursor_past_row, &DueCursor::at(at));
+        cursor_past_row.rewind(at);
+        prop_assert!(is_in_due_range(&cursor_past_row, at));
         if at.get() > 0 {
-            prop_assert!(!within(&start, UnixMillis::new(at.get() - 1)));
+            prop_assert!(!is_in_due_range(&start, UnixMillis::new(at.get() - 1)));
             let (first, end) = TimeIndex::range_before(&start, at);
             prop_assert!(!(first <= raw && raw < end));
         }
         if let Some(later) = at.get().checked_add(1).map(UnixMillis::new) {
-            prop_assert!(!within(&DueCursor::at(later), UnixMillis::new(u64::MAX)));
+            prop_assert!(!is_in_due_range(&DueCursor::at(later), UnixMillis::new(u64::MAX)));
             let (first, end) = TimeIndex::range_before(&start, later);
             prop_assert!(first <= raw && raw < end);
         }
@@ -325,13 +325,13 @@ proptest! {
         age in prop::option::of(0..=TTL_SECONDS_MAX),
         nonce in ".*",
         shares in prop::collection::vec((".*", any::<Vec<u8>>()), 0..4),
-        of in prop::sample::select(vec![ShareKind::Root, ShareKind::Recovery]),
+        share_kind in prop::sample::select(vec![ShareKind::Root, ShareKind::Recovery]),
     ) {
         let interval = age.map(|seconds| Ttl::from_seconds(seconds).unwrap());
         assert_round_trip::<RotationConfigs>(&(), &RotationConfig { enabled, max_operations, interval });
         let shares = shares.into_iter();
         let shares = shares.map(|(fingerprint, message)| EncryptedShare { fingerprint, message });
-        assert_round_trip::<SharesBackups>(&of, &SharesBackup { nonce, shares: shares.collect() });
+        assert_round_trip::<SharesBackups>(&share_kind, &SharesBackup { nonce, shares: shares.collect() });
     }
 
     #[test]

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use super::table::{Table, key_of, range_of, strip};
+use super::table::{Table, key_of, range_of, strip_table_prefix};
 use crate::{
     barrier::{NameChain, RequestHash, TokenHash},
     types::UnixMillis,
@@ -100,7 +100,7 @@ impl TimeIndex {
 
     /// Returns the expiry time in a storage key, or `None` if the key belongs to another table.
     pub fn time_of(key: &[u8]) -> Option<UnixMillis> {
-        let (at, _) = strip::<Self>(key)?.split_first_chunk::<8>()?;
+        let (at, _) = strip_table_prefix::<Self>(key)?.split_first_chunk::<8>()?;
         Some(UnixMillis::new(u64::from_be_bytes(*at)))
     }
 }

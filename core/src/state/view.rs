@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::{
     Row, Store, StoreError, StoredRecord, Table, key_of,
-    table::{associated_data, strip},
+    table::{associated_data, strip_table_prefix},
 };
 use crate::barrier::{Barrier, BarrierError};
 
@@ -118,30 +118,30 @@ impl<'a> View<'a> {
 
     /// Reads one row and adds its key to the read set.
     pub fn get<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
-        let raw = key_of::<T>(key);
-        let stored = self.store.get(&raw)?;
+        let storage_key = key_of::<T>(key);
+        let stored = self.store.get(&storage_key)?;
         let row = stored
-            .map(|stored| self.row(key.clone(), &raw, &stored))
+            .map(|stored| self.decode_row(key.clone(), &storage_key, &stored))
             .transpose();
-        self.reads.borrow_mut().keys.insert(raw);
+        self.reads.borrow_mut().keys.insert(storage_key);
         row
     }
 
     /// Reads one row without adding it to the read set. Use it where a stale value is harmless.
     pub fn peek_row<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
-        let raw = key_of::<T>(key);
-        let stored = self.store.get(&raw)?;
+        let storage_key = key_of::<T>(key);
+        let stored = self.store.get(&storage_key)?;
         stored
-            .map(|stored| self.row(key.clone(), &raw, &stored))
+            .map(|stored| self.decode_row(key.clone(), &storage_key, &stored))
             .transpose()
     }
 
     /// Returns the revision that last wrote a row, or `None` if it does not exist, and adds the key
     /// to the read set. The value is not read, which suits data cached by revision.
     pub fn mod_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
-        let raw = key_of::<T>(key);
-        let revision = self.store.mod_revision(&raw)?;
-        self.reads.borrow_mut().keys.insert(raw);
+        let storage_key = key_of::<T>(key);
+        let revision = self.store.mod_revision(&storage_key)?;
+        self.reads.borrow_mut().keys.insert(storage_key);
         Ok(revision)
     }
 
@@ -174,7 +174,7 @@ impl<'a> View<'a> {
             _ => end,
         };
         self.reads.borrow_mut().ranges.push((start, read_to));
-        self.rows(found)
+        self.decode_rows(found)
     }
 
     /// Returns the key of a page's last row if another row follows before `end`. A short page does
@@ -200,7 +200,7 @@ impl<'a> View<'a> {
         (start, end): (Bytes, Bytes),
         limit: usize,
     ) -> Result<Vec<Row<T>>, ReadError> {
-        self.rows(self.store.scan(&start, &end, limit)?)
+        self.decode_rows(self.store.scan(&start, &end, limit)?)
     }
 
     /// Returns the keys of the first `limit` rows from `start` (inclusive) to `end` (exclusive),
@@ -211,9 +211,9 @@ impl<'a> View<'a> {
         limit: usize,
     ) -> Result<Vec<(T::Key, usize)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
-        let size = |(raw, stored): (Bytes, StoredRecord)| {
-            let key = strip::<T>(&raw).and_then(T::read_key)?;
-            Some((key, raw.len() + stored.value.len()))
+        let size = |(storage_key, stored): (Bytes, StoredRecord)| {
+            let key = strip_table_prefix::<T>(&storage_key).and_then(T::read_key)?;
+            Some((key, storage_key.len() + stored.value.len()))
         };
         found
             .into_iter()
@@ -229,8 +229,8 @@ impl<'a> View<'a> {
         limit: usize,
     ) -> Result<Vec<(T::Key, u64)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
-        let key_and_revision = |(raw, stored): (Bytes, StoredRecord)| {
-            let key = strip::<T>(&raw).and_then(T::read_key)?;
+        let key_and_revision = |(storage_key, stored): (Bytes, StoredRecord)| {
+            let key = strip_table_prefix::<T>(&storage_key).and_then(T::read_key)?;
             Some((key, stored.create_revision))
         };
         found
@@ -239,25 +239,30 @@ impl<'a> View<'a> {
             .collect()
     }
 
-    fn rows<T: Table>(&self, found: Vec<(Bytes, StoredRecord)>) -> Result<Vec<Row<T>>, ReadError> {
+    fn decode_rows<T: Table>(
+        &self,
+        found: Vec<(Bytes, StoredRecord)>,
+    ) -> Result<Vec<Row<T>>, ReadError> {
         let malformed = || ReadError::Malformed { table: T::NAME };
-        let row = |(raw, stored): (Bytes, StoredRecord)| {
-            let key = strip::<T>(&raw)
+        let row = |(storage_key, stored): (Bytes, StoredRecord)| {
+            let key = strip_table_prefix::<T>(&storage_key)
                 .and_then(T::read_key)
                 .ok_or_else(malformed)?;
-            self.row(key, &raw, &stored)
+            self.decode_row(key, &storage_key, &stored)
         };
         found.into_iter().map(row).collect()
     }
 
-    fn row<T: Table>(
+    fn decode_row<T: Table>(
         &self,
         key: T::Key,
-        raw: &[u8],
+        storage_key: &[u8],
         stored: &StoredRecord,
     ) -> Result<Row<T>, ReadError> {
         let value = if T::ENCRYPTED {
-            let decrypted = self.barrier.open(associated_data::<T>(raw), &stored.value);
+            let decrypted = self
+                .barrier
+                .open(associated_data::<T>(storage_key), &stored.value);
             let decrypted = decrypted.map_err(|source| ReadError::Barrier {
                 table: T::NAME,
                 source,
@@ -267,7 +272,7 @@ impl<'a> View<'a> {
             T::decode(&stored.value)
         };
         let malformed = ReadError::Malformed { table: T::NAME };
-        let (_, revision) = raw.split_at(raw.len().min(2));
+        let (_, revision) = storage_key.split_at(storage_key.len().min(2));
         if T::AT_REVISION && revision != stored.mod_revision.to_be_bytes() {
             return Err(malformed);
         }

@@ -77,15 +77,15 @@ pub fn authorize_with<'a, A: Action>(
     context: Context<'a>,
     caller: &CallerToken,
     action: A,
-    submitted: &dyn RequestParameters,
+    parameters: &dyn RequestParameters,
 ) -> Result<Permit<'a, A>, TokenError> {
     let (caller, acl) = current_caller_and_acl(context, caller)?;
     let access = action.required_access();
-    let submitted = constrained_parameters(submitted, &acl);
-    let (reason, sudo) = evaluate(&acl, &access, &submitted, context.wrap_ttl);
+    let parameters = constrained_parameters(parameters, &acl);
+    let (reason, sudo) = evaluate(&acl, &access, &parameters, context.wrap_ttl);
     if let Some(reason) = reason {
         let accessor = caller.entry().record().accessor.clone();
-        let denial = Denial::new(&acl, &access, &submitted, accessor, reason, sudo);
+        let denial = Denial::new(&acl, &access, &parameters, accessor, reason, sudo);
         return Err(TokenError::NotGranted(Box::new(denial)));
     }
     drop(access);
@@ -107,12 +107,12 @@ pub fn allowed<A: Action>(
     actions: impl IntoIterator<Item = A>,
 ) -> Result<Vec<bool>, TokenError> {
     let (_, acl) = current_caller_and_acl(context, caller)?;
-    let submitted = constrained_parameters(context.parameters, &acl);
+    let parameters = constrained_parameters(context.parameters, &acl);
     let is_allowed = |action: A| {
         evaluate(
             &acl,
             &action.required_access(),
-            &submitted,
+            &parameters,
             context.wrap_ttl,
         )
         .0
@@ -151,11 +151,11 @@ pub(crate) fn is_allowed<A: Action>(
     action: &A,
 ) -> Result<bool, TokenError> {
     let acl = entry.acl(context)?;
-    let submitted = constrained_parameters(context.parameters, &acl);
+    let parameters = constrained_parameters(context.parameters, &acl);
     let (reason, _) = evaluate(
         &acl,
         &action.required_access(),
-        &submitted,
+        &parameters,
         context.wrap_ttl,
     );
     Ok(reason.is_none())
@@ -172,9 +172,9 @@ fn current_caller_and_acl(
 
 /// Returns the request's parameters if the ACL has any parameter constraints. They always come from
 /// the request and never from the action, so every submitted field is checked even if it is unused.
-fn constrained_parameters<'a>(submitted: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> {
+fn constrained_parameters<'a>(parameters: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> {
     match acl.constrains_parameters() {
-        true => submitted.parameters(),
+        true => parameters.parameters(),
         false => Parameters::default(),
     }
 }

@@ -32,10 +32,10 @@ const PLAIN_BYTES_MAX: usize = BATCH_SEALED_BYTES_MAX - BATCH_OVERHEAD_BYTES;
 pub(super) fn seal(
     context: Context<'_>,
     record: &TokenRecord,
-    created: u64,
+    created_revision: u64,
     random: &mut dyn Random,
 ) -> Result<TokenId, TokenError> {
-    let plain = Zeroizing::new(encode(record, created).encode_to_vec());
+    let plain = Zeroizing::new(encode(record, created_revision).encode_to_vec());
     let too_large = || {
         TokenError::argument(
             "type",
@@ -62,7 +62,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
     let Some(plain) = sealed.and_then(|sealed| barrier.batch().open(&sealed)) else {
         return Ok(None);
     };
-    let Some((record, created)) = decode(&plain) else {
+    let Some((record, created_revision)) = decode(&plain) else {
         return Ok(None);
     };
     let entry = TokenEntry {
@@ -70,7 +70,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
         ancestors: record.ancestors.clone(),
         entity: identity::read_optional(context, record.entity)?,
         record,
-        created,
+        created: created_revision,
         parent: None,
     };
     let ancestry = validate(context, &to_owner(&entry))?;
@@ -113,7 +113,7 @@ fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAnce
     }))
 }
 
-fn encode(record: &TokenRecord, created: u64) -> proto::BatchToken {
+fn encode(record: &TokenRecord, created_revision: u64) -> proto::BatchToken {
     proto::BatchToken {
         format: FORMAT,
         parent: record.ancestors.last().map(|hash| hash.as_bytes().to_vec()),
@@ -130,7 +130,7 @@ fn encode(record: &TokenRecord, created: u64) -> proto::BatchToken {
         creation_ttl_s: record.creation_ttl.unwrap_or_default().as_seconds(),
         role: record.role.as_ref().map(|role| role.as_str().to_owned()),
         bound_cidrs: record.bound_cidrs.to_strings().collect(),
-        created_revision: created,
+        created_revision,
         entity: record.entity.map(|id| id.as_bytes().to_vec()),
     }
 }
@@ -197,19 +197,19 @@ mod tests {
             login: None,
         };
         let plain = encode(&record, 5).encode_to_vec();
-        let frozen = format!(
+        let expected_hex = format!(
             "08011220{}1a01612201702a016e32060a016b1201763802400348045201725a0a31302e302e302e302f386005",
             "01".repeat(32)
         );
-        assert_eq!(hex::encode(&plain), frozen);
+        assert_eq!(hex::encode(&plain), expected_hex);
         assert_eq!(decode(&plain), Some((record.clone(), 5)));
         let with_entity = TokenRecord {
             entity: EntityId::from_slice(&[6; 16]),
             ..record
         };
         let plain = encode(&with_entity, 5).encode_to_vec();
-        let frozen = format!("{frozen}6a10{}", "06".repeat(16));
-        assert_eq!(hex::encode(&plain), frozen);
+        let expected_hex = format!("{expected_hex}6a10{}", "06".repeat(16));
+        assert_eq!(hex::encode(&plain), expected_hex);
         assert_eq!(decode(&plain), Some((with_entity, 5)));
         assert_eq!(decode(b"\x08\x02"), None);
     }

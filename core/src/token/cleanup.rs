@@ -24,9 +24,9 @@ use crate::{
 pub struct TreeCursor {
     /// The depth-first stack of tokens, from the tree's root down, each with its last visited
     /// child.
-    path: Vec<(TokenHash, Option<TokenHash>)>,
+    stack: Vec<(TokenHash, Option<TokenHash>)>,
     /// Whether this pass has found a revoked record.
-    found: bool,
+    found_revoked: bool,
 }
 
 /// Progress of a tree cleanup after a step.
@@ -42,25 +42,25 @@ pub enum TreeProgress {
 /// the transaction conflicts, repeat the step with the same cursor.
 pub fn clean_up(
     context: Context<'_>,
-    top: &TokenHash,
+    tree_root: &TokenHash,
     cursor: TreeCursor,
     limit: usize,
 ) -> Result<Plan<TreeProgress>, TokenError> {
-    step(context, top, cursor, &mut { limit })
+    plan_step(context, tree_root, cursor, &mut { limit })
 }
 
 /// Plans one cleanup step for each tombstone until `limit` records are used up. Thousands of small
 /// trees are thus cleaned up as fast as one large tree.
 pub fn clean_up_some(
     context: Context<'_>,
-    tops: impl IntoIterator<Item = (TokenHash, TreeCursor)>,
+    trees: impl IntoIterator<Item = (TokenHash, TreeCursor)>,
     limit: usize,
 ) -> Result<Plan<Vec<(TokenHash, TreeProgress)>>, TokenError> {
     let (mut txn, mut progress, mut budget) = (Txn::default(), Vec::new(), limit);
-    for (top, cursor) in tops {
-        let plan = step(context, &top, cursor, &mut budget)?;
+    for (tree_root, cursor) in trees {
+        let plan = plan_step(context, &tree_root, cursor, &mut budget)?;
         txn.append(plan.txn);
-        progress.push((top, plan.response));
+        progress.push((tree_root, plan.response));
         // Checking the tombstone itself costs one record.
         budget = budget.saturating_sub(1);
         if budget == 0 {
@@ -73,15 +73,15 @@ pub fn clean_up_some(
     })
 }
 
-fn step(
+fn plan_step(
     context: Context<'_>,
-    top: &TokenHash,
+    tree_root: &TokenHash,
     mut cursor: TreeCursor,
     budget: &mut usize,
 ) -> Result<Plan<TreeProgress>, TokenError> {
     let view = context.view;
     let mut txn = Txn::default();
-    let Some(tombstone) = context.revocations.tombstone(top) else {
+    let Some(tombstone_revision) = context.revocations.tombstone(tree_root) else {
         return Ok(Plan {
             txn,
             response: TreeProgress::Done,
@@ -89,41 +89,45 @@ fn step(
     };
     // Add the tombstone to the read set, so that this step conflicts with a newer tombstone on the
     // same token instead of deleting it.
-    view.depend_on::<Tombstones>(top);
-    if cursor.path.is_empty() {
+    view.depend_on::<Tombstones>(tree_root);
+    if cursor.stack.is_empty() {
         cursor = TreeCursor {
-            path: vec![(*top, None)],
-            found: false,
+            stack: vec![(*tree_root, None)],
+            found_revoked: false,
         };
     }
     while *budget > 0 {
-        let Some((node, after)) = cursor.path.last_mut() else {
+        let Some((node, after)) = cursor.stack.last_mut() else {
             break;
         };
         let node = *node;
         let Some(child) = next_child(view, &node, after.as_ref())? else {
-            let deleted = lease::delete_token_leases(context, &mut txn, &node, tombstone, *budget)?;
-            cursor.found |= deleted > 0;
+            let deleted =
+                lease::delete_token_leases(context, &mut txn, &node, tombstone_revision, *budget)?;
+            cursor.found_revoked |= deleted > 0;
             if deleted > 0 && deleted >= *budget {
                 // More leases may remain, so the next step checks again.
                 *budget = 0;
                 break;
             }
             *budget -= deleted;
-            cursor.path.pop();
-            if !cursor.path.is_empty() {
+            cursor.stack.pop();
+            if !cursor.stack.is_empty() {
                 if let Some(row) = view.get::<Tokens>(&node)? {
-                    let created = row.create_revision;
+                    let create_revision = row.create_revision;
                     let above = context
                         .revocations
-                        .effective_ancestors(&row.value.ancestors, created);
+                        .effective_ancestors(&row.value.ancestors, create_revision);
                     // Check the revocation again: a new token may have reused this custom ID since
                     // the token was pushed onto the stack.
-                    if context.revocations.revokes_token(&node, above, created) {
-                        remove(view, &mut txn, &node, &row.value, created)?;
+                    if context
+                        .revocations
+                        .revokes_token(&node, above, create_revision)
+                    {
+                        remove(view, &mut txn, &node, &row.value, create_revision)?;
                     }
                 }
-                cursor.found = true;
+                cursor.found_revoked = true;
             }
             continue;
         };
@@ -133,27 +137,27 @@ fn step(
         match view.get::<Tokens>(&child)? {
             None => txn.delete::<TokenChildren>(&(node, child)),
             Some(row) => {
-                let created = row.create_revision;
+                let create_revision = row.create_revision;
                 let ancestors = context
                     .revocations
-                    .effective_ancestors(&row.value.ancestors, created);
+                    .effective_ancestors(&row.value.ancestors, create_revision);
                 // An orphaned child is no longer part of this tree and stays valid.
                 if context
                     .revocations
-                    .revokes_token(&child, ancestors, created)
+                    .revokes_token(&child, ancestors, create_revision)
                 {
-                    cursor.path.push((child, None));
+                    cursor.stack.push((child, None));
                 }
             }
         }
     }
-    if !cursor.path.is_empty() {
+    if !cursor.stack.is_empty() {
         return Ok(Plan {
             txn,
             response: TreeProgress::More(cursor),
         });
     }
-    if cursor.found {
+    if cursor.found_revoked {
         // Verify with another pass: nothing may remain when the tombstone is deleted.
         return Ok(Plan {
             txn,
@@ -161,19 +165,19 @@ fn step(
         });
     }
     if let Some(row) = view
-        .get::<Tokens>(top)?
-        .filter(|row| row.create_revision <= tombstone)
+        .get::<Tokens>(tree_root)?
+        .filter(|row| row.create_revision <= tombstone_revision)
     {
         // Delete the tombstone in a later transaction, so that any view that still sees the record
         // also finds the tombstone.
-        let created = row.create_revision;
-        remove(view, &mut txn, top, &row.value, created)?;
+        let create_revision = row.create_revision;
+        remove(view, &mut txn, tree_root, &row.value, create_revision)?;
         return Ok(Plan {
             txn,
             response: TreeProgress::More(TreeCursor::default()),
         });
     }
-    txn.delete::<Tombstones>(top);
+    txn.delete::<Tombstones>(tree_root);
     Ok(Plan {
         txn,
         response: TreeProgress::Done,
@@ -189,9 +193,9 @@ pub fn sweep_marker(
     limit: usize,
 ) -> Result<Plan<bool>, TokenError> {
     let (view, mut txn) = (context.view, Txn::default());
-    if let Some(marker) = context.revocations.marker(hash) {
+    if let Some(marker_revision) = context.revocations.marker(hash) {
         view.depend_on::<OrphanMarkers>(hash);
-        let deleted = lease::delete_token_leases(context, &mut txn, hash, marker, limit)?;
+        let deleted = lease::delete_token_leases(context, &mut txn, hash, marker_revision, limit)?;
         if deleted == 0 && !has_children(view, hash)? {
             txn.delete::<OrphanMarkers>(hash);
         }

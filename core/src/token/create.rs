@@ -6,7 +6,8 @@ mod effective;
 use std::{num::NonZeroU32, sync::Arc};
 
 use self::effective::{
-    bound_cidrs, check_batch, effective_ttl, kind, load_role, source_path, uses,
+    bound_cidrs, check_batch, effective_token_type, effective_ttl, effective_use_limit, load_role,
+    source_path,
 };
 pub(super) use self::effective::{initial_ttl, resolve_token_type};
 
@@ -113,7 +114,7 @@ pub fn create(
     if parent.is_batch() {
         return Err(TokenPrecondition::BatchParent.into());
     }
-    let uses_left = uses(&request, role)?;
+    let uses_left = effective_use_limit(&request, role)?;
     let display_name = DisplayName::for_token(&request.display_name).ok_or_else(|| {
         TokenError::argument(
             "display_name",
@@ -122,7 +123,7 @@ pub fn create(
     })?;
     let policies = child_policies(permit, &request, role)?;
     check_assignable(&policies)?;
-    let (kind, mut warnings) = kind(&request, role);
+    let (kind, mut warnings) = effective_token_type(&request, role);
     if request.no_parent && !no_parent {
         warnings.push(
             "no_parent was ignored: the role determines whether its tokens are orphans".to_owned(),
@@ -166,7 +167,7 @@ pub fn create(
         entity: entity.as_ref().map(|entity| entity.id),
         login: None,
     };
-    plan(context, request.id, record, entity, warnings, random)
+    plan_token(context, request.id, record, entity, warnings, random)
 }
 
 /// Creates a non-expiring root token for init and generate-root, which do their own authorization.
@@ -196,7 +197,7 @@ pub fn create_root(
         entity: None,
         login: None,
     };
-    plan(context, id, record, None, Vec::new(), random)
+    plan_token(context, id, record, None, Vec::new(), random)
 }
 
 /// Checks the options that require `sudo` on the path.
@@ -273,9 +274,10 @@ fn allowed_policies(
         return Err(MissingPrivilege::PoliciesNotSubset.into());
     }
     // A parent without `default` cannot grant it.
-    let may_default = permit.has_sudo() || parent_policies.contains(&PolicyName::default_policy());
+    let may_add_default =
+        permit.has_sudo() || parent_policies.contains(&PolicyName::default_policy());
     let omit_default = request.no_default_policy || role.is_some_and(|role| role.no_default_policy);
-    if omit_default || !may_default {
+    if omit_default || !may_add_default {
         return Ok(requested.clone());
     }
     requested
@@ -327,7 +329,7 @@ fn plan_batch(
 }
 
 /// Plans the rows of a new token that belongs to `entity`. A batch token has no rows.
-pub(crate) fn plan(
+pub(crate) fn plan_token(
     context: Context<'_>,
     id: Option<TokenId>,
     record: TokenRecord,

@@ -27,7 +27,7 @@ pub struct Denial {
     /// Accessor of the caller's token; a batch token has none.
     pub accessor: Option<Accessor>,
     /// The reason for the denial.
-    pub refusal: DenyReason,
+    pub reason: DenyReason,
     /// The deciding rule.
     pub rule: DecidingRule,
     /// The rejected parameter, if the rule names it.
@@ -43,7 +43,7 @@ impl Denial {
         access: &RequiredAccess<'_>,
         parameters: &Parameters<'_>,
         accessor: Option<Accessor>,
-        refusal: DenyReason,
+        reason: DenyReason,
         sudo: bool,
     ) -> Self {
         let rule = acl.rule_for_operation(&access.path, access.operation);
@@ -53,7 +53,7 @@ impl Denial {
         };
         Self {
             shows_rule: sudo || rule.policies.iter().all(can_read),
-            parameter: match refusal {
+            parameter: match reason {
                 DenyReason::Parameters => {
                     acl.rejected_parameter(&access.path, access.operation, parameters)
                 }
@@ -62,7 +62,7 @@ impl Denial {
             path: access.path.clone().into_owned(),
             operation: access.operation,
             accessor,
-            refusal,
+            reason,
             rule,
         }
     }
@@ -81,7 +81,7 @@ impl Denial {
 
     /// Describes the deciding rule and, if relevant, the failed constraint.
     pub fn explanation(&self) -> String {
-        match (self.refusal, &self.parameter) {
+        match (self.reason, &self.parameter) {
             (DenyReason::Parameters, Some(parameter)) => format!("{}: {parameter}", self.rule),
             (DenyReason::Wrapping, _) => format!("{}, but requires response wrapping", self.rule),
             _ => self.rule.to_string(),
@@ -94,13 +94,13 @@ impl fmt::Display for Denial {
         let capability = self.operation.required_capability().as_str();
         let path = truncated(&self.path);
         write!(f, "permission denied: {capability} on {path}")?;
-        if self.refusal == DenyReason::Sudo {
+        if self.reason == DenyReason::Sudo {
             f.write_str(" also requires sudo")?;
         }
         if self.shows_rule {
             write!(f, " ({})", truncated(&self.explanation()))?;
         }
-        match self.refusal {
+        match self.reason {
             DenyReason::Sudo => write!(f, "; {GENERATE_ROOT_HINT}"),
             _ => Ok(()),
         }

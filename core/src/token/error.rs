@@ -179,7 +179,7 @@ impl TokenError {
             Self::WrongCredentials => "WRONG_CREDENTIALS",
             Self::NotFound => "TOKEN_NOT_FOUND",
             Self::RoleNotFound => "ROLE_NOT_FOUND",
-            Self::NotGranted(denial) if denial.refusal == DenyReason::Sudo => "SUDO_REQUIRED",
+            Self::NotGranted(denial) if denial.reason == DenyReason::Sudo => "SUDO_REQUIRED",
             Self::NotGranted(_) | Self::PermissionDenied(MissingPrivilege::NoPolicyRead) => {
                 "PERMISSION_DENIED"
             }

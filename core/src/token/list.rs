@@ -66,15 +66,15 @@ pub fn list(
     let (mut tokens, mut scanned) = (Vec::new(), 0);
     loop {
         // Read no more rows than still fit, so that no scanned token is dropped from the page.
-        let rows = limit - tokens.len();
+        let remaining_capacity = limit - tokens.len();
         let found = context
             .view
-            .scan::<Accessors>((start.clone(), end.clone()), rows)?;
+            .scan::<Accessors>((start.clone(), end.clone()), remaining_capacity)?;
         let Some(last) = found.last().map(|row| row.key) else {
             return Ok(TokenPage { tokens, next: None });
         };
         scanned += found.len();
-        let is_end = found.len() < rows;
+        let is_end = found.len() < remaining_capacity;
         for row in found {
             if let Some(entry) = find_by_hash(context, &row.value.token)? {
                 let token = TokenInfo::new(&entry, None, context.now);

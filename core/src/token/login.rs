@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use super::{
     Context, CreatedToken, Permit, Plan, Renew, RequestedTtls, TokenError, TokenPrecondition,
     TokenType, TtlConfig,
-    create::{check_assignable, initial_ttl, plan, resolve_token_type},
+    create::{check_assignable, initial_ttl, plan_token, resolve_token_type},
     lookup::resolve,
     ttl::min_ttl,
 };
@@ -118,14 +118,14 @@ pub fn login(
             "batch tokens cannot have a use limit",
         ));
     }
-    let policies = policies(&params)?;
+    let policies = effective_policies(&params)?;
     let requested = RequestedTtls {
         ttl: TtlRequest::new(params.ttl),
         explicit_max: TtlRequest::new(params.explicit_max_ttl),
         period: TtlRequest::new(params.period),
         root: false,
     };
-    let bounds = bounds(context, mount, params.max_ttl);
+    let bounds = ttl_bounds(context, mount, params.max_ttl);
     let lifetime = initial_ttl(&bounds, kind, requested, context.now);
     let record = TokenRecord {
         accessor: is_service.then(|| Accessor::issue(random)),
@@ -152,7 +152,7 @@ pub fn login(
             renewal: Secret::new(renewal),
         }),
     };
-    let issued = plan(
+    let issued = plan_token(
         context,
         None,
         record,
@@ -165,7 +165,7 @@ pub fn login(
 }
 
 /// Returns the token's policies, adding `default` unless it is to be omitted.
-fn policies(params: &TokenParams) -> Result<PolicySet, TokenError> {
+fn effective_policies(params: &TokenParams) -> Result<PolicySet, TokenError> {
     let policies = params.policies.clone();
     if policies.is_root() {
         return Err(TokenError::argument(
@@ -182,7 +182,7 @@ fn policies(params: &TokenParams) -> Result<PolicySet, TokenError> {
 }
 
 /// Returns the mount's default and max TTLs, capped at the auth method's maximum.
-fn bounds(context: Context<'_>, mount: &MountRecord, max: Option<Ttl>) -> TtlConfig {
+fn ttl_bounds(context: Context<'_>, mount: &MountRecord, max: Option<Ttl>) -> TtlConfig {
     mount
         .effective_ttls(context.ttl)
         .capped_at(TtlRequest::new(max))
@@ -223,7 +223,7 @@ pub(super) fn renewal_terms(
         renewable: record.renewable && params.renewable,
         ..record.clone()
     };
-    Ok((bounds(context, mount, params.max_ttl), record))
+    Ok((ttl_bounds(context, mount, params.max_ttl), record))
 }
 
 #[cfg(test)]

@@ -42,10 +42,10 @@ pub use action::{
 pub use administer::{Administer, QuorumStep, ShareKind};
 pub(crate) use authorize::is_allowed;
 pub use authorize::{Permit, allowed, authorize, authorize_with, may_be_allowed};
-pub(crate) use batch::{is_valid as batch_lives, to_owner as batch_owner_of};
+pub(crate) use batch::{is_valid as is_batch_token_valid, to_owner as batch_owner_of};
 pub use cleanup::{TreeCursor, TreeProgress, clean_up, clean_up_some, sweep_marker};
 pub use cleanup_queue::{clean_up_cubbyhole, next_cleanup_task};
-pub(crate) use create::plan as issue;
+pub(crate) use create::plan_token as issue;
 pub use create::{CreateRequest, CreatedToken, create, create_root};
 pub use denial::Denial;
 pub use entry::{CallerToken, TokenEntry, TokenType, identify, top_ancestor};
@@ -66,8 +66,8 @@ pub use role::{
 };
 pub use role_policies::matches_glob;
 pub use spend::spend_use;
-pub use tidy::{TidyAction, pending};
-pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as end_token};
+pub use tidy::{TidyAction, pending_cleanup_count};
+pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as revoke_token_entry};
 pub use tree::{TokenTreePage, TreePosition, tree};
 pub(crate) use ttl::{RequestedTtls, extend, grant};
 pub use ttl::{TtlConfig, TtlConfigError};

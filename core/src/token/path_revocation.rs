@@ -48,12 +48,12 @@ pub(crate) fn revoke_path(
     // This tombstone supersedes those on longer paths. Delete them only if any exist, because a
     // range deletion slows every later read.
     let (_, end) = range_of::<TokenPathTombstones>(path.as_bytes());
-    let longer = (successor(&key_of::<TokenPathTombstones>(path)), end);
+    let longer_paths = (successor(&key_of::<TokenPathTombstones>(path)), end);
     if !view
-        .scan::<TokenPathTombstones>(longer.clone(), 1)?
+        .scan::<TokenPathTombstones>(longer_paths.clone(), 1)?
         .is_empty()
     {
-        txn.delete_range(longer);
+        txn.delete_range(longer_paths);
     }
     for key in [path, &NameChain::default()] {
         txn.insert::<TokenPathTombstones>(barrier, key, &context.now, random)?;
@@ -89,8 +89,8 @@ pub fn queue_old_path_tombstones(
 }
 
 fn retained_until(tombstone: &Row<TokenPathTombstones>) -> UnixMillis {
-    let keep_ms = BATCH_TTL_SECONDS_MAX * 1_000 + TOKEN_PATH_TOMBSTONE_MARGIN_MS;
-    tombstone.value.saturating_add_ms(keep_ms)
+    let retention_ms = BATCH_TTL_SECONDS_MAX * 1_000 + TOKEN_PATH_TOMBSTONE_MARGIN_MS;
+    tombstone.value.saturating_add_ms(retention_ms)
 }
 
 /// Position of a path cleanup between steps. It is only an optimization: cleanup can restart from
@@ -148,17 +148,17 @@ pub fn clean_up_path(
             response: PathProgress::Done,
         });
     };
-    let tombstone = row.mod_revision;
-    if cursor.revision != tombstone {
+    let tombstone_revision = row.mod_revision;
+    if cursor.revision != tombstone_revision {
         cursor = PathCursor {
-            revision: tombstone,
+            revision: tombstone_revision,
             ..PathCursor::default()
         };
     }
     let step = CleanupStep {
         context,
         path,
-        tombstone,
+        tombstone_revision,
         limit,
     };
     let (next, found) = match &cursor.position {
@@ -169,8 +169,14 @@ pub fn clean_up_path(
         }
         Position::Leases(after) => {
             let after = after.as_ref();
-            let page =
-                lease::delete_batch_token_leases(context, &mut txn, path, tombstone, after, limit)?;
+            let page = lease::delete_batch_token_leases(
+                context,
+                &mut txn,
+                path,
+                tombstone_revision,
+                after,
+                limit,
+            )?;
             (page.0.map(|last| Position::Leases(Some(last))), page.1)
         }
     };
@@ -194,7 +200,7 @@ pub fn clean_up_path(
 struct CleanupStep<'a> {
     context: Context<'a>,
     path: &'a NameChain,
-    tombstone: u64,
+    tombstone_revision: u64,
     limit: usize,
 }
 
@@ -225,7 +231,7 @@ impl CleanupStep<'_> {
             view.depend_on::<Tombstones>(&hash);
             let created = token.create_revision;
             let already_revoked = context.revocations.revokes_token(&hash, &[], created);
-            if created <= self.tombstone && !already_revoked {
+            if created <= self.tombstone_revision && !already_revoked {
                 revoke_tree(context, txn, &hash, &token.value, created, random)?;
                 let entry = TokenEntry {
                     hash,

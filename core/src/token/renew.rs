@@ -6,7 +6,7 @@ use super::{
     lookup::resolve,
     role,
     ttl::{min_ttl, renewal},
-    tuning::bounds,
+    tuning::effective_ttl_bounds,
 };
 use crate::{
     random::Random,
@@ -39,11 +39,14 @@ pub fn renew(
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRenewal.into());
     }
-    let (bounds, terms) = match &entry.record.login {
+    let (bounds, effective_record) = match &entry.record.login {
         Some(login) => renewal_terms(context, &entry.record, login, current_params)?,
-        None => (bounds(context)?, with_role(context, &entry.record)?),
+        None => (
+            effective_ttl_bounds(context)?,
+            apply_role_ttls(context, &entry.record)?,
+        ),
     };
-    let (expiry, warnings) = renewal(&bounds, &terms, *increment, context.now)?;
+    let (expiry, warnings) = renewal(&bounds, &effective_record, *increment, context.now)?;
     let barrier = context.view.barrier();
     let mut txn = Txn::default();
     let due = |at| Due {
@@ -69,7 +72,7 @@ pub fn renew(
 
 /// Returns the record with its role's current period and explicit max TTL applied. Fails if the
 /// role has been deleted.
-fn with_role(context: Context<'_>, record: &TokenRecord) -> Result<TokenRecord, TokenError> {
+fn apply_role_ttls(context: Context<'_>, record: &TokenRecord) -> Result<TokenRecord, TokenError> {
     let mut record = record.clone();
     if let Some(name) = &record.role {
         let role = role::load(context.view, name)?

@@ -36,7 +36,7 @@ pub struct Revocations {
     prefixes: SharedMap<NameChain, u64>,
     /// Revision of the latest source path revocation. Path tombstones are unlimited in number, so
     /// they are read from the state, and only for tokens no newer than this.
-    last_path: Option<u64>,
+    last_path_revocation: Option<u64>,
 }
 
 /// A parsed key of one of the tracked tables.
@@ -45,14 +45,14 @@ enum TrackedKey {
     Marker(TokenHash),
     Prefix(NameChain),
     /// The row that is rewritten with every path revocation.
-    LastPath,
+    LastPathRevocation,
 }
 
 impl Revocations {
     /// Loads the whole set, after a state has been opened or replaced.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
         let mut revocations = Self::default();
-        for (mut start, end) in tables() {
+        for (mut start, end) in tracked_ranges() {
             loop {
                 let rows = store.scan(&start, &end, LOAD_ROWS)?;
                 for (key, stored) in &rows {
@@ -66,8 +66,8 @@ impl Revocations {
                 }
             }
         }
-        let last_path = store.get(&last_path_key())?;
-        revocations.last_path = last_path.map(|row| row.mod_revision);
+        let last_path_revocation = store.get(&last_path_revocation_key())?;
+        revocations.last_path_revocation = last_path_revocation.map(|row| row.mod_revision);
         Ok(revocations)
     }
 
@@ -78,11 +78,11 @@ impl Revocations {
 
     /// Returns whether deleting this range affects the set.
     pub fn tracks_range(start: &[u8], end: &[u8]) -> bool {
-        let last_path = last_path_key();
-        tables()
+        let last_path_revocation = last_path_revocation_key();
+        tracked_ranges()
             .iter()
             .any(|(first, last)| start < last && first < end)
-            || (start <= last_path.as_ref() && last_path.as_ref() < end)
+            || (start <= last_path_revocation.as_ref() && last_path_revocation.as_ref() < end)
     }
 
     /// Applies a write of `key` at `revision`.
@@ -91,7 +91,7 @@ impl Revocations {
             Some(TrackedKey::Tombstone(hash)) => self.tombstones.insert(hash, revision),
             Some(TrackedKey::Marker(hash)) => self.markers.insert(hash, revision),
             Some(TrackedKey::Prefix(chain)) => self.prefixes.insert(chain, revision),
-            Some(TrackedKey::LastPath) => self.last_path.replace(revision),
+            Some(TrackedKey::LastPathRevocation) => self.last_path_revocation.replace(revision),
             None => None,
         };
     }
@@ -102,7 +102,7 @@ impl Revocations {
             Some(TrackedKey::Tombstone(hash)) => self.tombstones.remove(&hash),
             Some(TrackedKey::Marker(hash)) => self.markers.remove(&hash),
             Some(TrackedKey::Prefix(chain)) => self.prefixes.remove(&chain),
-            Some(TrackedKey::LastPath) => self.last_path.take(),
+            Some(TrackedKey::LastPathRevocation) => self.last_path_revocation.take(),
             None => None,
         };
     }
@@ -112,9 +112,9 @@ impl Revocations {
         remove_range::<Tombstones>(&mut self.tombstones, start, end);
         remove_range::<OrphanMarkers>(&mut self.markers, start, end);
         remove_range::<PrefixTombstones>(&mut self.prefixes, start, end);
-        let last_path = last_path_key();
-        if start <= last_path.as_ref() && last_path.as_ref() < end {
-            self.last_path = None;
+        let last_path_revocation = last_path_revocation_key();
+        if start <= last_path_revocation.as_ref() && last_path_revocation.as_ref() < end {
+            self.last_path_revocation = None;
         }
     }
 
@@ -156,23 +156,24 @@ impl Revocations {
     }
 
     /// Returns whether a path tombstone could revoke a token created at this revision.
-    pub(super) fn may_revoke_by_path(&self, created: u64) -> bool {
-        self.last_path.is_some_and(|at| created <= at)
+    pub(super) fn may_revoke_by_path(&self, create_revision: u64) -> bool {
+        self.last_path_revocation
+            .is_some_and(|at| create_revision <= at)
     }
 
     /// Returns the next token tombstone after `after`, wrapping around to the first.
     pub fn next_tombstone(&self, after: Option<&TokenHash>) -> Option<&TokenHash> {
-        next(&self.tombstones, after)
+        next_round_robin(&self.tombstones, after)
     }
 
     /// Returns the next orphan marker after `after`, wrapping around to the first.
     pub fn next_marker(&self, after: Option<&TokenHash>) -> Option<&TokenHash> {
-        next(&self.markers, after)
+        next_round_robin(&self.markers, after)
     }
 
     /// Returns the next revoked prefix after `after`, wrapping around to the first.
     pub fn next_prefix(&self, after: Option<&NameChain>) -> Option<&NameChain> {
-        next(&self.prefixes, after)
+        next_round_robin(&self.prefixes, after)
     }
 
     /// Returns the revision of a token's orphan marker.
@@ -187,9 +188,10 @@ impl Revocations {
 
     /// Returns whether a prefix tombstone revokes a lease created at this revision. The lease's
     /// token must be checked separately.
-    pub(crate) fn revokes_lease(&self, lease: &NameChain, created: u64) -> bool {
-        let hit = |chain: NameChain| self.prefix(&chain).is_some_and(|at| created <= at);
-        !self.prefixes.is_empty() && lease.prefixes().any(hit)
+    pub(crate) fn revokes_lease(&self, lease: &NameChain, create_revision: u64) -> bool {
+        let is_revoked_by =
+            |chain: NameChain| self.prefix(&chain).is_some_and(|at| create_revision <= at);
+        !self.prefixes.is_empty() && lease.prefixes().any(is_revoked_by)
     }
 
     /// Returns the revision of a token's tombstone.
@@ -203,10 +205,14 @@ impl Revocations {
         &self,
         hash: &TokenHash,
         ancestors: &[TokenHash],
-        created: u64,
+        create_revision: u64,
     ) -> bool {
-        let hit = |hash: &TokenHash| self.tombstones.get(hash).is_some_and(|&at| created <= at);
-        hit(hash) || ancestors.iter().any(hit)
+        let is_revoked_by = |hash: &TokenHash| {
+            self.tombstones
+                .get(hash)
+                .is_some_and(|&at| create_revision <= at)
+        };
+        is_revoked_by(hash) || ancestors.iter().any(is_revoked_by)
     }
 
     /// Returns the ancestors that a token created at this revision still depends on: those below
@@ -214,9 +220,13 @@ impl Revocations {
     pub(super) fn effective_ancestors<'a>(
         &self,
         ancestors: &'a [TokenHash],
-        created: u64,
+        create_revision: u64,
     ) -> &'a [TokenHash] {
-        let has_marker = |hash: &TokenHash| self.markers.get(hash).is_some_and(|&at| created <= at);
+        let has_marker = |hash: &TokenHash| {
+            self.markers
+                .get(hash)
+                .is_some_and(|&at| create_revision <= at)
+        };
         let from = ancestors
             .iter()
             .rposition(has_marker)
@@ -226,7 +236,7 @@ impl Revocations {
 }
 
 /// Returns the key ranges of the tables that are held entirely in memory.
-fn tables() -> [(Bytes, Bytes); 3] {
+fn tracked_ranges() -> [(Bytes, Bytes); 3] {
     [
         range_of::<Tombstones>(&[]),
         range_of::<OrphanMarkers>(&[]),
@@ -235,7 +245,7 @@ fn tables() -> [(Bytes, Bytes); 3] {
 }
 
 /// Returns the key of the [`TokenPathTombstones`] row that is rewritten with every path tombstone.
-fn last_path_key() -> Bytes {
+fn last_path_revocation_key() -> Bytes {
     key_of::<TokenPathTombstones>(&NameChain::default())
 }
 
@@ -262,13 +272,13 @@ fn parse_key(key: &[u8]) -> Option<TrackedKey> {
         Tombstones::ID => TokenHash::from_slice(rest).map(TrackedKey::Tombstone),
         OrphanMarkers::ID => TokenHash::from_slice(rest).map(TrackedKey::Marker),
         PrefixTombstones::ID => NameChain::from_slice(rest).map(TrackedKey::Prefix),
-        TokenPathTombstones::ID => rest.is_empty().then_some(TrackedKey::LastPath),
+        TokenPathTombstones::ID => rest.is_empty().then_some(TrackedKey::LastPathRevocation),
         _ => None,
     }
 }
 
 /// Returns the next key in round-robin order, so that one long cleanup does not starve the others.
-fn next<'a, K: Ord + Hash + Clone>(
+fn next_round_robin<'a, K: Ord + Hash + Clone>(
     keys: &'a SharedMap<K, u64>,
     after: Option<&K>,
 ) -> Option<&'a K> {

@@ -58,7 +58,7 @@ pub fn revoke(
             emit_termination(context, &mut txn, EventKind::Revoked, &entry);
             true
         }
-        None => revoke_while_held(context, &mut txn, target, random)?,
+        None => revoke_if_expiration_paused(context, &mut txn, target, random)?,
     };
     if !found && matches!(target, TokenTarget::Accessor(_)) {
         warnings.push("no token has this accessor".to_owned());
@@ -72,7 +72,7 @@ pub fn revoke(
 /// Revokes an already expired token while the expiration manager is paused after a snapshot
 /// restore, because nothing else would revoke the credentials in the token's tree. Returns `false`
 /// if expiration is not paused or the token does not exist.
-fn revoke_while_held(
+fn revoke_if_expiration_paused(
     context: Context<'_>,
     txn: &mut Txn,
     target: &TokenTarget,

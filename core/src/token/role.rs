@@ -124,7 +124,7 @@ pub fn write_role(
     let found = view.get::<TokenRoles>(&key)?;
     let before = found.as_ref().map(|row| row.value.clone());
     let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
-    check(&role)?;
+    validate_role(&role)?;
     let mut txn = Txn::default();
     match found {
         None => {
@@ -163,7 +163,7 @@ fn apply_change(role: TokenRoleRecord, change: RoleChange) -> TokenRoleRecord {
     }
 }
 
-fn check(role: &TokenRoleRecord) -> Result<(), TokenError> {
+fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
     for (field, names) in [
         ("allowed_policies", &role.allowed),
         ("disallowed_policies", &role.disallowed),
@@ -187,14 +187,14 @@ fn check(role: &TokenRoleRecord) -> Result<(), TokenError> {
         role.token_type,
         RoleTokenType::Batch | RoleTokenType::DefaultBatch
     ) {
-        let never = "cannot be set for batch tokens";
+        let batch_problem = "cannot be set for batch tokens";
         for (field, is_set) in [
             ("token_period", role.period.is_some()),
             ("token_explicit_max_ttl", role.explicit_max_ttl.is_some()),
             ("token_num_uses", role.num_uses.is_some()),
         ] {
             if is_set {
-                return Err(TokenError::argument(field, never));
+                return Err(TokenError::argument(field, batch_problem));
             }
         }
     }

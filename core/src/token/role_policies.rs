@@ -28,23 +28,23 @@ pub(super) fn policies(
     parent: &PolicySet,
     no_default: bool,
 ) -> Result<PolicySet, TokenError> {
-    let bounded = !role.allowed.is_empty() || !role.allowed_globs.is_empty();
+    let has_allow_list = !role.allowed.is_empty() || !role.allowed_globs.is_empty();
     let default = PolicyName::default_policy();
-    let with_default = !no_default && !role.no_default_policy && !disallowed(role, &default);
+    let with_default = !no_default && !role.no_default_policy && !is_disallowed(role, &default);
     let invalid = |problem: String| TokenError::argument("policies", problem);
-    let candidates: Vec<PolicyName> = match (requested.is_empty(), bounded) {
+    let candidates: Vec<PolicyName> = match (requested.is_empty(), has_allow_list) {
         (false, _) => requested.iter().cloned().collect(),
         (true, true) => role.allowed.clone(),
         (true, false) => parent.iter().cloned().collect(),
     };
     for name in &candidates {
-        let added = with_default && *name == default;
-        if bounded && !requested.is_empty() && !added && !allowed(role, name) {
+        let is_added_default = with_default && *name == default;
+        if has_allow_list && !requested.is_empty() && !is_added_default && !is_allowed(role, name) {
             return Err(invalid(format!(
                 "policy \"{name}\" is not in the role's allowed policies"
             )));
         }
-        if disallowed(role, name) {
+        if is_disallowed(role, name) {
             return Err(invalid(format!(
                 "policy \"{name}\" is disallowed by the role"
             )));
@@ -59,7 +59,7 @@ pub(super) fn policies(
         .map_err(|error| invalid(error.to_string()))
 }
 
-fn allowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
+fn is_allowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
     role.allowed.contains(name)
         || role
             .allowed_globs
@@ -67,7 +67,7 @@ fn allowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
             .any(|glob| matches_policy(glob, name))
 }
 
-fn disallowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
+fn is_disallowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
     role.disallowed.contains(name)
         || role
             .disallowed_globs
@@ -192,12 +192,12 @@ mod tests {
             );
         }
         assert!(!has_policy_lists(&role([&[], &[], &[], &[]])));
-        let none = TokenRoleRecord {
+        let without_default = TokenRoleRecord {
             no_default_policy: true,
             ..role([&["p"], &[], &[], &[]])
         };
         assert_eq!(
-            policies(&none, &policy_set(&[]), &policy_set(&[]), false).unwrap(),
+            policies(&without_default, &policy_set(&[]), &policy_set(&[]), false).unwrap(),
             policy_set(&["p"])
         );
         assert_eq!(

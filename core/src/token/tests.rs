@@ -308,8 +308,8 @@ impl TestCluster {
                 CleanupTask::Cubbyhole(token) => self.clean_up_cubbyhole(&token),
             }
         }
-        for top in self.revocations.tombstones().copied().collect::<Vec<_>>() {
-            self.clean_up(&top);
+        for tree_root in self.revocations.tombstones().copied().collect::<Vec<_>>() {
+            self.clean_up(&tree_root);
         }
         for prefix in self.revocations.prefixes().cloned().collect::<Vec<_>>() {
             self.clean_up_prefix(&prefix, usize::MAX);
@@ -338,10 +338,10 @@ impl TestCluster {
         }
     }
 
-    pub(crate) fn clean_up(&mut self, top: &crate::barrier::TokenHash) {
+    pub(crate) fn clean_up(&mut self, tree_root: &crate::barrier::TokenHash) {
         let mut cursor = TreeCursor::default();
         while let TreeProgress::More(next) = self
-            .commit(|context, _| clean_up(context, top, cursor, CLEANUP_ROWS_MAX))
+            .commit(|context, _| clean_up(context, tree_root, cursor, CLEANUP_ROWS_MAX))
             .unwrap()
         {
             cursor = next;
@@ -353,16 +353,16 @@ impl TestCluster {
         &mut self,
         cursors: &mut std::collections::BTreeMap<crate::barrier::TokenHash, TreeCursor>,
     ) {
-        let tops = self.revocations.tombstones().copied();
-        let tops: Vec<_> = tops
-            .map(|top| (top, cursors.remove(&top).unwrap_or_default()))
+        let trees = self.revocations.tombstones().copied();
+        let trees: Vec<_> = trees
+            .map(|tree_root| (tree_root, cursors.remove(&tree_root).unwrap_or_default()))
             .collect();
         let results = self
-            .commit(|context, _| clean_up_some(context, tops, CLEANUP_ROWS_MAX))
+            .commit(|context, _| clean_up_some(context, trees, CLEANUP_ROWS_MAX))
             .unwrap();
-        for (top, progress) in results {
+        for (tree_root, progress) in results {
             if let TreeProgress::More(cursor) = progress {
-                cursors.insert(top, cursor);
+                cursors.insert(tree_root, cursor);
             }
         }
     }

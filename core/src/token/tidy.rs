@@ -25,7 +25,7 @@ impl Action for TidyAction {
 }
 
 /// Returns the number of revocations that are still being cleaned up.
-pub fn pending(permit: &Permit<'_, TidyAction>) -> usize {
+pub fn pending_cleanup_count(permit: &Permit<'_, TidyAction>) -> usize {
     let revocations = permit.context.revocations;
     match permit.action {
         TidyAction::Tokens => revocations.tombstones().count() + revocations.markers().count(),

@@ -35,8 +35,8 @@ impl TreePosition {
 
     /// Returns the next position in depth-first order. If `skip_descendants` is set, the current
     /// token's descendants are skipped.
-    fn next(mut self, view: &View<'_>, skip: bool) -> Result<Option<Self>, ReadError> {
-        if !skip
+    fn next(mut self, view: &View<'_>, skip_descendants: bool) -> Result<Option<Self>, ReadError> {
+        if !skip_descendants
             && let Some(last) = self.0.last()
             && let Some(child) = next_child(view, last, None)?
         {
@@ -85,38 +85,38 @@ pub struct TokenTreePage {
 /// Fails if there is no such token, or `after` belongs to another tree.
 pub fn tree(
     permit: &Permit<'_, ListTokens>,
-    top: &Accessor,
+    tree_root: &Accessor,
     filter: &TokenFilter,
     after: Option<TreePosition>,
     limit: usize,
 ) -> Result<TokenTreePage, TokenError> {
     let context = permit.context;
-    let top = *lookup_target(permit, &TokenTarget::Accessor(top.clone()))?.hash();
+    let tree_root = *lookup_target(permit, &TokenTarget::Accessor(tree_root.clone()))?.hash();
     let mut position = match after {
-        None => Some(TreePosition(vec![top])),
-        Some(after) if after.0.first() != Some(&top) => {
+        None => Some(TreePosition(vec![tree_root])),
+        Some(after) if after.0.first() != Some(&tree_root) => {
             return Err(TokenError::argument(
                 "page_token",
                 "does not belong to a listing of this token tree",
             ));
         }
         Some(after) => {
-            let skip = token_at(context, &after)?.is_none();
-            after.next(context.view, skip)?
+            let skip_descendants = token_at(context, &after)?.is_none();
+            after.next(context.view, skip_descendants)?
         }
     };
     let (mut tokens, mut scanned) = (Vec::new(), 0);
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     while let Some(current) = position {
         let token = token_at(context, &current)?;
-        let skip = token.is_none();
+        let skip_descendants = token.is_none();
         tokens.extend(token.filter(|token| filter.matches(token)));
         scanned += 1;
         if tokens.len() >= limit || scanned >= TOKENS_SCANNED_MAX {
             let next = Some(current);
             return Ok(TokenTreePage { tokens, next });
         }
-        position = current.next(context.view, skip)?;
+        position = current.next(context.view, skip_descendants)?;
     }
     Ok(TokenTreePage { tokens, next: None })
 }

@@ -79,14 +79,22 @@ pub(crate) struct GrantedTtl {
 }
 
 /// Computes the TTL of a new token or lease.
-pub(crate) fn grant(config: &TtlConfig, terms: RequestedTtls, now: UnixMillis) -> GrantedTtl {
+pub(crate) fn grant(
+    config: &TtlConfig,
+    requested_ttls: RequestedTtls,
+    now: UnixMillis,
+) -> GrantedTtl {
     let mut warnings = Vec::new();
-    let explicit_max = terms
+    let explicit_max = requested_ttls
         .explicit_max
         .requested()
         .map(|requested| cap("explicit max TTL", requested, config.max, &mut warnings));
-    let period = terms.period.requested();
-    if terms.root && terms.ttl.requested().is_none() && explicit_max.is_none() && period.is_none() {
+    let period = requested_ttls.period.requested();
+    if requested_ttls.root
+        && requested_ttls.ttl.requested().is_none()
+        && explicit_max.is_none()
+        && period.is_none()
+    {
         return GrantedTtl {
             ttl: None,
             expiry: Expiry::Never,
@@ -94,7 +102,7 @@ pub(crate) fn grant(config: &TtlConfig, terms: RequestedTtls, now: UnixMillis) -
         };
     }
     let max = explicit_max.unwrap_or(config.max);
-    let ttl = match (period, terms.ttl.requested()) {
+    let ttl = match (period, requested_ttls.ttl.requested()) {
         (Some(period), _) => cap("period", period, max, &mut warnings),
         (None, Some(requested)) => cap("TTL", requested, max, &mut warnings),
         (None, None) => cap("default TTL", config.default, max, &mut warnings),
@@ -150,18 +158,18 @@ pub(crate) fn extend(
     now: UnixMillis,
     warnings: &mut Vec<String>,
 ) -> Option<UnixMillis> {
-    let (end, last) = (now.saturating_add(requested), created.saturating_add(max));
-    if last <= now {
+    let (end, latest_expiry) = (now.saturating_add(requested), created.saturating_add(max));
+    if latest_expiry <= now {
         return None;
     }
-    if end > last {
-        let remaining = last.remaining(now);
+    if end > latest_expiry {
+        let remaining = latest_expiry.remaining(now);
         warnings.push(format!(
             "TTL of {requested} exceeds the time remaining under the max TTL of {max}; it is \
              capped to {remaining}"
         ));
     }
-    Some(end.min(last))
+    Some(end.min(latest_expiry))
 }
 
 /// Returns the smaller of two optional TTLs.
@@ -202,7 +210,11 @@ mod tests {
     }
 
     /// Returns the record of a token with this grant and these requested TTLs.
-    fn record(grant: &GrantedTtl, terms: RequestedTtls, config: &TtlConfig) -> TokenRecord {
+    fn record(
+        grant: &GrantedTtl,
+        requested_ttls: RequestedTtls,
+        config: &TtlConfig,
+    ) -> TokenRecord {
         TokenRecord {
             accessor: Some(Accessor::issue(&mut TestRandom::new(1))),
             ancestors: vec![],
@@ -214,11 +226,11 @@ mod tests {
             created: NOW,
             expiry: grant.expiry,
             creation_ttl: grant.ttl,
-            explicit_max_ttl: terms
+            explicit_max_ttl: requested_ttls
                 .explicit_max
                 .requested()
                 .map(|max| max.min(config.max)),
-            period: terms.period.requested(),
+            period: requested_ttls.period.requested(),
             renewable: true,
             last_renewal: None,
             last_increment: None,
@@ -229,8 +241,8 @@ mod tests {
         }
     }
 
-    fn grant_with_defaults(terms: RequestedTtls) -> GrantedTtl {
-        grant(&TtlConfig::default(), terms, NOW)
+    fn grant_with_defaults(requested_ttls: RequestedTtls) -> GrantedTtl {
+        grant(&TtlConfig::default(), requested_ttls, NOW)
     }
 
     #[test]
@@ -291,14 +303,14 @@ mod tests {
 
     #[test]
     fn a_period_is_the_ttl() {
-        let terms = RequestedTtls {
+        let requested_ttls = RequestedTtls {
             period: ttl_request("1h"),
             ttl: ttl_request("5m"),
             ..RequestedTtls::default()
         };
-        let grant = grant_with_defaults(terms);
+        let grant = grant_with_defaults(requested_ttls);
         assert_eq!(grant.ttl, Some(ttl("1h")));
-        let record = record(&grant, terms, &TtlConfig::default());
+        let record = record(&grant, requested_ttls, &TtlConfig::default());
         // Each renewal grants exactly the period, regardless of the increment and the max TTL.
         let later = NOW.saturating_add(ttl("10000h"));
         let (end, warnings) =
@@ -326,11 +338,15 @@ mod tests {
 
     #[test]
     fn renewal_counts_from_now_and_may_shorten() {
-        let terms = RequestedTtls {
+        let requested_ttls = RequestedTtls {
             ttl: ttl_request("2h"),
             ..RequestedTtls::default()
         };
-        let record = record(&grant_with_defaults(terms), terms, &TtlConfig::default());
+        let record = record(
+            &grant_with_defaults(requested_ttls),
+            requested_ttls,
+            &TtlConfig::default(),
+        );
         let config = TtlConfig::default();
         let renew = |increment, now| renewal(&config, &record, increment, now).unwrap().0;
         let later = NOW.saturating_add(ttl("1h"));
@@ -351,12 +367,12 @@ mod tests {
             renewal(&config, &record, ttl_request("1h"), past).err(),
             Some(TokenPrecondition::MaxTtlReached)
         );
-        let fixed = TokenRecord {
+        let non_renewable = TokenRecord {
             renewable: false,
             ..record.clone()
         };
         assert_eq!(
-            renewal(&config, &fixed, ttl_request("1h"), NOW).err(),
+            renewal(&config, &non_renewable, ttl_request("1h"), NOW).err(),
             Some(TokenPrecondition::NotRenewable)
         );
         let root = TokenRecord {
@@ -400,15 +416,15 @@ mod tests {
         ) {
             let max = Ttl::from_seconds(default + more).unwrap();
             let config = TtlConfig::new(Ttl::from_seconds(default).unwrap(), max).unwrap();
-            let terms = RequestedTtls { ttl, explicit_max, period, root };
-            let grant = grant(&config, terms, NOW);
+            let requested_ttls = RequestedTtls { ttl, explicit_max, period, root };
+            let grant = grant(&config, requested_ttls, NOW);
             let no_limit_set = [ttl, explicit_max, period].iter().all(|r| r.requested().is_none());
             prop_assert_eq!(grant.expiry == Expiry::Never, root && no_limit_set);
             prop_assert_eq!(grant.ttl.is_none(), grant.expiry == Expiry::Never);
             let Expiry::At(first_end) = grant.expiry else { return Ok(()) };
             prop_assert!(first_end > NOW && first_end <= NOW.saturating_add(max));
 
-            let mut record = record(&grant, terms, &config);
+            let mut record = record(&grant, requested_ttls, &config);
             let longest = record.explicit_max_ttl.unwrap_or(max);
             let mut now = NOW;
             for (increment, wait) in renewals {

@@ -44,7 +44,7 @@ pub(crate) fn tuning(view: &View<'_>) -> Result<TokenTuning, ReadError> {
 }
 
 /// Returns the effective default and max TTLs for tokens. The default is capped at the maximum.
-pub(crate) fn bounds(context: Context<'_>) -> Result<TtlConfig, ReadError> {
+pub(crate) fn effective_ttl_bounds(context: Context<'_>) -> Result<TtlConfig, ReadError> {
     let system = context.ttl;
     let tuned = tuning(context.view)?;
     let max = tuned.max_ttl.unwrap_or(system.max_ttl());
@@ -66,7 +66,7 @@ pub struct TuningInfo {
 pub fn show_tuning(permit: &Permit<'_, TuneTokens>) -> Result<TuningInfo, TokenError> {
     Ok(TuningInfo {
         tuned: tuning(permit.context.view)?,
-        effective: bounds(permit.context)?,
+        effective: effective_ttl_bounds(permit.context)?,
     })
 }
 

@@ -209,7 +209,7 @@ pub const SEALED_VALUE_BYTES_MAX: usize = 64 << 20;
 
 /// Number of previous barrier key terms that keep a copy of the root key. An unsealed node that
 /// misses more rotations than this seals itself.
-pub const TERMS_FOLLOWED: u32 = 32;
+pub const ROOT_KEY_COPY_TERMS_MAX: u32 = 32;
 /// Minimum `max_operations` for automatic rotation.
 pub const ROTATION_OPERATIONS_MIN: u64 = 1_000_000;
 /// Maximum and default `max_operations` for automatic rotation: 90% of 2^32, as in Vault and

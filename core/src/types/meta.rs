@@ -59,17 +59,17 @@ impl Meta {
 mod tests {
     use super::*;
 
-    fn one(key: &str, value: &str) -> Result<Meta, MetaError> {
+    fn single_entry(key: &str, value: &str) -> Result<Meta, MetaError> {
         Meta::new([(key.to_owned(), value.to_owned())])
     }
 
     #[test]
     fn limits_are_enforced() {
-        assert!(one("team", "payments\n").is_ok());
-        assert_eq!(one("", "x"), Err(MetaError::Key));
-        assert_eq!(one("a\nb", "x"), Err(MetaError::Key));
-        assert_eq!(one(&"k".repeat(129), "x"), Err(MetaError::Key));
-        assert_eq!(one("k", &"v".repeat(513)), Err(MetaError::Value));
+        assert!(single_entry("team", "payments\n").is_ok());
+        assert_eq!(single_entry("", "x"), Err(MetaError::Key));
+        assert_eq!(single_entry("a\nb", "x"), Err(MetaError::Key));
+        assert_eq!(single_entry(&"k".repeat(129), "x"), Err(MetaError::Key));
+        assert_eq!(single_entry("k", &"v".repeat(513)), Err(MetaError::Value));
         let many = (0..65).map(|n| (n.to_string(), String::new()));
         assert_eq!(Meta::new(many), Err(MetaError::TooMany));
     }

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The response's path in the cubbyhole. Clients of Vault before 0.6.2 read it there directly.
-const RESPONSE: &str = "response";
+const RESPONSE_PATH: &str = "response";
 
 /// The error for every token that cannot be unwrapped, in Vault's wording.
 pub const INVALID: RequestError = RequestError::new(
@@ -90,7 +90,7 @@ pub fn wrap(
     response: Secret<Vec<u8>>,
     random: &mut dyn Random,
 ) -> Result<Plan<WrappingToken>, RequestError> {
-    let bytes = RESPONSE.len() + response.expose().len();
+    let bytes = RESPONSE_PATH.len() + response.expose().len();
     if bytes > CUBBYHOLE_BYTES_MAX {
         let message =
             format!("the response is too large to wrap: the limit is {CUBBYHOLE_BYTES_MAX} bytes");
@@ -100,20 +100,20 @@ pub fn wrap(
     }
     // Cap the TTL, or even an unprivileged caller could store data here for centuries.
     let ttl = ttl.min(context.ttl.max_ttl());
-    let record = record(context, path, ttl, random);
+    let record = wrapping_token_record(context, path, ttl, random);
     let issued = token::issue(context, None, record, None, Vec::new(), random)?;
     let (mut txn, issued) = (issued.txn, issued.response);
     let barrier = context.view.barrier();
     let hash = barrier.token_hash(&issued.id);
-    let count = CubbyholeRecord {
+    let summary = CubbyholeRecord {
         rows: 1,
         bytes,
         ..CubbyholeRecord::default()
     };
-    txn.insert::<Cubbyholes>(barrier, &hash, &count, random)?;
-    let key = CubbyholeSecretKey::new(barrier, hash, RESPONSE);
+    txn.insert::<Cubbyholes>(barrier, &hash, &summary, random)?;
+    let key = CubbyholeSecretKey::new(barrier, hash, RESPONSE_PATH);
     let secret = CubbyholeSecretRecord {
-        path: RESPONSE.to_owned(),
+        path: RESPONSE_PATH.to_owned(),
         data: response,
     };
     txn.insert::<CubbyholeSecrets>(barrier, &key, &secret, random)?;
@@ -133,7 +133,12 @@ pub fn wrap(
 
 /// Returns the record of a wrapping token. Its single use is for unwrapping. Any other request is
 /// denied, but also spends the use.
-fn record(context: Context<'_>, path: &str, ttl: Ttl, random: &mut dyn Random) -> TokenRecord {
+fn wrapping_token_record(
+    context: Context<'_>,
+    path: &str,
+    ttl: Ttl,
+    random: &mut dyn Random,
+) -> TokenRecord {
     TokenRecord {
         accessor: Some(Accessor::issue(random)),
         ancestors: Vec::new(),
@@ -219,10 +224,10 @@ fn take_response(
     random: &mut dyn Random,
 ) -> Result<Plan<Secret<Vec<u8>>>, RequestError> {
     let view = context.view;
-    let key = CubbyholeSecretKey::new(view.barrier(), *entry.hash(), RESPONSE);
+    let key = CubbyholeSecretKey::new(view.barrier(), *entry.hash(), RESPONSE_PATH);
     let row = view.get::<CubbyholeSecrets>(&key)?.ok_or(INVALID)?;
     let mut txn = Txn::default();
-    token::end_token(context, &mut txn, entry, random)?;
+    token::revoke_token_entry(context, &mut txn, entry, random)?;
     Ok(Plan {
         txn,
         response: row.value.data,

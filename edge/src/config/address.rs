@@ -78,8 +78,8 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
     Ok(UnixAddress {
         path: path.value,
         mode: mode.unwrap_or(default_mode),
-        user: user.map(|set| set.value),
-        group: group.map(|set| set.value),
+        user: user.map(|setting| setting.value),
+        group: group.map(|setting| setting.value),
     })
 }
 

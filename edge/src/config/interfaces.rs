@@ -27,7 +27,7 @@ struct Interface {
     /// The address and its prefix length.
     net: IpNet,
     /// Whether the default route uses this interface.
-    default: bool,
+    is_default_route: bool,
     /// The kernel's `IFF_*` flags.
     flags: u32,
 }
@@ -68,7 +68,7 @@ pub fn expand_address_templates(text: &str) -> Result<String, String> {
 fn local_interfaces() -> Result<Vec<Interface>, String> {
     let mut all = if_addrs::get_if_addrs()
         .map_err(|error| format!("failed to list network interfaces: {error}"))?;
-    all.sort_by_key(|one| one.index);
+    all.sort_by_key(|interface| interface.index);
     // This works only on Linux. Elsewhere, no interface is the default and all count as up.
     let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let default = routes.lines().find_map(|route| {
@@ -80,16 +80,16 @@ fn local_interfaces() -> Result<Vec<Interface>, String> {
         let flags = std::fs::read_to_string(format!("/sys/class/net/{name}/flags")).ok()?;
         u32::from_str_radix(flags.trim().strip_prefix("0x")?, 16).ok()
     };
-    let interfaces = all.into_iter().map(|one| {
-        let bits = match &one.addr {
+    let interfaces = all.into_iter().map(|interface| {
+        let bits = match &interface.addr {
             if_addrs::IfAddr::V4(v4) => v4.prefixlen,
             if_addrs::IfAddr::V6(v6) => v6.prefixlen,
         };
         Interface {
-            net: IpNet::new(one.ip(), bits).unwrap_or_else(|_| one.ip().into()),
-            default: default == Some(one.name.as_str()),
-            flags: flags_of(&one.name).unwrap_or(UP),
-            name: one.name,
+            net: IpNet::new(interface.ip(), bits).unwrap_or_else(|_| interface.ip().into()),
+            is_default_route: default == Some(interface.name.as_str()),
+            flags: flags_of(&interface.name).unwrap_or(UP),
+            name: interface.name,
         }
     });
     Ok(interfaces.collect())
@@ -97,29 +97,29 @@ fn local_interfaces() -> Result<Vec<Interface>, String> {
 
 fn expand_with(text: &str, interfaces: &[Interface]) -> Result<String, String> {
     let mut parts = text.split("{{");
-    let mut filled = parts.next().unwrap_or_default().to_owned();
+    let mut expanded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let Some((template, rest)) = part.split_once("}}") else {
             return Err("unterminated template: {{ without }}".into());
         };
         let found = evaluate(template, interfaces);
         match found.map_err(|problem| format!("{{{{{template}}}}}: {problem}"))? {
-            IpAddr::V6(ip) if rest.starts_with(':') => filled.push_str(&format!("[{ip}]")),
-            ip => filled.push_str(&ip.to_string()),
+            IpAddr::V6(ip) if rest.starts_with(':') => expanded.push_str(&format!("[{ip}]")),
+            ip => expanded.push_str(&ip.to_string()),
         }
-        filled.push_str(rest);
+        expanded.push_str(rest);
     }
-    Ok(filled)
+    Ok(expanded)
 }
 
 /// Evaluates a template: a function followed by `|`-separated steps.
 fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     let mut steps = split_steps(template)?;
     let function = steps.remove(0);
-    let pipeline = expand_function(&function).ok_or_else(|| unknown(&function))?;
+    let pipeline = expand_function(&function).ok_or_else(|| unsupported_step_error(&function))?;
     let default_only = function == ["GetDefaultInterfaces"];
     let mut found = all.to_vec();
-    found.retain(|one| one.default || !default_only);
+    found.retain(|interface| interface.is_default_route || !default_only);
     // The value is a list of interfaces until an `attr` or `join` step extracts the address.
     let mut is_address = false;
     for step in split_steps(&pipeline)?.iter().chain(&steps) {
@@ -141,11 +141,11 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     match found.as_slice() {
         [] => Err("no local address matches".into()),
         _ if !is_address => Err("the result is a list; append | attr \"address\"".into()),
-        [one] => Ok(one.net.addr()),
+        [interface] => Ok(interface.net.addr()),
         several => {
             let several: Vec<_> = several
                 .iter()
-                .map(|one| one.net.addr().to_string())
+                .map(|interface| interface.net.addr().to_string())
                 .collect();
             let several = several.join(", ");
             Err(format!(
@@ -155,7 +155,7 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     }
 }
 
-fn unknown(step: &[&str]) -> String {
+fn unsupported_step_error(step: &[&str]) -> String {
     format!("{:?} is not supported; {USAGE_HINT}", step.join(" "))
 }
 
@@ -220,13 +220,13 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
             let mut found = Vec::new();
             for value in values.splitn(parts, '|') {
                 let included = filter(selector, value)?;
-                found.extend(list.iter().filter(|one| included(one)).cloned());
+                found.extend(list.iter().filter(|interface| included(interface)).cloned());
             }
             list = found;
         }
         ["exclude", selector, value] => {
             let excluded = filter(selector, value)?;
-            list.retain(|one| !excluded(one));
+            list.retain(|interface| !excluded(interface));
         }
         // Apply stable sorts in reverse order, so that the first key has priority.
         ["sort", keys] => {
@@ -234,8 +234,8 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
                 sort(&mut list, key.trim())?;
             }
         }
-        ["unique", "address"] => list.dedup_by_key(|one| one.net),
-        ["unique", "name"] => list.dedup_by(|one, other| one.name == other.name),
+        ["unique", "address"] => list.dedup_by_key(|interface| interface.net),
+        ["unique", "name"] => list.dedup_by(|interface, other| interface.name == other.name),
         ["limit", count] => list.truncate(count.parse().map_err(|_| invalid_count(count))?),
         ["offset", count] => {
             let offset: isize = count.parse().map_err(|_| invalid_count(count))?;
@@ -246,7 +246,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
             };
             list.drain(..from.ok_or_else(|| invalid_count(count))?);
         }
-        _ => return Err(unknown(step)),
+        _ => return Err(unsupported_step_error(step)),
     }
     Ok(list)
 }
@@ -257,10 +257,10 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
         Some(name) => (name, true),
         None => (key.strip_prefix('+').unwrap_or(key), false),
     };
-    let is_v6 = |one: &Interface| one.net.addr().is_ipv6();
+    let is_v6 = |interface: &Interface| interface.net.addr().is_ipv6();
     let compare: fn(&Interface, &Interface) -> Ordering = match name {
         "address" => |a, b| a.net.addr().cmp(&b.net.addr()),
-        "default" => |a, b| b.default.cmp(&a.default),
+        "default" => |a, b| b.is_default_route.cmp(&a.is_default_route),
         "name" => |a, b| a.name.cmp(&b.name),
         // Interfaces have no port.
         "port" => |_, _| Ordering::Equal,
@@ -294,7 +294,7 @@ mod tests {
         Interface {
             name: name.into(),
             net: net.parse().unwrap(),
-            default,
+            is_default_route: default,
             flags: if name == "down" { 0 } else { UP },
         }
     }
@@ -326,8 +326,8 @@ mod tests {
             ("{{ GetInterfaceIP `six` }}:1", "[fd00::6]:1"),
             ("10.0.0.1:1", "10.0.0.1:1"),
         ] {
-            let filled = expand_with(text, &test_interfaces());
-            assert_eq!(filled.as_deref(), Ok(expected), "{text}");
+            let expanded = expand_with(text, &test_interfaces());
+            assert_eq!(expanded.as_deref(), Ok(expected), "{text}");
         }
         // Uses the real loopback interface.
         assert_eq!(
@@ -382,8 +382,8 @@ mod tests {
             ("GetAllInterfaces | limit 4 | offset -1", "10.0.0.9"),
         ] {
             let text = format!("{{{{ {steps} | attr \"address\" }}}}");
-            let filled = expand_with(&text, &test_interfaces());
-            assert_eq!(filled.as_deref(), Ok(expected), "{text}");
+            let expanded = expand_with(&text, &test_interfaces());
+            assert_eq!(expanded.as_deref(), Ok(expected), "{text}");
         }
         let joined = r#"{{ GetPublicInterfaces | join "address" " " }}"#;
         assert_eq!(

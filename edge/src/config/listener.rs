@@ -28,7 +28,7 @@ impl ListenerDraft {
     /// # Errors
     /// A value is invalid, or a required key is missing.
     pub fn read_tcp(section: &mut Section) -> Result<Self, ConfigError> {
-        Self::read_tcp_for(section, |_| false)
+        Self::read_tcp_with(section, |_| false)
     }
 
     /// Like [`Self::read_tcp`], for a process that runs next to its clients: a loopback listener
@@ -37,18 +37,18 @@ impl ListenerDraft {
     /// # Errors
     /// See [`Self::read_tcp`].
     pub fn read_local_tcp(section: &mut Section) -> Result<Self, ConfigError> {
-        Self::read_tcp_for(section, |address| address.ip().is_loopback())
+        Self::read_tcp_with(section, |address| address.ip().is_loopback())
     }
 
-    fn read_tcp_for(
+    fn read_tcp_with(
         section: &mut Section,
-        may_be_plain: fn(SocketAddr) -> bool,
+        allows_plaintext: fn(SocketAddr) -> bool,
     ) -> Result<Self, ConfigError> {
         let default_address = SocketAddr::from(([127, 0, 0, 1], defaults::API_PORT));
         let address = section
             .parse("address", as_listen_address)?
-            .map_or(default_address, |set| set.value);
-        let tls = read_tls(section, may_be_plain(address))?;
+            .map_or(default_address, |setting| setting.value);
+        let tls = read_tls(section, allows_plaintext(address))?;
         let proxies = proxies::read(section)?;
         Self::read(section, ListenAddress::Tcp(address), tls, proxies)
     }
@@ -59,11 +59,11 @@ impl ListenerDraft {
     /// See [`Self::read_tcp`].
     pub fn read_unix(section: &mut Section) -> Result<Self, ConfigError> {
         let address = ListenAddress::Unix(address::read_unix(section)?);
-        if let Some(set) = section.parse("tls_disable", as_bool)?
-            && !set.value
+        if let Some(setting) = section.parse("tls_disable", as_bool)?
+            && !setting.value
         {
             let text = "false has no effect: a Unix socket is local and never uses TLS";
-            section.warn(&set.origin, "tls_disable", text);
+            section.warn(&setting.origin, "tls_disable", text);
         }
         Self::read(
             section,
@@ -85,7 +85,7 @@ impl ListenerDraft {
         let listener = ListenerConfig {
             address,
             tls,
-            health_address: health_address.map(|set| set.value),
+            health_address: health_address.map(|setting| setting.value),
             limits,
             proxies,
         };
@@ -109,7 +109,7 @@ fn as_listen_address(value: &Value) -> Result<SocketAddr, String> {
     listen_address(&as_address(value)?)
 }
 
-fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, ConfigError> {
+fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls, ConfigError> {
     let disabled = section.flag("tls_disable")?;
     let path = |v: &Value| as_string(v).map(PathBuf::from);
     let cert = section.parse("tls_cert_file", path)?;
@@ -122,13 +122,13 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     let cipher_suites = read_cipher_suites(section)?;
     let reload = section.duration("tls_reload_interval")?;
     if disabled {
-        if let Some(set) = cert.as_ref().or(key.as_ref()).or(client_ca.as_ref()) {
+        if let Some(setting) = cert.as_ref().or(key.as_ref()).or(client_ca.as_ref()) {
             let text = "is true, so the certificate files are ignored";
-            section.warn(&set.origin, "tls_disable", text);
+            section.warn(&setting.origin, "tls_disable", text);
         }
         return Ok(ListenerTls::Disabled);
     }
-    if may_be_plain && cert.is_none() && key.is_none() && client_ca.is_none() {
+    if allows_plaintext && cert.is_none() && key.is_none() && client_ca.is_none() {
         return Ok(ListenerTls::Disabled);
     }
     let missing = |key| {
@@ -151,21 +151,21 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     }
     let mut files = TlsFiles::new(cert.value, key.value);
     files.client_ca_file = client_ca
-        .map(|set| set.value)
+        .map(|setting| setting.value)
         .filter(|_| !client_certs_disabled);
     files.require_client_cert = require;
     files.cipher_suites = cipher_suites;
-    if let Some(set) = min_version {
-        files.min_version = set.value;
+    if let Some(setting) = min_version {
+        files.min_version = setting.value;
     }
-    if let Some(set) = max_version {
-        files.max_version = set.value;
+    if let Some(setting) = max_version {
+        files.max_version = setting.value;
     }
     if files.max_version < files.min_version {
         return Err(section.error("tls_max_version", "must not be lower than tls_min_version"));
     }
-    if let Some(set) = reload {
-        files.reload_interval = set.value;
+    if let Some(setting) = reload {
+        files.reload_interval = setting.value;
     }
     Ok(ListenerTls::Files(files))
 }
@@ -183,10 +183,10 @@ fn tls_version(value: &Value) -> Result<TlsVersion, String> {
 /// remain. As in Vault and OpenBao, TLS 1.3 suites are not configurable.
 fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, ConfigError> {
     let key = "tls_cipher_suites";
-    let Some(set) = section.parse(key, as_string)? else {
+    let Some(setting) = section.parse(key, as_string)? else {
         return Ok(None);
     };
-    let names = set.value.split(',').map(str::trim);
+    let names = setting.value.split(',').map(str::trim);
     let names = names.filter(|name| !name.is_empty());
     let (supported, unsupported): (Vec<_>, Vec<_>) = names.partition(|name| is_supported(name));
     if supported.is_empty() {
@@ -194,14 +194,14 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
             "none of these cipher suites is supported; choose from {}",
             supported_suites().join(", ")
         );
-        return Err(section.error_at(set.origin, key, problem));
+        return Err(section.error_at(setting.origin, key, problem));
     }
     if !unsupported.is_empty() {
         let text = format!(
             "ignoring unknown or weak cipher suites: {}",
             unsupported.join(", ")
         );
-        section.warn(&set.origin, key, &text);
+        section.warn(&setting.origin, key, &text);
     }
     Ok(Some(supported.into_iter().map(str::to_owned).collect()))
 }
@@ -232,13 +232,13 @@ fn read_limits(section: &mut Section) -> Result<(EdgeLimits, bool), ConfigError>
         ("handshake_timeout", &mut limits.handshake_max),
         ("drain_timeout", &mut limits.drain_max),
     ] {
-        if let Some(set) = section.duration(key)? {
-            *slot = set.value;
+        if let Some(setting) = section.duration(key)? {
+            *slot = setting.value;
         }
     }
     let duration = section.lenient_duration("max_request_duration")?;
-    if let Some(set) = &duration {
-        limits.request_duration_max = set.value;
+    if let Some(setting) = &duration {
+        limits.request_duration_max = setting.value;
     }
     Ok((limits, duration.is_some()))
 }

@@ -28,7 +28,9 @@ fn forwarded_for(section: &mut Section) -> Result<Option<ForwardedFor>, ConfigEr
     let Some(authorized) = authorized else {
         return Ok(None);
     };
-    let is_set = |set: Option<super::section::Configured<bool>>| set.is_some_and(|set| set.value);
+    let is_set = |setting: Option<super::section::Configured<bool>>| {
+        setting.is_some_and(|setting| setting.value)
+    };
     Ok(Some(ForwardedFor {
         authorized: authorized.value,
         hop_skips: skips.map_or(0, |skips| usize::try_from(skips).unwrap_or(usize::MAX)),
@@ -43,7 +45,7 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
         return Ok(ProxyProtocol::Off);
     };
     let with_addresses = |variant: fn(Cidrs) -> ProxyProtocol| match addresses {
-        Some(set) => Ok(variant(set.value)),
+        Some(setting) => Ok(variant(setting.value)),
         None => {
             let problem = format!("requires {PROTOCOL_ADDRESSES} to list the trusted proxies");
             Err(section.error_at(behavior.origin.clone(), BEHAVIOR, problem))
@@ -64,15 +66,15 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
 /// Parses a non-empty list of addresses and CIDR blocks, given as a list or a comma-separated
 /// string.
 fn networks(value: &Value) -> Result<Cidrs, String> {
-    let texts = match &value.kind {
+    let entries = match &value.kind {
         NodeKind::List(values, _) => values
             .iter()
             .map(|element| as_string(&element.node))
             .collect::<Result<Vec<_>, _>>()?,
         _ => vec![as_string(value)?],
     };
-    let texts = texts.iter().flat_map(|text| text.split(','));
-    let networks = Cidrs::parse(texts).map_err(|error| error.to_string())?;
+    let entries = entries.iter().flat_map(|text| text.split(','));
+    let networks = Cidrs::parse(entries).map_err(|error| error.to_string())?;
     if networks.is_empty() {
         return Err("must contain at least one address".into());
     }
@@ -90,12 +92,12 @@ mod tests {
 
     fn proxies(keys: &str) -> Result<ProxyTrust, String> {
         let document = hcl::read(keys).unwrap();
-        let mut section = Section::top(Path::new("tenure.hcl").into(), document, &LISTENER);
+        let mut section = Section::top_level(Path::new("tenure.hcl").into(), document, &LISTENER);
         read(&mut section).map_err(|error| error.to_string())
     }
 
-    fn cidrs(texts: &[&str]) -> Cidrs {
-        Cidrs::parse(texts.iter().copied()).unwrap()
+    fn cidrs(entries: &[&str]) -> Cidrs {
+        Cidrs::parse(entries.iter().copied()).unwrap()
     }
 
     #[test]
@@ -114,7 +116,7 @@ mod tests {
         assert!(strict.reject_not_present && strict.reject_not_authorized);
         let protocol = |text: &str| proxies(text).map(|proxies| proxies.protocol);
         let addresses = "proxy_protocol_authorized_addrs = \"10.0.0.1\"";
-        for (behavior, read) in [
+        for (behavior, expected_protocol) in [
             ("use_always", ProxyProtocol::UseAlways),
             (
                 "allow_authorized",
@@ -126,7 +128,7 @@ mod tests {
             ),
         ] {
             let text = format!("proxy_protocol_behavior = \"{behavior}\"\n{addresses}");
-            assert_eq!(protocol(&text).unwrap(), read);
+            assert_eq!(protocol(&text).unwrap(), expected_protocol);
         }
         for (bad, expected) in [
             (

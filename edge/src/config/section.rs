@@ -42,7 +42,7 @@ pub struct Section {
 
 impl Section {
     /// Creates the top-level section of a file, with the keys that it may contain.
-    pub fn top(file: Arc<Path>, document: Document, table: &'static KeyTable) -> Self {
+    pub fn top_level(file: Arc<Path>, document: Document, table: &'static KeyTable) -> Self {
         Self {
             file,
             at: None,
@@ -56,7 +56,7 @@ impl Section {
     }
 
     /// Sets the keys that the stanza may contain. Call it before reading any.
-    pub fn with(mut self, table: &'static KeyTable) -> Self {
+    pub fn with_table(mut self, table: &'static KeyTable) -> Self {
         self.table = table;
         self
     }
@@ -141,7 +141,7 @@ impl Section {
             Some(ValueType::Number(min, max)) => as_number(value, min, max),
             _ => Err("is not a numeric setting".to_owned()),
         };
-        Ok(self.parse(key, read)?.map(|set| set.value))
+        Ok(self.parse(key, read)?.map(|setting| setting.value))
     }
 
     /// Consumes a duration and checks it against the table's range.
@@ -163,24 +163,24 @@ impl Section {
         else {
             return self.duration(key);
         };
-        let any = |value: &Value| as_duration(value, Duration::ZERO, Duration::MAX);
-        let Some(mut set) = self.parse(key, any)? else {
+        let any_duration = |value: &Value| as_duration(value, Duration::ZERO, Duration::MAX);
+        let Some(mut setting) = self.parse(key, any_duration)? else {
             return Ok(None);
         };
-        if set.value.is_zero() {
-            self.warn(&set.origin, key, "0 selects the default");
+        if setting.value.is_zero() {
+            self.warn(&setting.origin, key, "0 selects the default");
             return Ok(None);
         }
-        if set.value < min {
-            let problem = format!("must be at least {}", keys::duration(min));
-            return Err(self.error_at(set.origin, key, problem));
+        if setting.value < min {
+            let problem = format!("must be at least {}", keys::format_duration(min));
+            return Err(self.error_at(setting.origin, key, problem));
         }
-        if set.value > max {
-            let text = format!("exceeds the maximum; using {}", keys::duration(max));
-            self.warn(&set.origin, key, &text);
-            set.value = max;
+        if setting.value > max {
+            let text = format!("exceeds the maximum; using {}", keys::format_duration(max));
+            self.warn(&setting.origin, key, &text);
+            setting.value = max;
         }
-        Ok(Some(set))
+        Ok(Some(setting))
     }
 
     /// Like [`Self::lenient_duration`], for a number. A negative value, which is unlimited in
@@ -190,22 +190,22 @@ impl Section {
         else {
             return self.number(key);
         };
-        let Some(set) = self.parse(key, as_integer)? else {
+        let Some(setting) = self.parse(key, as_integer)? else {
             return Ok(None);
         };
-        match u64::try_from(set.value) {
+        match u64::try_from(setting.value) {
             Ok(0) => {
-                self.warn(&set.origin, key, "0 selects the default");
+                self.warn(&setting.origin, key, "0 selects the default");
                 Ok(None)
             }
             Ok(number) if (min..=max).contains(&number) => Ok(Some(number)),
             Ok(number) if number < min => {
                 let problem = format!("{number} is not between {min} and {max}");
-                Err(self.error_at(set.origin, key, problem))
+                Err(self.error_at(setting.origin, key, problem))
             }
             _ => {
                 let text = format!("exceeds the maximum; using {max}");
-                self.warn(&set.origin, key, &text);
+                self.warn(&setting.origin, key, &text);
                 Ok(Some(max))
             }
         }
@@ -213,7 +213,9 @@ impl Section {
 
     /// Consumes a boolean that defaults to false.
     pub fn flag(&mut self, key: &str) -> Result<bool, ConfigError> {
-        Ok(self.parse(key, as_bool)?.is_some_and(|set| set.value))
+        Ok(self
+            .parse(key, as_bool)?
+            .is_some_and(|setting| setting.value))
     }
 
     /// Consumes a key and converts its value with `read`. As in Vault and OpenBao, the last
@@ -264,8 +266,8 @@ impl Section {
         for item in &self.items {
             let origin = self.origin_at(Some(item.key.at));
             let key = item.key.text.as_str();
-            let mut foreign = self.table.unsupported.iter();
-            let entry = foreign.find(|(name, _)| name.eq_ignore_ascii_case(key));
+            let mut unsupported = self.table.unsupported.iter();
+            let entry = unsupported.find(|(name, _)| name.eq_ignore_ascii_case(key));
             match entry.map(|(_, handling)| *handling) {
                 Some(UnsupportedKey::Ignored(reason)) => {
                     warnings.push(format!(

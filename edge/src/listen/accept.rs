@@ -106,11 +106,11 @@ where
             force_closed_count,
         });
         let connections = TaskTracker::new();
-        let watcher = shared
+        let tls_watcher = shared
             .tls
             .clone()
             .map(|tls| tokio::spawn(tls.watch(stop.clone())));
-        let mut warned: Option<Instant> = None;
+        let mut last_warning_at: Option<Instant> = None;
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -121,7 +121,7 @@ where
                 Ok(accepted) => accepted,
                 Err(error) => {
                     shared.metrics.accept_failed();
-                    accept_error(&error).await;
+                    handle_accept_error(&error).await;
                     continue;
                 }
             };
@@ -131,9 +131,9 @@ where
                 Err(full) => {
                     // Closing before the handshake is the cheapest way to reject.
                     drop(stream);
-                    shared.metrics.rejected(full);
-                    if warned.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL) {
-                        warned = Some(Instant::now());
+                    shared.metrics.record_rejected(full);
+                    if last_warning_at.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL) {
+                        last_warning_at = Some(Instant::now());
                         let max = shared.limits.connections_max;
                         let remote = remote.map(tracing::field::display);
                         tracing::warn!(
@@ -147,7 +147,9 @@ where
             };
             let shared = shared.clone();
             connections.spawn(async move {
-                shared.connection(stream, remote, activity, slot).await;
+                shared
+                    .handle_connection(stream, remote, activity, slot)
+                    .await;
             });
         }
         // Close the socket before any GOAWAY is sent. A client that reconnects is then refused,
@@ -162,8 +164,8 @@ where
             shared.force_close.cancel();
             connections.wait().await;
         }
-        if let Some(watcher) = watcher {
-            watcher.abort();
+        if let Some(tls_watcher) = tls_watcher {
+            tls_watcher.abort();
         }
         DrainOutcome {
             force_closed: shared.force_closed_count.load(Ordering::Relaxed),
@@ -173,7 +175,7 @@ where
 
 /// Handles a failed `accept`. Errors caused by the client are ignored. If the system is out of file
 /// descriptors or memory, a short pause keeps the loop from spinning.
-async fn accept_error(error: &std::io::Error) {
+async fn handle_accept_error(error: &std::io::Error) {
     use std::io::ErrorKind;
     let is_client_error = matches!(
         error.kind(),
@@ -211,14 +213,14 @@ where
             .acquire_preemptible(network, class, activity.clone())
     }
 
-    async fn connection(
+    async fn handle_connection(
         &self,
         mut stream: Stream,
         remote: Option<SocketAddr>,
         activity: Arc<Activity>,
         mut slot: Slot<ClientNetwork>,
     ) {
-        let _open = self.metrics.connection();
+        let _open = self.metrics.track_connection();
         let mut info = ConnInfo {
             remote,
             local: None,
@@ -248,7 +250,7 @@ where
                 // Charge the connection to the real client instead of the proxy.
                 match self.acquire_slot(info.remote, &activity) {
                     Ok(client_slot) => slot = client_slot,
-                    Err(full) => return self.metrics.rejected(full),
+                    Err(full) => return self.metrics.record_rejected(full),
                 }
             }
         }
@@ -293,7 +295,7 @@ where
             () = stopped => Ok(None),
             () = self.force_close.cancelled() => Ok(None),
             () = activity.preempted() => {
-                self.metrics.preempted();
+                self.metrics.record_preempted();
                 Ok(None)
             }
             done = tokio::time::timeout(self.limits.handshake_max, step) => match done {
@@ -327,8 +329,8 @@ where
                 self.force_closed_count.fetch_add(1, Ordering::Relaxed);
                 self.metrics.force_closed();
             }
-            CloseReason::NoPreface => self.metrics.silent(),
-            CloseReason::Preempted => self.metrics.preempted(),
+            CloseReason::NoPreface => self.metrics.record_silent(),
+            CloseReason::Preempted => self.metrics.record_preempted(),
         }
     }
 }

@@ -86,10 +86,10 @@ pub struct HealthWatchSlot {
 /// Tracks a connection's activity, for timeouts and preemption.
 #[derive(Debug)]
 pub(super) struct Activity {
-    since: Instant,
+    accepted_at: Instant,
     bytes_read: AtomicU64,
     /// Cancelled by the first request.
-    called: CancellationToken,
+    first_request: CancellationToken,
     open_calls: AtomicUsize,
     last_call_ended_ms: AtomicU64,
     /// Whether a request has presented a valid token.
@@ -104,7 +104,7 @@ impl Preemptible for Activity {
     fn priority(&self) -> Option<PreemptionPriority> {
         let (level, since) = match (self.is_authenticated(), self.idle_since()) {
             (false, Some(idle)) => (0, idle),
-            (false, None) => (1, self.since),
+            (false, None) => (1, self.accepted_at),
             (true, Some(idle)) => (2, idle),
             (true, None) => return None,
         };
@@ -119,9 +119,9 @@ impl Preemptible for Activity {
 impl Activity {
     pub(super) fn new(since: Instant) -> Self {
         Self {
-            since,
+            accepted_at: since,
             bytes_read: AtomicU64::new(0),
-            called: CancellationToken::new(),
+            first_request: CancellationToken::new(),
             open_calls: AtomicUsize::new(0),
             last_call_ended_ms: AtomicU64::new(0),
             authenticated: AtomicBool::new(false),
@@ -137,9 +137,9 @@ impl Activity {
 
     /// Waits briefly for the first request of a new connection. A graceful shutdown before that
     /// would drop a request that is already on its way.
-    async fn opened(&self, since: Instant) {
+    async fn wait_for_first_request(&self, since: Instant) {
         let deadline = since + Duration::from_millis(limits::OPENING_GRACE_MS);
-        let _ = tokio::time::timeout_at(deadline, self.called.cancelled()).await;
+        let _ = tokio::time::timeout_at(deadline, self.first_request.cancelled()).await;
     }
 
     fn is_authenticated(&self) -> bool {
@@ -147,8 +147,8 @@ impl Activity {
     }
 
     /// Counts a call as open until the guard is dropped.
-    pub(super) fn begin(self: &Arc<Self>) -> OpenCall {
-        self.called.cancel();
+    pub(super) fn begin_call(self: &Arc<Self>) -> OpenCall {
+        self.first_request.cancel();
         self.open_calls.fetch_add(1, Ordering::Relaxed);
         OpenCall(self.clone())
     }
@@ -156,12 +156,13 @@ impl Activity {
     /// Returns whether neither a full HTTP/2 preface nor a request has arrived. Both are checked,
     /// because an HTTP/1.1 request can be shorter than the preface.
     fn is_silent(&self) -> bool {
-        self.bytes_read.load(Ordering::Relaxed) < PREFACE_BYTES && !self.called.is_cancelled()
+        self.bytes_read.load(Ordering::Relaxed) < PREFACE_BYTES
+            && !self.first_request.is_cancelled()
     }
 
     fn idle_since(&self) -> Option<Instant> {
         let ended = Duration::from_millis(self.last_call_ended_ms.load(Ordering::Acquire));
-        (self.open_calls.load(Ordering::Acquire) == 0).then(|| self.since + ended)
+        (self.open_calls.load(Ordering::Acquire) == 0).then(|| self.accepted_at + ended)
     }
 }
 
@@ -171,7 +172,7 @@ pub(super) struct OpenCall(Arc<Activity>);
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
-        let now = self.0.since.elapsed().as_millis() as u64;
+        let now = self.0.accepted_at.elapsed().as_millis() as u64;
         self.0.last_call_ended_ms.fetch_max(now, Ordering::AcqRel);
         self.0.open_calls.fetch_sub(1, Ordering::AcqRel);
     }
@@ -240,11 +241,11 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for CountingIo<IO> {
 fn http_builder(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     let head_bytes = usize::try_from(limits.header_bytes_max).unwrap_or(usize::MAX);
-    let head_wait = Duration::from_millis(limits::HTTP1_HEAD_MS_MAX);
+    let head_timeout = Duration::from_millis(limits::HTTP1_HEAD_MS_MAX);
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(head_wait.min(limits.connection_idle_max))
+        .header_read_timeout(head_timeout.min(limits.connection_idle_max))
         // Queue response buffers instead of copying them: a copy would escape the memory budget.
         .writev(true)
         .max_headers(limits::HTTP1_HEADERS_MAX)
@@ -304,7 +305,11 @@ where
     let shedder = Arc::new(ConnectionShedder::new(shedding));
     let shed_delay = jittered(Duration::from_millis(limits::SHED_IDLE_MS), info.remote);
     let mut shed = pin!(shedder.due(shed_delay).fuse());
-    let mut stopped = pin!(stop.cancelled().then(|()| activity.opened(opened)).fuse());
+    let mut stopped = pin!(
+        stop.cancelled()
+            .then(|()| activity.wait_for_first_request(opened))
+            .fuse()
+    );
     let service = for_connection(service, info, Arc::clone(&shedder));
     let builder = http_builder(limits);
     let io = TokioIo::new(CountingIo::new(io, activity.clone()));

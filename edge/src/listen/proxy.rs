@@ -222,16 +222,16 @@ mod tests {
             parse_header(whole),
             ParsedHeader::Complete { client, length }
         );
-        for cut in 1..length {
+        for prefix_len in 1..length {
             assert_eq!(
-                parse_header(&whole[..cut]),
+                parse_header(&whole[..prefix_len]),
                 ParsedHeader::Incomplete,
-                "{cut}"
+                "{prefix_len}"
             );
         }
-        let own = parse_header(b"PROXY UNKNOWN\r\n");
+        let without_address = parse_header(b"PROXY UNKNOWN\r\n");
         assert_eq!(
-            own,
+            without_address,
             ParsedHeader::Complete {
                 client: None,
                 length: 15
@@ -262,11 +262,11 @@ mod tests {
             parse_header(&binary),
             ParsedHeader::Complete { client, length }
         );
-        for cut in 1..length {
+        for prefix_len in 1..length {
             assert_eq!(
-                parse_header(&binary[..cut]),
+                parse_header(&binary[..prefix_len]),
                 ParsedHeader::Incomplete,
-                "{cut}"
+                "{prefix_len}"
             );
         }
     }

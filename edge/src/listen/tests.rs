@@ -54,7 +54,7 @@ impl Health for TestService {
         assert!(request.extensions().get::<Deadline>().is_some());
         let now = self.running.fetch_add(1, Ordering::SeqCst) + 1;
         let running = self.running.clone();
-        let _count = Guard(running);
+        let _count = RunningGuard(running);
         self.max_running.fetch_max(now, Ordering::SeqCst);
         match request.get_ref().service.as_str() {
             "wait" => self.release.notified().await,
@@ -84,9 +84,9 @@ impl Health for TestService {
     }
 }
 
-struct Guard(Arc<AtomicUsize>);
+struct RunningGuard(Arc<AtomicUsize>);
 
-impl Drop for Guard {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
@@ -182,7 +182,7 @@ async fn serve_behind(proxies: ProxyTrust, tls: ListenerTls, limits: EdgeLimits)
     }
 }
 
-async fn plain(limits: EdgeLimits) -> Server {
+async fn serve_plaintext(limits: EdgeLimits) -> Server {
     serve(ListenerTls::Disabled, limits).await
 }
 
@@ -195,7 +195,7 @@ impl Server {
             .unwrap()
     }
 
-    fn metric(&self, line: &str) -> bool {
+    fn has_metric(&self, line: &str) -> bool {
         self.edge
             .metrics
             .encode()
@@ -266,7 +266,7 @@ async fn assert_closed(mut stream: TcpStream) {
 
 #[tokio::test]
 async fn call_gets_a_request_id_and_is_counted() {
-    let server = plain(EdgeLimits::default()).await;
+    let server = serve_plaintext(EdgeLimits::default()).await;
     let mut request = check_request("");
     for header in ["x-tenure-internal-node", "x-forwarded-for", "forwarded"] {
         request
@@ -283,7 +283,7 @@ async fn call_gets_a_request_id_and_is_counted() {
         "{seen}"
     );
     wait_until("the count", || {
-        server.metric("tenure_requests_total{method=\"/test.Play/Check\",code=\"OK\"} 1")
+        server.has_metric("tenure_requests_total{method=\"/test.Play/Check\",code=\"OK\"} 1")
     })
     .await;
     // An unknown path never becomes a metric label.
@@ -292,14 +292,14 @@ async fn call_gets_a_request_id_and_is_counted() {
         .unwrap_err();
     assert_eq!(error.code(), Code::Unimplemented);
     wait_until("the count", || {
-        server.metric("tenure_requests_total{method=\"unknown\",code=\"UNIMPLEMENTED\"} 1")
+        server.has_metric("tenure_requests_total{method=\"unknown\",code=\"UNIMPLEMENTED\"} 1")
     })
     .await;
 }
 
 #[tokio::test]
 async fn oversized_message_is_rejected_and_the_connection_survives() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         request_bytes_max: 64,
         ..EdgeLimits::default()
     })
@@ -314,7 +314,7 @@ async fn oversized_message_is_rejected_and_the_connection_survives() {
 
 #[tokio::test]
 async fn oversized_headers_are_rejected_and_the_connection_survives() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         header_bytes_max: 4 << 10,
         ..EdgeLimits::default()
     })
@@ -338,14 +338,14 @@ async fn silent_and_slow_clients_are_disconnected() {
         handshake_max: Duration::from_millis(100),
         ..EdgeLimits::default()
     };
-    let server = plain(limits.clone()).await;
+    let server = serve_plaintext(limits.clone()).await;
     let silent = TcpStream::connect(server.address).await.unwrap();
     let mut slow = TcpStream::connect(server.address).await.unwrap();
     slow.write_all(b"PRI * HTTP").await.unwrap();
     assert_closed(silent).await;
     assert_closed(slow).await;
     wait_until("both counted", || {
-        server.metric("tenure_connections_ended_total{listener=\"client\",reason=\"silent\"} 2")
+        server.has_metric("tenure_connections_ended_total{listener=\"client\",reason=\"silent\"} 2")
     })
     .await;
     let dir = tempfile::tempdir().unwrap();
@@ -353,14 +353,14 @@ async fn silent_and_slow_clients_are_disconnected() {
     let server = serve(ListenerTls::Files(files), limits).await;
     assert_closed(TcpStream::connect(server.address).await.unwrap()).await;
     wait_until("a timeout", || {
-        server.metric("tenure_tls_errors_total{listener=\"client\",reason=\"timeout\"} 1")
+        server.has_metric("tenure_tls_errors_total{listener=\"client\",reason=\"timeout\"} 1")
     })
     .await;
     let mut garbage = TcpStream::connect(server.address).await.unwrap();
     garbage.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     assert_closed(garbage).await;
     wait_until("a failure", || {
-        server.metric("tenure_tls_errors_total{listener=\"client\",reason=\"handshake\"} 1")
+        server.has_metric("tenure_tls_errors_total{listener=\"client\",reason=\"handshake\"} 1")
     })
     .await;
 }
@@ -384,12 +384,12 @@ async fn http1_clients_get_json_errors_and_are_limited() {
         header_bytes_max: 8 << 10,
         ..EdgeLimits::default()
     };
-    let server = plain(limits).await;
+    let server = serve_plaintext(limits).await;
     // A request shorter than the HTTP/2 preface does not count as silence.
     let response = http1(server.address, b"GET /a HTTP/1.1\r\n\r\n").await;
     assert!(response.starts_with("HTTP/1.1 4"), "{response}");
     let silent = "tenure_connections_ended_total{listener=\"client\",reason=\"silent\"} 1";
-    assert!(!server.metric(silent));
+    assert!(!server.has_metric(silent));
     // Two requests share one connection, which closes after the idle timeout.
     let twice = "GET /a HTTP/1.1\r\n\r\n".repeat(2);
     let response = http1(server.address, twice.as_bytes()).await;
@@ -398,8 +398,9 @@ async fn http1_clients_get_json_errors_and_are_limited() {
     // An incomplete request head does not keep the connection open.
     http1(server.address, b"GET /a HTTP/1.1\r\nhost: a\r\nx-half").await;
     // Oversized bodies are rejected from their Content-Length, with or without `Expect`.
-    let waits = "POST /a HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: 65\r\n\r\n";
-    let response = http1(server.address, waits.as_bytes()).await;
+    let expects_continue =
+        "POST /a HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: 65\r\n\r\n";
+    let response = http1(server.address, expects_continue.as_bytes()).await;
     assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
     let long = "POST /a HTTP/1.1\r\nhost: a\r\ncontent-length: 50000000\r\n\r\n";
     let response = http1(server.address, long.as_bytes()).await;
@@ -424,11 +425,11 @@ async fn idle_and_old_connections_are_closed() {
         ..EdgeLimits::default()
     };
     for limits in [idle, old] {
-        let server = plain(limits).await;
+        let server = serve_plaintext(limits).await;
         let channel = server.channel().await;
         call(channel.clone(), "").await.unwrap();
         wait_until("the connection to close", || {
-            server.metric("tenure_connections{listener=\"client\"} 0")
+            server.has_metric("tenure_connections{listener=\"client\"} 0")
         })
         .await;
         // The client reconnects transparently.
@@ -438,7 +439,7 @@ async fn idle_and_old_connections_are_closed() {
 
 #[tokio::test]
 async fn streams_above_the_limit_wait() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         concurrent_streams_max: 2,
         ..EdgeLimits::default()
     })
@@ -454,7 +455,7 @@ async fn streams_above_the_limit_wait() {
 
 #[tokio::test]
 async fn overload_sheds_requests_but_not_health_checks() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         inflight_requests_max: 1,
         ..EdgeLimits::default()
     })
@@ -474,7 +475,7 @@ async fn overload_sheds_requests_but_not_health_checks() {
     )
     .await
     .unwrap();
-    assert!(server.metric("tenure_requests_shed_total{reason=\"full\"} 1"));
+    assert!(server.has_metric("tenure_requests_shed_total{reason=\"full\"} 1"));
     server.test_service.release.notify_one();
     busy.await.unwrap().unwrap();
     call(channel, "").await.unwrap();
@@ -484,8 +485,8 @@ async fn overload_sheds_requests_but_not_health_checks() {
 fn partial_request(announced: u32, sent: usize) -> Request<Body> {
     use futures_util::StreamExt;
     let prefix = [&[0][..], &announced.to_be_bytes()].concat();
-    let pieces = std::iter::once(prefix).chain((0..sent >> 10).map(|_| vec![7; 1 << 10]));
-    let frames = pieces.map(|piece| Ok::<_, Status>(http_body::Frame::data(piece.into())));
+    let chunks = std::iter::once(prefix).chain((0..sent >> 10).map(|_| vec![7; 1 << 10]));
+    let frames = chunks.map(|chunk| Ok::<_, Status>(http_body::Frame::data(chunk.into())));
     let body = futures_util::stream::iter(frames).chain(futures_util::stream::pending());
     let body = Body::new(http_body_util::StreamBody::new(body));
     Request::post("/test.Play/Check")
@@ -498,7 +499,7 @@ fn partial_request(announced: u32, sent: usize) -> Request<Body> {
 #[tokio::test]
 async fn partial_bodies_share_a_budget_and_small_calls_succeed() {
     const SENT: usize = 512 << 10;
-    let server = plain(EdgeLimits::default()).await;
+    let server = serve_plaintext(EdgeLimits::default()).await;
     let mut stalled = tokio::task::JoinSet::new();
     let calls = 64;
     for _ in 0..calls {
@@ -522,7 +523,7 @@ async fn partial_bodies_share_a_budget_and_small_calls_succeed() {
     call(channel.clone(), "").await.unwrap();
     stalled.shutdown().await;
     wait_until("the bytes to be released", || {
-        server.metric("tenure_requests_inflight 0")
+        server.has_metric("tenure_requests_inflight 0")
     })
     .await;
     call(channel, &"x".repeat(2 << 20)).await.unwrap();
@@ -530,7 +531,7 @@ async fn partial_bodies_share_a_budget_and_small_calls_succeed() {
 
 #[tokio::test]
 async fn open_streams_are_limited_and_released() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         open_calls_max: 1,
         ..EdgeLimits::default()
     })
@@ -550,7 +551,7 @@ async fn open_streams_are_limited_and_released() {
     assert_rejected(&error, Code::ResourceExhausted, "OVERLOADED", "no");
     drop(stream);
     wait_until("the stream to close", || {
-        server.metric("tenure_requests_inflight 0")
+        server.has_metric("tenure_requests_inflight 0")
     })
     .await;
     call(channel, "").await.unwrap();
@@ -562,7 +563,7 @@ async fn deadlines_abort_calls() {
         request_duration_max: Duration::from_millis(50),
         ..EdgeLimits::default()
     };
-    let server = plain(limits.clone()).await;
+    let server = serve_plaintext(limits.clone()).await;
     let error = call(server.channel().await, "wait").await.unwrap_err();
     assert_rejected(&error, Code::DeadlineExceeded, "DEADLINE_EXCEEDED", "maybe");
     wait_until("the handler to stop", || {
@@ -601,7 +602,7 @@ async fn deadlines_abort_calls() {
 
 #[tokio::test]
 async fn panic_fails_only_its_own_call() {
-    let server = plain(EdgeLimits::default()).await;
+    let server = serve_plaintext(EdgeLimits::default()).await;
     let channel = server.channel().await;
     let error = call(channel.clone(), "panic").await.unwrap_err();
     assert_rejected(&error, Code::Internal, "INTERNAL", "maybe");
@@ -611,7 +612,7 @@ async fn panic_fails_only_its_own_call() {
 
 #[tokio::test]
 async fn shutdown_drains_in_flight_calls() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         drain_max: TIMEOUT,
         ..EdgeLimits::default()
     })
@@ -646,7 +647,7 @@ async fn shutdown_closes_calls_after_the_drain_timeout() {
         drain_max: Duration::from_millis(100),
         ..EdgeLimits::default()
     };
-    let server = plain(limits).await;
+    let server = serve_plaintext(limits).await;
     let busy = tokio::spawn(call(server.channel().await, "wait"));
     wait_until("a call", || {
         server.test_service.running.load(Ordering::SeqCst) == 1
@@ -772,13 +773,13 @@ async fn certificates_are_replaced_when_the_files_change() {
 #[tokio::test]
 async fn client_certificates_can_be_required() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut files, own) = certificate(dir.path());
+    let (mut files, server_cert) = certificate(dir.path());
     files.client_ca_file = Some(files.cert_file.clone());
     let server = serve(ListenerTls::Files(files.clone()), EdgeLimits::default()).await;
-    call_tls(server.address, &own).await.unwrap();
+    call_tls(server.address, &server_cert).await.unwrap();
     files.require_client_cert = true;
     let server = serve(ListenerTls::Files(files), EdgeLimits::default()).await;
-    assert!(call_tls(server.address, &own).await.is_err());
+    assert!(call_tls(server.address, &server_cert).await.is_err());
 }
 
 #[derive(Clone, Default)]
@@ -802,9 +803,9 @@ async fn no_metadata_value_reaches_the_log_at_trace() {
     // tests use other subscribers or none.
     const CHILD_MARKER: &str = "TENURE_TEST_ALONE";
     if std::env::var_os(CHILD_MARKER).is_none() {
-        let own = std::env::current_exe().unwrap();
+        let test_binary = std::env::current_exe().unwrap();
         let name = "listen::tests::no_metadata_value_reaches_the_log_at_trace";
-        let child = std::process::Command::new(own)
+        let child = std::process::Command::new(test_binary)
             .args(["--exact", name, "--nocapture"])
             .env(CHILD_MARKER, "1")
             .output()
@@ -828,7 +829,7 @@ async fn no_metadata_value_reaches_the_log_at_trace() {
         request_bytes_max: 64,
         ..EdgeLimits::default()
     };
-    let server = plain(limits).await;
+    let server = serve_plaintext(limits).await;
     let channel = server.channel().await;
     for behaviour in ["", "panic", &"hvs.canary".repeat(20)] {
         for path in ["/test.Play/Check", "/hvs.canary/hvs.canary"] {

@@ -65,13 +65,13 @@ pub struct CertificateValidity {
 }
 
 /// The result of loading the files.
-struct Loaded {
+struct LoadedTls {
     config: Arc<ServerConfig>,
     validity: Vec<CertificateValidity>,
 }
 
 /// The modification time, size and inode of each file, for detecting changes.
-type Stamp = Vec<Option<(SystemTime, u64, u64)>>;
+type FileStamps = Vec<Option<(SystemTime, u64, u64)>>;
 
 /// A listener's reloadable TLS configuration. Clones share it, so any clone can trigger a reload.
 #[derive(Clone)]
@@ -81,8 +81,8 @@ pub struct TlsReload {
 
 struct Inner {
     files: ArcSwap<TlsFiles>,
-    current: ArcSwap<Loaded>,
-    seen: Mutex<Stamp>,
+    current: ArcSwap<LoadedTls>,
+    last_stamps: Mutex<FileStamps>,
 }
 
 impl std::fmt::Debug for TlsReload {
@@ -96,13 +96,13 @@ impl std::fmt::Debug for TlsReload {
 impl TlsReload {
     /// Loads the files for the first time. Performs blocking I/O.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
-        let seen = stamp(&files);
+        let last_stamps = read_file_stamps(&files);
         let config = build(&files)?;
         warn_if_readable_by_all(&files.key_file);
         let inner = Inner {
             files: ArcSwap::from_pointee(files),
             current: ArcSwap::from_pointee(config),
-            seen: Mutex::new(seen),
+            last_stamps: Mutex::new(last_stamps),
         };
         Ok(Self {
             inner: Arc::new(inner),
@@ -127,7 +127,7 @@ impl TlsReload {
             let old = this.inner.files.load_full();
             let files = replacement.map_or_else(|| Arc::clone(&old), Arc::new);
             this.inner.files.store(Arc::clone(&files));
-            let reloaded = this.reload_now(stamp(&files));
+            let reloaded = this.reload_now(read_file_stamps(&files));
             if reloaded.is_err() {
                 this.inner.files.store(old);
             }
@@ -136,12 +136,12 @@ impl TlsReload {
         reloaded.await.unwrap_or(Err(TlsError::Interrupted))
     }
 
-    fn reload_now(&self, stamp: Stamp) -> Result<(), TlsError> {
+    fn reload_now(&self, stamp: FileStamps) -> Result<(), TlsError> {
         // Record the stamp even on failure, so that a bad file is reported once and not on every
         // poll.
         *self
             .inner
-            .seen
+            .last_stamps
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = stamp;
         let config = build(&self.inner.files.load())?;
@@ -150,10 +150,10 @@ impl TlsReload {
     }
 
     fn reload_if_changed(&self) -> Option<Result<(), TlsError>> {
-        let now = stamp(&self.inner.files.load());
+        let now = read_file_stamps(&self.inner.files.load());
         if *self
             .inner
-            .seen
+            .last_stamps
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             == now
@@ -183,7 +183,7 @@ impl TlsReload {
     }
 }
 
-fn stamp(files: &TlsFiles) -> Stamp {
+fn read_file_stamps(files: &TlsFiles) -> FileStamps {
     let all = [
         Some(&files.cert_file),
         Some(&files.key_file),
@@ -203,7 +203,7 @@ fn warn_if_readable_by_all(key: &Path) {
     }
 }
 
-fn build(files: &TlsFiles) -> Result<Loaded, TlsError> {
+fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
     let chain = certificates("tls_cert_file", &files.cert_file)?;
     let key_pem = read("tls_key_file", &files.key_file)?;
     let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(|_| TlsError::Content {
@@ -252,7 +252,7 @@ fn build(files: &TlsFiles) -> Result<Loaded, TlsError> {
     let validity = chain.iter().filter_map(|der| validity(der)).collect();
     let mut config = builder.with_single_cert(chain, key)?;
     config.alpn_protocols = ALPN.iter().map(|name| name.to_vec()).collect();
-    Ok(Loaded {
+    Ok(LoadedTls {
         config: Arc::new(config),
         validity,
     })
@@ -272,7 +272,7 @@ fn validity(der: &[u8]) -> Option<CertificateValidity> {
 }
 
 fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let content = |problem: String| TlsError::Content {
+    let content_error = |problem: String| TlsError::Content {
         key,
         path: path.to_owned(),
         problem,
@@ -280,9 +280,9 @@ fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'st
     let pem = read(key, path)?;
     let certificates = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|e| content(format!("invalid PEM: {e}")))?;
+        .map_err(|e| content_error(format!("invalid PEM: {e}")))?;
     if certificates.is_empty() {
-        return Err(content("the file contains no PEM certificate".into()));
+        return Err(content_error("the file contains no PEM certificate".into()));
     }
     Ok(certificates)
 }

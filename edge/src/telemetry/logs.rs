@@ -130,7 +130,7 @@ pub fn start_logs(
     let (filter, level) = reload::Layer::new(filter(config.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(false)
-        .with_writer(Lines(queue.clone()));
+        .with_writer(LineWriterFactory(queue.clone()));
     let format = format::format().with_ansi(false);
     let lines = match config.format {
         LogFormat::Json => lines
@@ -224,13 +224,13 @@ fn write_lines(
 
 /// Creates a writer for each event.
 #[derive(Clone, Debug)]
-struct Lines(Arc<Queue>);
+struct LineWriterFactory(Arc<Queue>);
 
-impl<'a> MakeWriter<'a> for Lines {
-    type Writer = Line;
+impl<'a> MakeWriter<'a> for LineWriterFactory {
+    type Writer = LineWriter;
 
-    fn make_writer(&'a self) -> Line {
-        Line {
+    fn make_writer(&'a self) -> LineWriter {
+        LineWriter {
             queue: self.0.clone(),
             bytes: Vec::new(),
         }
@@ -238,12 +238,12 @@ impl<'a> MakeWriter<'a> for Lines {
 }
 
 /// Buffers one formatted event, and queues it on drop.
-struct Line {
+struct LineWriter {
     queue: Arc<Queue>,
     bytes: Vec<u8>,
 }
 
-impl Write for Line {
+impl Write for LineWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.bytes.extend_from_slice(bytes);
         Ok(bytes.len())
@@ -254,7 +254,7 @@ impl Write for Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for LineWriter {
     fn drop(&mut self) {
         if self.bytes.is_empty() {
             return;
@@ -319,13 +319,13 @@ mod tests {
     #[test]
     fn blocked_output_drops_lines_without_blocking_callers() {
         let metrics = Metrics::new();
-        let (release, stuck) = mpsc::channel();
+        let (release, receiver) = mpsc::channel();
         let seen = Arc::new(Mutex::new(Vec::new()));
         let config = LogConfig {
             level: LogLevel::Debug,
             format: LogFormat::Json,
         };
-        let target = LogTarget::Writer(Box::new(BlockedWriter(stuck, seen.clone())));
+        let target = LogTarget::Writer(Box::new(BlockedWriter(receiver, seen.clone())));
         let (subscriber, handle) = start_logs(config, target, &metrics).unwrap();
         let extra = 100;
         tracing::subscriber::with_default(subscriber, || {
@@ -356,14 +356,14 @@ mod tests {
     #[test]
     fn level_changes_at_runtime_and_dependencies_stay_quiet() {
         let metrics = Metrics::new();
-        let (release, go) = mpsc::channel();
+        let (release, receiver) = mpsc::channel();
         drop(release);
         let seen = Arc::new(Mutex::new(Vec::new()));
         let config = LogConfig {
             level: LogLevel::Info,
             format: LogFormat::Standard,
         };
-        let target = LogTarget::Writer(Box::new(BlockedWriter(go, seen.clone())));
+        let target = LogTarget::Writer(Box::new(BlockedWriter(receiver, seen.clone())));
         let (subscriber, handle) = start_logs(config, target, &metrics).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::debug!(target: "tenure_x", "one");
@@ -384,11 +384,11 @@ mod tests {
     fn repeated_messages_are_logged_once_with_a_count() {
         for format in [LogFormat::Json, LogFormat::Standard] {
             let metrics = Metrics::new();
-            let (release, go) = mpsc::channel();
+            let (release, receiver) = mpsc::channel();
             drop(release);
             let seen = Arc::new(Mutex::new(Vec::new()));
             let level = LogLevel::Debug;
-            let target = LogTarget::Writer(Box::new(BlockedWriter(go, seen.clone())));
+            let target = LogTarget::Writer(Box::new(BlockedWriter(receiver, seen.clone())));
             let (subscriber, handle) =
                 start_logs(LogConfig { level, format }, target, &metrics).unwrap();
             tracing::subscriber::with_default(subscriber, || {

@@ -236,7 +236,7 @@ impl Metrics {
     }
 
     /// Counts a finished request.
-    pub(crate) fn request(&self, method: &MethodName, code: Code, took: Duration) {
+    pub(crate) fn record_request(&self, method: &MethodName, code: Code, duration: Duration) {
         let labels = CallLabels {
             method: method.clone(),
             code: code_name(code),
@@ -244,7 +244,7 @@ impl Metrics {
         self.requests.get_or_create(&labels).inc();
         self.latency
             .get_or_create(&labels)
-            .observe(took.as_secs_f64());
+            .observe(duration.as_secs_f64());
     }
 
     /// Counts a request that was shed.
@@ -287,7 +287,7 @@ pub struct ListenerMetrics {
 
 impl ListenerMetrics {
     /// Counts a connection as open until the guard is dropped.
-    pub(crate) fn connection(&self) -> ConnectionGuard {
+    pub(crate) fn track_connection(&self) -> ConnectionGuard {
         let labels = ListenerLabels {
             listener: self.name,
         };
@@ -306,12 +306,12 @@ impl ListenerMetrics {
     }
 
     /// Counts a connection that was rejected because the listener or the client's share was full.
-    pub(crate) fn rejected(&self, error: AdmissionError) {
+    pub(crate) fn record_rejected(&self, error: AdmissionError) {
         self.count_ended(error.as_str());
     }
 
     /// Counts a connection that was preempted.
-    pub(crate) fn preempted(&self) {
+    pub(crate) fn record_preempted(&self) {
         self.count_ended("gave_way");
     }
 
@@ -326,7 +326,7 @@ impl ListenerMetrics {
     }
 
     /// Counts a connection that sent nothing before the handshake timeout.
-    pub(crate) fn silent(&self) {
+    pub(crate) fn record_silent(&self) {
         self.count_ended("silent");
     }
 

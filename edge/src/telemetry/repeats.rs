@@ -107,7 +107,7 @@ impl Repeats {
         let Some(limit) = repeat_limit(metadata) else {
             return Some(0);
         };
-        let mut text = Text(String::new());
+        let mut text = EventText(String::new());
         event.record(&mut text);
         let callsite = metadata.callsite();
         let key = (callsite.clone(), fingerprint(&text.0));
@@ -193,9 +193,9 @@ fn fingerprint(text: &str) -> u64 {
 }
 
 /// The message and fields of an event. The text is only ever written to the log.
-struct Text(String);
+struct EventText(String);
 
-impl Text {
+impl EventText {
     fn into_prefix(mut self) -> String {
         let end = self.0.floor_char_boundary(LOG_REPEAT_TEXT_BYTES_MAX);
         self.0.truncate(end);
@@ -204,7 +204,7 @@ impl Text {
     }
 }
 
-impl Visit for Text {
+impl Visit for EventText {
     fn record_debug(&mut self, field: &tracing::field::Field, value: &dyn fmt::Debug) {
         let space = if self.0.is_empty() { "" } else { " " };
         // Writing to a `String` cannot fail.
@@ -245,7 +245,7 @@ where
             .format_event(context, Writer::new(&mut line), event)?;
         let line = line.trim_end();
         match line.strip_suffix('}').filter(|_| self.json) {
-            Some(open) => writeln!(writer, "{open},\"left_out\":{left_out}}}"),
+            Some(unclosed_json) => writeln!(writer, "{unclosed_json},\"left_out\":{left_out}}}"),
             None => writeln!(writer, "{line} left_out={left_out}"),
         }
     }

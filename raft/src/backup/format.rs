@@ -194,7 +194,7 @@ impl Decoder {
         if self.summary.is_some() && !self.buffer.is_empty() {
             return Err(FormatError::Malformed("data follows the end frame"));
         }
-        if self.cluster_version == 0 && !self.preamble()? {
+        if self.cluster_version == 0 && !self.read_preamble()? {
             return Ok(None);
         }
         let Some((head, rest)) = self.buffer.split_first_chunk::<FRAME_HEADER_BYTES>() else {
@@ -213,15 +213,15 @@ impl Decoder {
             return Err(FormatError::Checksum);
         }
         let mut frame = self.buffer.split_to(FRAME_HEADER_BYTES + size).freeze();
-        let whole = frame.clone();
+        let raw_frame = frame.clone();
         frame.advance(FRAME_HEADER_BYTES);
         let decoded = match kind {
-            KIND_HEADER => self.take_header(frame)?,
-            KIND_RECORDS => self.take_records(frame)?,
-            KIND_END => return self.take_end(frame).map(Some),
+            KIND_HEADER => self.decode_header(frame)?,
+            KIND_RECORDS => self.decode_records(frame)?,
+            KIND_END => return self.decode_end(frame).map(Some),
             _ => return Err(FormatError::Malformed("unknown frame type")),
         };
-        self.digest.update(&whole);
+        self.digest.update(&raw_frame);
         Ok(Some(decoded))
     }
 
@@ -237,7 +237,7 @@ impl Decoder {
         }
     }
 
-    fn preamble(&mut self) -> Result<bool, FormatError> {
+    fn read_preamble(&mut self) -> Result<bool, FormatError> {
         let seen = self.buffer.len().min(MAGIC.len());
         if !self.buffer.starts_with(&MAGIC[..seen]) {
             return Err(FormatError::NotASnapshot);
@@ -256,7 +256,7 @@ impl Decoder {
         Ok(true)
     }
 
-    fn take_header(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
+    fn decode_header(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         if self.header.is_some() {
             return Err(FormatError::Malformed("duplicate header"));
         }
@@ -269,7 +269,7 @@ impl Decoder {
         Ok(BackupFrame::Header(header))
     }
 
-    fn take_records(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
+    fn decode_records(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         let header = self.header.as_ref();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
         let BackupRecords { records } = decode("backup records", payload)?;
@@ -288,7 +288,7 @@ impl Decoder {
         Ok(BackupFrame::Records(records))
     }
 
-    fn take_end(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
+    fn decode_end(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         let header = self.header.clone();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
         let end: BackupEnd = decode("backup end frame", payload)?;

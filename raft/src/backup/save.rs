@@ -26,7 +26,7 @@ pub enum SaveError {
     Interrupted,
 }
 
-type Frames = mpsc::Sender<Bytes>;
+type FrameSender = mpsc::Sender<Bytes>;
 
 /// Streams a view's records as a backup file, one frame at a time. An interrupted backup is
 /// detectable because it lacks the end frame. `guard` is dropped together with the view, even if
@@ -46,7 +46,7 @@ pub fn save<T: Send + 'static>(
 
 /// Like [`save`], with a custom idle timeout for the receiver.
 pub fn save_with_idle_timeout<T: Send + 'static>(
-    idle: Duration,
+    idle_timeout: Duration,
     view: View,
     cluster_id: [u8; 16],
     guard: T,
@@ -55,28 +55,28 @@ pub fn save_with_idle_timeout<T: Send + 'static>(
     let runtime = Handle::current();
     let sending = tokio::task::spawn_blocking(move || {
         let _guard = guard;
-        send_all(&view, cluster_id, idle, &frames, &runtime)
+        send_all(&view, cluster_id, idle_timeout, &frames, &runtime)
     });
     // Append the error after the frames instead of queuing it. A full queue would drop it, and the
     // stream would appear to end normally.
     let trailing_error = async move {
         match sending.await {
             Ok(Ok(())) => None,
-            Ok(Err(Stopped::Failed(error))) => Some(Err(error)),
-            Ok(Err(Stopped::ReceiverGone)) | Err(_) => Some(Err(SaveError::Interrupted)),
+            Ok(Err(StopReason::Failed(error))) => Some(Err(error)),
+            Ok(Err(StopReason::ReceiverGone)) | Err(_) => Some(Err(SaveError::Interrupted)),
         }
     };
     let trailing_error = stream::once(Box::pin(trailing_error)).filter_map(future::ready);
     ReceiverStream::new(queue).map(Ok).chain(trailing_error)
 }
 
-enum Stopped {
+enum StopReason {
     /// The receiver was dropped or timed out.
     ReceiverGone,
     Failed(SaveError),
 }
 
-impl From<ViewError> for Stopped {
+impl From<ViewError> for StopReason {
     fn from(error: ViewError) -> Self {
         Self::Failed(error.into())
     }
@@ -85,15 +85,15 @@ impl From<ViewError> for Stopped {
 fn send_all(
     view: &View,
     cluster_id: [u8; 16],
-    idle: Duration,
-    frames: &Frames,
+    idle_timeout: Duration,
+    frames: &FrameSender,
     runtime: &Handle,
-) -> Result<(), Stopped> {
+) -> Result<(), StopReason> {
     let send = |frame: Bytes| {
-        let sent = timeout(idle, frames.send(frame));
+        let sent = timeout(idle_timeout, frames.send(frame));
         match runtime.block_on(sent) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Stopped::ReceiverGone),
+            Ok(Err(_)) | Err(_) => Err(StopReason::ReceiverGone),
         }
     };
     let header = BackupHeader {
@@ -117,7 +117,7 @@ fn send_all(
             bytes = 0;
             send(encoder.records(std::mem::take(&mut records)))?;
         }
-        Ok::<(), Stopped>(())
+        Ok::<(), StopReason>(())
     })?;
     if !records.is_empty() {
         send(encoder.records(records))?;

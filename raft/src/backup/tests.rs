@@ -34,7 +34,7 @@ fn frames(count: u64, per_frame: usize) -> Vec<Bytes> {
     frames.extend(
         records
             .chunks(per_frame)
-            .map(|some| encoder.records(some.to_vec())),
+            .map(|batch| encoder.records(batch.to_vec())),
     );
     frames.push(encoder.end());
     frames
@@ -46,8 +46,8 @@ fn read(bytes: &[u8], chunk_size: usize) -> Result<(Vec<BackupRecord>, Summary),
     for chunk in bytes.chunks(chunk_size) {
         decoder.push(chunk);
         while let Some(part) = decoder.next_frame()? {
-            if let BackupFrame::Records(some) = part {
-                records.extend(some);
+            if let BackupFrame::Records(batch) = part {
+                records.extend(batch);
             }
         }
     }
@@ -61,10 +61,10 @@ fn encoding_is_stable() {
     let records = encoder.records(vec![record(3)]);
     let file = [first, records, encoder.end()].concat();
     let hex: String = file.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, FROZEN);
+    assert_eq!(hex, RELEASED_ENCODING_HEX);
 }
 
-const FROZEN: &str = "54454e555245424b000000010100000023e4ffdf290a10070707070707070707070707070707071084071880d095ffbc312205302e312e300200000029a21892940a270a0a026b0000000000000003121503030303030303030303030303030303030303030318012003030000002434a7572708011220ae325077fcce485fe4af4c2a1dac77bb4ec90aa0edd4ee1b5a8d8dcc7eafbf1a";
+const RELEASED_ENCODING_HEX: &str = "54454e555245424b000000010100000023e4ffdf290a10070707070707070707070707070707071084071880d095ffbc312205302e312e300200000029a21892940a270a0a026b0000000000000003121503030303030303030303030303030303030303030318012003030000002434a7572708011220ae325077fcce485fe4af4c2a1dac77bb4ec90aa0edd4ee1b5a8d8dcc7eafbf1a";
 
 proptest! {
     #[test]
@@ -103,18 +103,21 @@ fn incomplete_files_are_rejected() {
     assert!(read(&[file.as_slice(), b"x"].concat(), 50).is_err());
     assert!(read(&[file.as_slice(), &file].concat(), 50).is_err());
     // Each remaining frame is valid by itself.
-    for left_out in 0..frames.len() {
-        let mut some = frames.clone();
-        some.remove(left_out);
+    for omitted in 0..frames.len() {
+        let mut altered = frames.clone();
+        altered.remove(omitted);
         assert!(
-            read(&some.concat(), 50).is_err(),
-            "without frame {left_out}"
+            read(&altered.concat(), 50).is_err(),
+            "without frame {omitted}"
         );
     }
-    for twice in 0..frames.len() {
-        let mut some = frames.clone();
-        some.insert(twice, frames[twice].clone());
-        assert!(read(&some.concat(), 50).is_err(), "frame {twice} twice");
+    for duplicated in 0..frames.len() {
+        let mut altered = frames.clone();
+        altered.insert(duplicated, frames[duplicated].clone());
+        assert!(
+            read(&altered.concat(), 50).is_err(),
+            "frame {duplicated} twice"
+        );
     }
     let mut swapped = frames.clone();
     swapped.swap(1, 2);
@@ -143,19 +146,22 @@ fn foreign_and_newer_files_get_distinct_errors() {
     let found = CLUSTER_VERSION + 1;
     newer[8..12].copy_from_slice(&found.to_be_bytes());
     assert_eq!(read(&newer, 9).unwrap_err(), FormatError::Newer { found });
-    let mut none = file;
-    none[11] = 0;
-    assert_eq!(read(&none, 9).unwrap_err(), FormatError::NotASnapshot);
+    let mut version_zero = file;
+    version_zero[11] = 0;
+    assert_eq!(
+        read(&version_zero, 9).unwrap_err(),
+        FormatError::NotASnapshot
+    );
 }
 
 /// Valid frames whose records could not come from a real state.
 #[test]
 fn invalid_records_are_rejected() {
-    let other = |key: &'static [u8]| BackupRecord {
+    let with_key = |key: &'static [u8]| BackupRecord {
         key: Bytes::from_static(key),
         ..record(5)
     };
-    let later = |modified, created| BackupRecord {
+    let with_revisions = |modified, created| BackupRecord {
         mod_revision: modified,
         create_revision: created,
         ..record(6)
@@ -163,12 +169,12 @@ fn invalid_records_are_rejected() {
     for records in [
         vec![record(2), record(1)],
         vec![record(1), record(1)],
-        vec![other(b"\x00applied")],
-        vec![other(b"\x01n")],
-        vec![other(b"\x03")],
-        vec![other(b"")],
-        vec![later(901, 1)],
-        vec![later(5, 6)],
+        vec![with_key(b"\x00applied")],
+        vec![with_key(b"\x01n")],
+        vec![with_key(b"\x03")],
+        vec![with_key(b"")],
+        vec![with_revisions(901, 1)],
+        vec![with_revisions(5, 6)],
     ] {
         let (mut encoder, first) = Encoder::begin(1, &header());
         let frame = encoder.records(records);

@@ -26,7 +26,7 @@ use crate::{
     types::{Command, LeaderId, Revision, TypeConfig},
 };
 
-pub(super) struct Task {
+pub(super) struct SequencerTask {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) leader: LeaderId,
     pub(super) clock: Arc<ClusterClock>,
@@ -37,7 +37,7 @@ pub(super) struct Task {
     pub(super) in_flight: FuturesUnordered<BoxFuture<'static, bool>>,
 }
 
-impl Task {
+impl SequencerTask {
     pub(super) async fn run(
         mut self,
         mut proposals: mpsc::Receiver<Proposal>,
@@ -55,7 +55,7 @@ impl Task {
                         stop.cancel();
                     }
                 }
-                proposal = next(&mut deferred, &mut proposals),
+                proposal = next_proposal(&mut deferred, &mut proposals),
                     if self.in_flight.len() < ENTRIES_IN_FLIGHT_MAX =>
                 {
                     let Some(proposal) = proposal else { break };
@@ -67,7 +67,7 @@ impl Task {
         }
         drop(quiesced);
         proposals.close();
-        while let Some(proposal) = next(&mut deferred, &mut proposals).await {
+        while let Some(proposal) = next_proposal(&mut deferred, &mut proposals).await {
             let _ = proposal.reply.send(Err(SubmitError::NotActive.into()));
         }
         while self.in_flight.next().await.is_some() {}
@@ -83,12 +83,12 @@ impl Task {
     ) -> bool {
         let mut batch = Batch::default();
         self.admit(first, &mut batch);
-        while batch.swap_in.is_none()
+        while batch.restore.is_none()
             && batch.transactions.len() < ENTRY_TRANSACTIONS_MAX
             && batch.bytes + TRANSACTION_BYTES_MAX <= ENTRY_BYTES_MAX
             && let Ok(next) = proposals.try_recv()
         {
-            if next.swap_in.is_some() && !batch.transactions.is_empty() {
+            if next.restore.is_some() && !batch.transactions.is_empty() {
                 *deferred = Some(next);
                 break;
             }
@@ -97,7 +97,7 @@ impl Task {
         if batch.transactions.is_empty() {
             return true;
         }
-        lock(&self.proposed).count(&batch);
+        lock(&self.proposed).add_batch(&batch);
         let command = wire::Command {
             format: batch
                 .raise_cluster_version
@@ -105,8 +105,8 @@ impl Task {
             time_ms: self.clock.now_ms(),
             first_revision: self.next_revision - batch.transactions.len() as u64,
             transactions: batch.transactions,
-            swap_in: batch.swap_in,
-            time_ahead_ms: self.clock.far_ahead_ms(),
+            swap_in: batch.restore,
+            time_ahead_ms: self.clock.recorded_offset_ms(),
         };
         let restores = command.swap_in.is_some();
         let replies = batch.replies;
@@ -139,7 +139,7 @@ impl Task {
     fn admit(&mut self, proposal: Proposal, batch: &mut Batch) {
         let Proposal {
             txn,
-            swap_in,
+            restore,
             deadline,
             reply,
         } = proposal;
@@ -150,22 +150,23 @@ impl Task {
             let _ = reply.send(Err(SubmitError::Expired.into()));
             return;
         }
-        let staged = swap_in.as_ref().map(|swap_in| &swap_in.staged);
-        let staged = staged.and_then(|(at, chunks)| self.resolver.changed(*at, chunks));
-        let read = self.resolver.changed(txn.read_revision, &txn.reads);
-        if let Some(changed) = read.max(staged) {
+        let staged = restore.as_ref().map(|restore| &restore.staged);
+        let staged = staged.and_then(|(at, chunks)| self.resolver.newest_conflict(*at, chunks));
+        let read_conflict = self.resolver.newest_conflict(txn.read_revision, &txn.reads);
+        if let Some(changed) = read_conflict.max(staged) {
             let staged = staged.is_some();
             let _ = reply.send(Err(Rejection::Conflict { changed, staged }));
             return;
         }
-        if let Some(swap_in) = swap_in {
+        if let Some(restore) = restore {
             // Revisions only grow, so continue above those of the restored records.
-            let Some(first) = after_gap(self.next_revision.max(swap_in.revision)) else {
+            let Some(first) = first_restored_revision(self.next_revision.max(restore.revision))
+            else {
                 let _ = reply.send(Err(SubmitError::NotActive.into()));
                 return;
             };
             self.next_revision = first;
-            batch.swap_in = Some(swap_in.message);
+            batch.restore = Some(restore.message);
         }
         let revision = self.next_revision;
         self.next_revision += 1;
@@ -184,11 +185,11 @@ impl Task {
 /// Returns the first revision of a restored state. It is above any revision that clients may have
 /// seen since the backup, and differs between restores of one file. Returns `None` if the random
 /// source fails.
-pub(crate) fn after_gap(revision: Revision) -> Option<Revision> {
+pub(crate) fn first_restored_revision(revision: Revision) -> Option<Revision> {
     let mut random = [0; 8];
     aws_lc_rs::rand::fill(&mut random).ok()?;
-    let beyond = u64::from_le_bytes(random) % RESTORE_REVISION_GAP;
-    Some(revision.saturating_add(RESTORE_REVISION_GAP + beyond))
+    let random_offset = u64::from_le_bytes(random) % RESTORE_REVISION_GAP;
+    Some(revision.saturating_add(RESTORE_REVISION_GAP + random_offset))
 }
 
 #[derive(Default)]
@@ -196,12 +197,12 @@ pub(super) struct Batch {
     pub(super) transactions: Vec<wire::Transaction>,
     replies: Vec<(Reply, Revision)>,
     pub(super) bytes: usize,
-    swap_in: Option<wire::SwapIn>,
+    restore: Option<wire::SwapIn>,
     raise_cluster_version: Option<u32>,
 }
 
 /// Returns the deferred proposal, or else the next queued one.
-async fn next(
+async fn next_proposal(
     deferred: &mut Option<Proposal>,
     proposals: &mut mpsc::Receiver<Proposal>,
 ) -> Option<Proposal> {
@@ -269,7 +270,7 @@ mod tests {
 
     #[test]
     fn no_two_restores_of_a_file_share_revisions() {
-        let [one, other] = [after_gap(7), after_gap(7)];
+        let [one, other] = [first_restored_revision(7), first_restored_revision(7)];
         assert_ne!(one, other);
         let gap = 7 + RESTORE_REVISION_GAP..7 + 2 * RESTORE_REVISION_GAP;
         for first in [one, other] {

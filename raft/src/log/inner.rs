@@ -16,8 +16,8 @@ pub(super) struct Inner {
     pub(super) db: DB,
     pub(super) memory: Mutex<LogCache>,
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
-    pub(super) bytes: AtomicU64,
-    pub(super) watch: SyncTimer,
+    pub(super) appended_bytes: AtomicU64,
+    pub(super) sync_timer: SyncTimer,
 }
 
 impl Inner {

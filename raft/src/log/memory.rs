@@ -32,7 +32,7 @@ pub(super) struct LogCache {
     /// Index of the first stored entry, or one past `last` if the log is empty.
     first: u64,
     /// The newest entries, contiguous up to `last`.
-    recent: VecDeque<CachedEntry>,
+    recent_entries: VecDeque<CachedEntry>,
     recent_bytes: usize,
 }
 
@@ -67,19 +67,19 @@ impl LogCache {
     }
 
     /// Returns the index of the oldest cached entry. Earlier entries are only on disk.
-    pub fn recent_from(&self) -> u64 {
-        match self.recent.front() {
+    pub fn first_cached_index(&self) -> u64 {
+        match self.recent_entries.front() {
             Some(oldest) => oldest.entry.log_id.index(),
             None => self.last.map_or(0, |last| last.index() + 1),
         }
     }
 
     /// Returns the entries of a fully cached range, up to `bytes_max` but at least one.
-    pub fn recent(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
-        let skip = range.start.saturating_sub(self.recent_from()) as usize;
+    pub fn cached_entries(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
+        let skip = range.start.saturating_sub(self.first_cached_index()) as usize;
         let count = range.end.saturating_sub(range.start) as usize;
         let mut bytes = 0;
-        self.recent
+        self.recent_entries
             .iter()
             .skip(skip)
             .take(count)
@@ -100,8 +100,8 @@ impl LogCache {
         self.last = Some(entry.log_id);
         self.sizes.add(entry.log_id.index(), bytes as u64);
         self.recent_bytes += bytes;
-        self.recent.push_back(CachedEntry { entry, bytes });
-        while self.recent_bytes > LOG_CACHE_BYTES_MAX && self.recent.len() > 1 {
+        self.recent_entries.push_back(CachedEntry { entry, bytes });
+        while self.recent_bytes > LOG_CACHE_BYTES_MAX && self.recent_entries.len() > 1 {
             self.drop_oldest();
         }
     }
@@ -109,12 +109,12 @@ impl LogCache {
     /// Removes the entries after `keep`. The caller has checked that `keep` precedes `last`.
     pub fn truncate(&mut self, keep: Option<LogId>) {
         let next = keep.map_or(0, |keep| keep.index() + 1);
-        while let Some(newest) = self.recent.back() {
+        while let Some(newest) = self.recent_entries.back() {
             if newest.entry.log_id.index() < next {
                 break;
             }
             self.recent_bytes -= newest.bytes;
-            self.recent.pop_back();
+            self.recent_entries.pop_back();
         }
         self.sizes.truncate(next);
         self.last = keep;
@@ -123,7 +123,7 @@ impl LogCache {
     /// Removes the entries up to `upto`, inclusive.
     pub fn purge(&mut self, upto: LogId) {
         while self
-            .recent
+            .recent_entries
             .front()
             .is_some_and(|oldest| oldest.entry.log_id.index() <= upto.index())
         {
@@ -138,7 +138,7 @@ impl LogCache {
     }
 
     fn drop_oldest(&mut self) {
-        if let Some(oldest) = self.recent.pop_front() {
+        if let Some(oldest) = self.recent_entries.pop_front() {
             self.recent_bytes -= oldest.bytes;
         }
     }

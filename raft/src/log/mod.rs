@@ -77,12 +77,12 @@ impl LogStore {
     /// Returns the bytes appended since the last [`Self::reset_bytes`], starting from the log's
     /// size at open. Used to trigger snapshots.
     pub fn bytes_since_purge(&self) -> u64 {
-        self.inner.bytes.load(Ordering::Relaxed)
+        self.inner.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// Resets the byte count after a snapshot has been requested.
     pub fn reset_bytes(&self) {
-        self.inner.bytes.store(0, Ordering::Relaxed);
+        self.inner.appended_bytes.store(0, Ordering::Relaxed);
     }
 
     /// Returns the index of the last entry, or 0 for an empty log.
@@ -93,7 +93,7 @@ impl LogStore {
     /// Returns how long the current fsync has been running, or zero if there is none. This is the
     /// only sign of a hung disk.
     pub fn sync_pending_for(&self) -> Duration {
-        self.inner.watch.pending_for()
+        self.inner.sync_timer.pending_for()
     }
 
     /// Repairs a log damaged by a bug in an earlier release, where a purge could also delete the
@@ -132,7 +132,7 @@ impl LogStore {
     /// Records that `acknowledged` was once durable here although the log lacks it. The log accepts
     /// no further writes and fails to open from then on.
     pub async fn mark_reverted(&self, acknowledged: LogId) -> io::Result<()> {
-        self.call(|done| Job::MarkReverted { acknowledged, done })
+        self.run_job(|done| Job::MarkReverted { acknowledged, done })
             .await
     }
 
@@ -143,15 +143,15 @@ impl LogStore {
     }
 
     /// Queues a job and waits for its result.
-    async fn call(
+    async fn run_job(
         &self,
         job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job,
     ) -> io::Result<()> {
         let (done, response) = oneshot::channel();
         if self.sync.jobs.send(job(done)).is_err() {
-            return Err(closed());
+            return Err(closed_error());
         }
-        response.await.unwrap_or_else(|_| Err(closed()))
+        response.await.unwrap_or_else(|_| Err(closed_error()))
     }
 
     /// Writes entries to RocksDB, without an fsync, and makes them readable. Returns the last log
@@ -181,7 +181,7 @@ impl LogStore {
         }
         let appended: usize = sizes.iter().sum();
         self.inner
-            .bytes
+            .appended_bytes
             .fetch_add(appended as u64, Ordering::Relaxed);
         let mut memory = self.inner.memory();
         for (entry, bytes) in entries.into_iter().zip(sizes) {
@@ -208,7 +208,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        self.call(|done| Job::Vote { vote, done }).await
+        self.run_job(|done| Job::Vote { vote, done }).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -242,13 +242,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             last,
             done: callback,
         }) {
-            job.reject(closed);
+            job.reject(closed_error);
         }
         Ok(())
     }
 
     async fn truncate_after(&mut self, keep: Option<LogId>) -> io::Result<()> {
-        self.call(|done| Job::Truncate { keep, done }).await
+        self.run_job(|done| Job::Truncate { keep, done }).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
@@ -261,15 +261,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             done,
         };
         if beyond_end {
-            return self.call(job).await;
+            return self.run_job(job).await;
         }
         // Waiting would hold up heartbeats for several fsyncs. A purge that a crash loses is done
         // again, and a failure is reported by the next append.
         let (done, _) = oneshot::channel();
-        self.sync.jobs.send(job(done)).map_err(|_| closed())
+        self.sync.jobs.send(job(done)).map_err(|_| closed_error())
     }
 }
 
-fn closed() -> io::Error {
+fn closed_error() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log is closed")
 }

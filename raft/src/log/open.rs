@@ -96,12 +96,12 @@ impl LogStore {
         let mut memory = load(&db)?;
         check_against_marker(&db, &memory, marker.mark())?;
 
-        let stored = [
+        let size_properties = [
             "rocksdb.estimate-live-data-size",
             "rocksdb.cur-size-all-mem-tables",
         ];
         let mut bytes = 0;
-        for property in stored {
+        for property in size_properties {
             bytes += db.property_int_value(property)?.unwrap_or(0);
         }
         if let Some(last) = memory.last {
@@ -111,8 +111,8 @@ impl LogStore {
         let inner = Arc::new(Inner {
             db,
             memory: Mutex::new(memory),
-            bytes: AtomicU64::new(bytes),
-            watch: SyncTimer::default(),
+            appended_bytes: AtomicU64::new(bytes),
+            sync_timer: SyncTimer::default(),
         });
         let (jobs, queue) = mpsc::channel();
         let worker = SyncThread::new(Arc::clone(&inner), marker, queue);
@@ -169,7 +169,7 @@ fn load(db: &DB) -> Result<LogCache, LogError> {
     let purged = log_id(keys::PURGED)?;
     let mut entries = db.raw_iterator();
     entries.seek_for_prev(keys::ENTRIES_END);
-    let newest = entry_at(&entries)?.map(|entry| entry.log_id);
+    let newest = current_entry(&entries)?.map(|entry| entry.log_id);
     entries.seek(keys::entry(purged.map_or(0, |purged| purged.index() + 1)));
     let first = entries.key().and_then(keys::parse_index);
     entries.status()?;
@@ -183,7 +183,7 @@ fn load(db: &DB) -> Result<LogCache, LogError> {
     ))
 }
 
-fn entry_at(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, LogError> {
+fn current_entry(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, LogError> {
     entries.status()?;
     match entries.item() {
         Some((key, value)) if keys::parse_index(key).is_some() => Ok(Some(codec::decode_entry(
@@ -195,27 +195,27 @@ fn entry_at(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, LogEr
 
 /// Rejects a log that is behind its marker.
 fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), LogError> {
-    if let Some(marked) = mark.last {
+    if let Some(marker_value) = mark.last {
         let found = memory.last.map(|last| last.index());
-        if found.is_none_or(|found| found < marked.index()) {
+        if found.is_none_or(|found| found < marker_value.index()) {
             return Err(LogError::Shorter {
-                marker: marked.index(),
+                marker: marker_value.index(),
                 found,
             });
         }
         let purged = memory.purged.map(|purged| purged.index());
-        if purged.is_none_or(|purged| purged < marked.index()) {
+        if purged.is_none_or(|purged| purged < marker_value.index()) {
             let bytes = db
-                .get(keys::entry(marked.index()))?
+                .get(keys::entry(marker_value.index()))?
                 .ok_or(LogError::Shorter {
-                    marker: marked.index(),
+                    marker: marker_value.index(),
                     found: purged,
                 })?;
             let entry = codec::decode_entry(bytes.into())?;
-            if entry.log_id != marked {
+            if entry.log_id != marker_value {
                 return Err(LogError::Mismatch {
-                    index: marked.index(),
-                    marker: marked.committed_leader_id().term,
+                    index: marker_value.index(),
+                    marker: marker_value.committed_leader_id().term,
                     found: entry.log_id.committed_leader_id().term,
                 });
             }
@@ -223,7 +223,7 @@ fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), Lo
     }
     match (mark.vote, memory.vote) {
         (None, _) => Ok(()),
-        (Some(marked), Some(found)) if found >= marked => Ok(()),
+        (Some(marker_value), Some(found)) if found >= marker_value => Ok(()),
         (Some(_), _) => Err(LogError::VoteLost),
     }
 }

@@ -43,8 +43,8 @@ impl LogReader {
             if range.is_empty() {
                 return Ok(Vec::new());
             }
-            if range.start >= memory.recent_from() {
-                return Ok(memory.recent(range, bytes_max));
+            if range.start >= memory.first_cached_index() {
+                return Ok(memory.cached_entries(range, bytes_max));
             }
         }
         let inner = Arc::clone(&self.inner);
@@ -67,8 +67,8 @@ impl LogReader {
             let chunk = reader.read(range.clone(), APPEND_BYTES_MAX).await?;
             match chunk.last() {
                 Some(last) => {
-                    let rest = last.log_id.index() + 1..range.end;
-                    Ok(Some((chunk, (reader, rest))))
+                    let remaining = last.log_id.index() + 1..range.end;
+                    Ok(Some((chunk, (reader, remaining))))
                 }
                 // The range was purged or truncated while streaming.
                 None => Ok(None),
@@ -115,19 +115,19 @@ impl RaftLogReader<TypeConfig> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let reader = self.clone();
-        let check = move || match reader.vote() {
+        let check_leader = move || match reader.vote() {
             Some(vote) if vote.committed && vote.leader_id == leader => Ok(()),
             vote => Err(LeaderBoundedStreamError::from(LeaderChanged::new(
                 leader, vote,
             ))),
         };
-        let first = stream::iter(check().err().map(Err));
+        let first = stream::iter(check_leader().err().map(Err));
         // Nothing is truncated under one leader, so a chunk is valid if the leader is unchanged
         // after reading it.
         let chunks = self
             .chunks(to_range(&range))
             .map_err(LeaderBoundedStreamError::from)
-            .map(move |chunk| check().and(chunk))
+            .map(move |chunk| check_leader().and(chunk))
             .map_ok(|chunk| stream::iter(chunk.into_iter().map(Ok)))
             .try_flatten();
         let mut ended = false;
@@ -165,19 +165,19 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let from = memory.recent_from();
-        if range.start >= from {
-            return Ok(memory.recent(range, bytes_max));
+        let first_cached = memory.first_cached_index();
+        if range.start >= first_cached {
+            return Ok(memory.cached_entries(range, bytes_max));
         }
-        let in_memory = if bytes_max == usize::MAX && range.end > from {
-            memory.recent(from..range.end, usize::MAX)
+        let in_memory = if bytes_max == usize::MAX && range.end > first_cached {
+            memory.cached_entries(first_cached..range.end, usize::MAX)
         } else {
             Vec::new()
         };
         // Create the iterator under the lock, so that it is consistent with the cache.
         (
             inner.db.raw_iterator(),
-            range.start..range.end.min(from),
+            range.start..range.end.min(first_cached),
             in_memory,
         )
     };
@@ -187,10 +187,10 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
     for expected in range {
         let Some((key, value)) = on_disk.item() else {
             on_disk.status().map_err(io::Error::other)?;
-            return Err(hole(expected));
+            return Err(missing_entry_error(expected));
         };
         if keys::parse_index(key) != Some(expected) {
-            return Err(hole(expected));
+            return Err(missing_entry_error(expected));
         }
         bytes += value.len();
         if !entries.is_empty() && bytes > bytes_max {
@@ -203,7 +203,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
     Ok(entries)
 }
 
-fn hole(index: u64) -> io::Error {
+fn missing_entry_error(index: u64) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("entry {index} is missing from the log"),

@@ -77,7 +77,7 @@ pub(super) struct SyncThread {
 
 /// The appends and votes that share one fsync.
 #[derive(Default)]
-struct Round {
+struct SyncBatch {
     appends: Vec<IOFlushed<TypeConfig>>,
     last: Option<LogId>,
     votes: Vec<Done>,
@@ -96,9 +96,9 @@ impl SyncThread {
 
     pub fn run(mut self) {
         while let Ok(first) = self.queue.recv() {
-            let (round, other) = self.gather(first);
-            self.finish(round);
-            match other {
+            let (batch, exclusive_job) = self.collect_batch(first);
+            self.sync_batch(batch);
+            match exclusive_job {
                 None => {}
                 Some(Job::Stop) => return,
                 Some(job) => self.run_exclusive(job),
@@ -107,44 +107,44 @@ impl SyncThread {
     }
 
     /// Drains the queue up to the first job that cannot share an fsync.
-    fn gather(&self, first: Job) -> (Round, Option<Job>) {
-        let mut round = Round::default();
+    fn collect_batch(&self, first: Job) -> (SyncBatch, Option<Job>) {
+        let mut batch = SyncBatch::default();
         let mut next = Some(first);
         while let Some(job) = next.take() {
             match job {
                 Job::Append { last, done } => {
-                    round.last = last;
-                    round.appends.push(done);
+                    batch.last = last;
+                    batch.appends.push(done);
                 }
                 Job::Vote { vote, done } => {
-                    round.vote = Some(vote);
-                    round.votes.push(done);
+                    batch.vote = Some(vote);
+                    batch.votes.push(done);
                 }
-                other => return (round, Some(other)),
+                other => return (batch, Some(other)),
             }
-            if round.appends.len() + round.votes.len() < LOG_SYNC_JOBS_MAX {
+            if batch.appends.len() + batch.votes.len() < LOG_SYNC_JOBS_MAX {
                 next = self.queue.try_recv().ok();
             }
         }
-        (round, None)
+        (batch, None)
     }
 
     /// Fsyncs once, updates the marker, and then replies.
-    fn finish(&mut self, round: Round) {
-        if round.appends.is_empty() && round.votes.is_empty() {
+    fn sync_batch(&mut self, batch: SyncBatch) {
+        if batch.appends.is_empty() && batch.votes.is_empty() {
             return;
         }
-        let result = self.guarded(|thread| thread.make_durable(&round));
-        for done in round.appends {
+        let result = self.run_unless_failed(|thread| thread.make_durable(&batch));
+        for done in batch.appends {
             done.io_completed(clone_result(&result));
         }
-        for done in round.votes {
+        for done in batch.votes {
             reply(done, clone_result(&result));
         }
     }
 
-    fn make_durable(&mut self, round: &Round) -> io::Result<()> {
-        if let Some(vote) = &round.vote {
+    fn make_durable(&mut self, batch: &SyncBatch) -> io::Result<()> {
+        if let Some(vote) = &batch.vote {
             let bytes = codec::vote_to_proto(vote).encode_to_vec();
             self.inner
                 .db
@@ -152,18 +152,18 @@ impl SyncThread {
                 .map_err(io::Error::other)?;
             fail::fail_point!("vote::before_sync");
         }
-        if !round.appends.is_empty() {
+        if !batch.appends.is_empty() {
             fail::fail_point!("append::before_sync");
         }
         let (mark, began) = (self.marker.mark(), Instant::now());
         self.sync(Mark {
-            last: round.last.or(mark.last),
-            vote: round.vote.or(mark.vote),
+            last: batch.last.or(mark.last),
+            vote: batch.vote.or(mark.vote),
         })?;
-        if !round.appends.is_empty() {
+        if !batch.appends.is_empty() {
             fail::fail_point!("append::after_sync");
         }
-        if let Some(vote) = round.vote {
+        if let Some(vote) = batch.vote {
             // A node's vote in a term must never change. Crash tests check this using this log
             // line.
             tracing::info!(
@@ -182,21 +182,21 @@ impl SyncThread {
 
     /// Fsyncs the log before the marker, so that the marker is never ahead.
     fn sync(&mut self, mark: Mark) -> io::Result<()> {
-        self.inner.watch.set(Some(Instant::now()));
+        self.inner.sync_timer.set(Some(Instant::now()));
         let result = self
             .inner
             .db
             .flush_wal(true)
             .map_err(io::Error::other)
             .and_then(|()| self.marker.set(mark));
-        self.inner.watch.set(None);
+        self.inner.sync_timer.set(None);
         result
     }
 
     fn run_exclusive(&mut self, job: Job) {
         match job {
             Job::Truncate { keep, done } => {
-                let result = self.guarded(|thread| thread.truncate(keep));
+                let result = self.run_unless_failed(|thread| thread.truncate(keep));
                 reply(done, result);
             }
             Job::Purge {
@@ -204,7 +204,7 @@ impl SyncThread {
                 beyond_end,
                 done,
             } => {
-                let result = self.guarded(|thread| thread.purge(upto, beyond_end));
+                let result = self.run_unless_failed(|thread| thread.purge(upto, beyond_end));
                 reply(done, result);
             }
             Job::MarkReverted { acknowledged, done } => {
@@ -212,11 +212,11 @@ impl SyncThread {
                     last: Some(acknowledged),
                     ..self.marker.mark()
                 };
-                let result = self.guarded(|thread| thread.sync(mark));
+                let result = self.run_unless_failed(|thread| thread.sync(mark));
                 self.failed = Some("the log has lost acknowledged entries".to_owned());
                 reply(done, result);
             }
-            other => other.reject(super::closed),
+            other => other.reject(super::closed_error),
         }
     }
 
@@ -271,11 +271,14 @@ impl SyncThread {
     }
 
     /// Runs `operation` unless an earlier job failed. Any failure is permanent.
-    fn guarded(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
+    fn run_unless_failed(
+        &mut self,
+        operation: impl FnOnce(&mut Self) -> io::Result<()>,
+    ) -> io::Result<()> {
         if let Some(failure) = &self.failed {
             return Err(io::Error::other(failure.clone()));
         }
-        let result = work(self);
+        let result = operation(self);
         if let Err(error) = &result {
             tracing::error!(%error, "failed to write the Raft log; this node must be restarted");
             self.failed = Some(format!("an earlier log write failed: {error}"));

@@ -47,7 +47,7 @@ async fn append(log: &mut LogStore, term: u64, indexes: std::ops::Range<u64>) {
     log.blocking_append(entries).await.unwrap();
 }
 
-async fn all(log: &mut LogStore) -> Vec<(u64, u64)> {
+async fn terms_and_indexes(log: &mut LogStore) -> Vec<(u64, u64)> {
     let entries = log
         .get_log_reader()
         .await
@@ -96,11 +96,11 @@ async fn everything_survives_a_reopen() {
         .map(|index| (1, index))
         .chain((15..18).map(|index| (3, index)))
         .collect();
-    assert_eq!(all(&mut log).await, expected);
+    assert_eq!(terms_and_indexes(&mut log).await, expected);
     log.close();
 
     let mut log = open(dir.path());
-    assert_eq!(all(&mut log).await, expected);
+    assert_eq!(terms_and_indexes(&mut log).await, expected);
     assert_eq!(log.last_index(), 17);
     assert!(log.bytes_since_purge() > 0);
     let state = log.get_log_state().await.unwrap();
@@ -131,7 +131,7 @@ async fn marker_tracks_durable_state() {
     append(&mut log, 2, 51..53).await;
     log.close();
     let mut log = open(dir.path());
-    assert_eq!(all(&mut log).await, [(2, 51), (2, 52)]);
+    assert_eq!(terms_and_indexes(&mut log).await, [(2, 51), (2, 52)]);
     log.truncate_after(Some(log_id(2, 50))).await.unwrap();
     log.close();
     assert_eq!(open(dir.path()).last_index(), 50);
@@ -204,7 +204,7 @@ async fn torn_tail_is_truncated_and_synced_damage_is_rejected() {
         file.write_all(&tail).unwrap();
         drop(file);
         let mut log = open(dir.path());
-        assert_eq!(all(&mut log).await.len(), 10);
+        assert_eq!(terms_and_indexes(&mut log).await.len(), 10);
         log.close();
     }
     // A flipped bit in synced data: RocksDB silently truncates there.
@@ -251,13 +251,13 @@ async fn uncached_entries_are_read_in_bounded_chunks() {
         log.blocking_append(entries).await.unwrap();
     }
     let mut reader = log.get_log_reader().await;
-    let from = log.inner.memory().recent_from();
-    assert!(from > 0 && from < count);
+    let first_cached = log.inner.memory().first_cached_index();
+    assert!(first_cached > 0 && first_cached < count);
     assert_eq!(
         reader.try_get_log_entries(0..count).await.unwrap().len(),
         count as usize
     );
-    for start in [0, from - 1, from, count - 1] {
+    for start in [0, first_cached - 1, first_cached, count - 1] {
         let some = reader.limited_get_log_entries(start, count).await.unwrap();
         assert_eq!(some[0], entry(1, start, ENTRY_BYTES));
         assert!(some.len() * ENTRY_BYTES <= APPEND_BYTES_MAX);
@@ -317,7 +317,7 @@ async fn purge_keeps_a_live_entry_at_the_end_of_a_table_file() {
     log.purge(log_id(1, 18)).await.unwrap();
     log.close();
     let expected: Vec<_> = (19..30).map(|index| (1, index)).collect();
-    assert_eq!(all(&mut open(dir.path())).await, expected);
+    assert_eq!(terms_and_indexes(&mut open(dir.path())).await, expected);
 }
 
 /// Earlier releases could delete the entry after the purge point.
@@ -335,8 +335,8 @@ async fn an_entry_lost_by_a_purge_is_skipped_only_if_a_snapshot_covers_it() {
     assert!(reader.try_get_log_entries(..).await.is_err());
     log.repair_purge(Some(log_id(1, 25))).await.unwrap();
     let expected: Vec<_> = (26..30).map(|index| (1, index)).collect();
-    assert_eq!(all(&mut log).await, expected);
+    assert_eq!(terms_and_indexes(&mut log).await, expected);
     // An intact log is left alone.
     log.repair_purge(Some(log_id(1, 28))).await.unwrap();
-    assert_eq!(all(&mut log).await, expected);
+    assert_eq!(terms_and_indexes(&mut log).await, expected);
 }

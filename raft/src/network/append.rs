@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
-    client::{Network, malformed},
+    client::{Network, malformed_response},
     wire,
 };
 use crate::{
@@ -59,7 +59,7 @@ where
         progress.acknowledge(network.target, vote, first.prev_log_id);
     }
     let input = stream::iter([first]).chain(input);
-    let stall = match is_heartbeat {
+    let stall_timeout = match is_heartbeat {
         true => option.hard_ttl(),
         false => (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS)),
     };
@@ -68,16 +68,22 @@ where
     let source = Arc::new(Mutex::new(Some(Source { input, sent })));
     // From here on, the input is dropped with the response stream or when this call fails.
     let guard = SourceGuard(source.clone());
-    let mut request = Request::new(Feed(source));
+    let mut request = Request::new(RequestStream(source));
     if is_heartbeat {
         let yes = MetadataValue::from_static("yes");
         request.metadata_mut().insert(HEARTBEAT_HEADER, yes);
     }
     let opening = client.append(request);
-    let responses = match tokio::time::timeout(stall, opening).await {
+    let responses = match tokio::time::timeout(stall_timeout, opening).await {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Err(network.rpc_error(RPCTypes::AppendEntries, stall, &status)),
-        Err(_) => return Err(network.timed_out(RPCTypes::AppendEntries, stall).into()),
+        Ok(Err(status)) => {
+            return Err(network.rpc_error(RPCTypes::AppendEntries, stall_timeout, &status));
+        }
+        Err(_) => {
+            return Err(network
+                .timed_out(RPCTypes::AppendEntries, stall_timeout)
+                .into());
+        }
     };
     let session = Session {
         network,
@@ -85,7 +91,7 @@ where
         responses,
         sent: watch_sent,
         received: 0,
-        stall,
+        stall_timeout,
         _guard: guard,
     };
     let responses = stream::unfold(Some(session), |session| async {
@@ -113,9 +119,9 @@ fn lock<S>(source: &Shared<S>) -> MutexGuard<'_, Option<Source<S>>> {
 }
 
 /// The transport's end of the shared request stream.
-struct Feed<S>(Shared<S>);
+struct RequestStream<S>(Shared<S>);
 
-impl<S> Stream for Feed<S>
+impl<S> Stream for RequestStream<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
@@ -157,7 +163,7 @@ struct Session<'s, S> {
     responses: Streaming<internal::AppendResponse>,
     sent: watch::Receiver<u64>,
     received: u64,
-    stall: Duration,
+    stall_timeout: Duration,
     _guard: SourceGuard<S>,
 }
 
@@ -168,12 +174,15 @@ impl<S> Session<'_, S> {
     async fn next(&mut self) -> Option<AppendResult> {
         loop {
             if *self.sent.borrow_and_update() > self.received {
-                let message = tokio::time::timeout(self.stall, self.responses.message()).await;
+                let message =
+                    tokio::time::timeout(self.stall_timeout, self.responses.message()).await;
                 return match message {
                     Ok(message) => self.receive(message),
                     Err(_) if self.is_transferring() => continue,
                     Err(_) => {
-                        let error = self.network.timed_out(RPCTypes::AppendEntries, self.stall);
+                        let error = self
+                            .network
+                            .timed_out(RPCTypes::AppendEntries, self.stall_timeout);
                         Some(Err(error.into()))
                     }
                 };
@@ -185,7 +194,7 @@ impl<S> Session<'_, S> {
                 changed = self.sent.changed() => {
                     if changed.is_err() {
                         // Every request has its response, so the peer now closes the stream.
-                        let message = tokio::time::timeout(self.stall, self.responses.message());
+                        let message = tokio::time::timeout(self.stall_timeout, self.responses.message());
                         return match message.await {
                             Ok(message) => self.receive(message),
                             Err(_) => None,
@@ -199,23 +208,24 @@ impl<S> Session<'_, S> {
     fn is_transferring(&self) -> bool {
         let progress = self.network.peers.progress();
         self.network.append_class == TrafficClass::Log
-            && progress.received_within(self.network.target, self.stall)
+            && progress.received_within(self.network.target, self.stall_timeout)
     }
 
     /// Records a response before openraft sees it, and turns it into an error if the follower has
     /// lost entries or holds back a purge for too long.
-    fn check(&self, response: &internal::AppendResponse) -> AppendResult {
+    fn process_response(&self, response: &internal::AppendResponse) -> AppendResult {
         let (progress, target) = (self.network.peers.progress(), self.network.target);
-        let result = wire::append_response_from_proto(response).map_err(|e| malformed(&e))?;
-        progress.report(target, response.follower);
+        let result =
+            wire::append_response_from_proto(response).map_err(|e| malformed_response(&e))?;
+        progress.record_state(target, response.follower);
         let problem = match &result {
             Ok(matched) if self.network.append_class == TrafficClass::Log => {
                 progress.acknowledge(target, self.vote, *matched);
                 let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
                 too_slow.then_some("the follower is too far behind and needs a snapshot")
             }
-            Err(StreamAppendError::Conflict(at)) => progress
-                .detect_reversion(target, self.vote, at.index())
+            Err(StreamAppendError::Conflict(conflict)) => progress
+                .detect_reversion(target, self.vote, conflict.index())
                 .then_some("the follower has lost entries that it acknowledged"),
             _ => None,
         };
@@ -235,20 +245,20 @@ impl<S> Session<'_, S> {
         match message {
             Ok(Some(response)) => {
                 self.received += 1;
-                Some(self.check(&response))
+                Some(self.process_response(&response))
             }
             Ok(None) if *self.sent.borrow() > self.received => {
                 let status = Status::unavailable("the peer closed the stream before responding");
                 Some(Err(self.network.rpc_error(
                     RPCTypes::AppendEntries,
-                    self.stall,
+                    self.stall_timeout,
                     &status,
                 )))
             }
             Ok(None) => None,
             Err(status) => Some(Err(self.network.rpc_error(
                 RPCTypes::AppendEntries,
-                self.stall,
+                self.stall_timeout,
                 &status,
             ))),
         }

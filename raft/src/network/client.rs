@@ -26,10 +26,10 @@ pub struct Network {
 impl Network {
     pub(super) fn client(
         &self,
-        lane: TrafficClass,
+        traffic_class: TrafficClass,
     ) -> Result<RaftServiceClient<PeerChannel>, Unreachable<TypeConfig>> {
         self.peers
-            .raft_client_on(self.target, Some(&self.node), lane)
+            .raft_client_on(self.target, Some(&self.node), traffic_class)
             .map_err(|error| {
                 self.log_failure(&error.to_string());
                 Unreachable::new(&error)
@@ -103,7 +103,9 @@ impl Network {
 }
 
 /// Returns the error for an undecodable response.
-pub(super) fn malformed(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
+pub(super) fn malformed_response(
+    error: &(impl std::error::Error + 'static),
+) -> RPCError<TypeConfig> {
     tracing::warn!(%error, "failed to decode a Raft peer's response");
     Unreachable::new(error).into()
 }

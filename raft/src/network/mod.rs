@@ -22,7 +22,7 @@ use openraft::{
 };
 
 pub use self::client::Network;
-use self::client::malformed;
+use self::client::malformed_response;
 use crate::{
     peers::{Peers, TrafficClass},
     snapshot::SnapshotDir,
@@ -91,7 +91,7 @@ impl NetVote<TypeConfig> for Network {
                 |mut client, request| async move { client.vote(request).await },
             )
             .await?;
-        wire::vote_response_from_proto(&response).map_err(|e| malformed(&e))
+        wire::vote_response_from_proto(&response).map_err(|e| malformed_response(&e))
     }
 
     async fn pre_vote(
@@ -108,7 +108,7 @@ impl NetVote<TypeConfig> for Network {
                 |mut client, request| async move { client.pre_vote(request).await },
             )
             .await?;
-        wire::vote_response_from_proto(&response).map_err(|e| malformed(&e))
+        wire::vote_response_from_proto(&response).map_err(|e| malformed_response(&e))
     }
 }
 

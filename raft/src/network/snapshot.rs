@@ -25,7 +25,7 @@ use tokio::{
 use tonic::{Response, Status};
 
 use super::{
-    client::{Network, malformed},
+    client::{Network, malformed_response},
     wire,
 };
 use crate::{
@@ -92,7 +92,7 @@ fn to_raft_result(
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     match outcome {
         Ok(response) => wire::snapshot_response_from_proto(&response.into_inner())
-            .map_err(|e| malformed(&e).into()),
+            .map_err(|e| malformed_response(&e).into()),
         Err(SendFailure::Closed(closed)) => Err(closed.into()),
         Err(SendFailure::Failed(status)) => {
             let limit = Duration::from_millis(SNAPSHOT_IDLE_MS);

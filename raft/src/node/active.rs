@@ -23,9 +23,9 @@ use crate::{
 };
 
 /// Timeout for committing the opening entry.
-const OPENING_WAIT: Duration = Duration::from_secs(5);
+const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before a rejected opening entry is proposed again.
-const OPENING_RETRY: Duration = Duration::from_millis(2);
+const OPENING_RETRY_DELAY: Duration = Duration::from_millis(2);
 
 /// An error from activating a leader.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,7 @@ impl Node {
             // Once the old sequencer has quiesced, all its entries precede the opening entry.
             // Waiting for the opening entry then covers them too.
             last.abandon();
-            tokio::time::timeout(OPENING_WAIT, last.quiesced())
+            tokio::time::timeout(OPENING_TIMEOUT, last.quiesced())
                 .await
                 .map_err(|_| ActivateError::NotCommitted)?;
         }
@@ -72,15 +72,15 @@ impl Node {
             // The newest entry records cluster time's offset from the wall clocks.
             let last = core.log.last_index();
             let mut applied = core.state.watch_applied();
-            let reached = applied.wait_for(|now| now.index >= last);
-            tokio::time::timeout(OPENING_WAIT, reached)
+            let reached = applied.wait_for(|position| position.index >= last);
+            tokio::time::timeout(OPENING_TIMEOUT, reached)
                 .await
                 .map_err(|_| ActivateError::NotCommitted)?
                 .map_err(|_| ActivateError::NotLeader)?;
         }
         let applied = core.state.applied();
-        core.clock.anchor(applied.time_ms);
-        core.clock.lead(applied.time_ahead_ms);
+        core.clock.advance_to(applied.time_ms);
+        core.clock.on_become_leader(applied.time_ahead_ms);
         self.correct_clock(core);
         let opening = wire::Command {
             format: FORMAT,
@@ -88,9 +88,9 @@ impl Node {
             first_revision: 0,
             transactions: Vec::new(),
             swap_in: None,
-            time_ahead_ms: core.clock.far_ahead_ms(),
+            time_ahead_ms: core.clock.recorded_offset_ms(),
         };
-        let deadline = Instant::now() + OPENING_WAIT;
+        let deadline = Instant::now() + OPENING_TIMEOUT;
         loop {
             let outcome = propose(&core.raft, &leader, &opening)
                 .await
@@ -100,7 +100,7 @@ impl Node {
                 // Raft may briefly reject proposals just after an election. The entry has no
                 // effect, so a duplicate is harmless.
                 Ok(false) if core.leadership() == Some(leader) && Instant::now() < deadline => {
-                    tokio::time::sleep(OPENING_RETRY).await;
+                    tokio::time::sleep(OPENING_RETRY_DELAY).await;
                 }
                 Ok(false) | Err(_) => return Err(ActivateError::NotCommitted),
             }
@@ -180,8 +180,11 @@ impl Node {
         match outcome {
             Ok(revision) => Ok(revision),
             Err(Rejection::Other(error)) => Err(error),
-            Err(Rejection::Conflict { changed, .. }) => Err(self
-                .wait_for_conflicting_write(core, &active, changed, deadline)
+            Err(Rejection::Conflict {
+                changed: conflict_revision,
+                ..
+            }) => Err(self
+                .wait_for_conflicting_write(core, &active, conflict_revision, deadline)
                 .await),
         }
     }
@@ -202,13 +205,13 @@ impl Node {
         &self,
         core: &Core,
         active: &Active,
-        changed: Revision,
+        conflict_revision: Revision,
         deadline: Instant,
     ) -> SubmitError {
         let mut applied = core.state.watch_applied();
         tokio::select! {
             biased;
-            _ = applied.wait_for(|now| now.revision >= changed) => SubmitError::Conflict,
+            _ = applied.wait_for(|position| position.revision >= conflict_revision) => SubmitError::Conflict,
             () = active.sequencer.stopping() => SubmitError::NotActive,
             () = tokio::time::sleep_until(deadline) => SubmitError::Expired,
             () = self.unable_to_commit() => SubmitError::NotActive,

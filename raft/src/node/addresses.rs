@@ -36,8 +36,9 @@ impl Node {
     /// then announced instead.
     pub(super) fn address_to_announce(&self, core: &Core, peer: NodeId) -> String {
         let (config, peers) = (&self.shared.config, &self.shared.peers);
-        let is_name = config.peer_address.parse::<SocketAddr>().is_err();
-        if is_name && self.recent_sample(core, peer).is_some() && !peers.is_connected_from(peer) {
+        let is_dns_name = config.peer_address.parse::<SocketAddr>().is_err();
+        if is_dns_name && self.recent_sample(core, peer).is_some() && !peers.is_connected_from(peer)
+        {
             let bound = Some(config.peer_listen.ip()).filter(|ip| !ip.is_unspecified());
             if let Some(ip) = bound.or_else(|| peers.source_ip_towards(peer)) {
                 return SocketAddr::new(ip, config.peer_listen.port()).to_string();
@@ -85,8 +86,8 @@ impl Node {
         let moved: BTreeMap<NodeId, Member> = membership
             .nodes()
             .map(|(id, listed)| (*id, listed, self.with_current_addresses(core, *id, listed)))
-            .filter(|(_, listed, now)| *listed != now)
-            .map(|(id, _, now)| (id, now))
+            .filter(|(_, listed, current)| *listed != current)
+            .map(|(id, _, current)| (id, current))
             .collect();
         if moved.is_empty() {
             return false;

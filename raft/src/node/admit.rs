@@ -14,7 +14,7 @@ use wire::{join_request::Proof, join_service_client::JoinServiceClient};
 use super::{
     Core, Node,
     cluster_version::check_joining_node,
-    join::{EXCHANGE_WAIT, membership_bytes, with_join_timeout},
+    join::{JOIN_CALL_TIMEOUT, membership_bytes, with_join_timeout},
     join_token::token_key,
 };
 use crate::{
@@ -76,7 +76,7 @@ impl Node {
             }
             Some(Proof::Challenge(proof)) => {
                 let now_ms = core.clock.now_ms();
-                let gate = &self.shared.gate;
+                let gate = &self.shared.join_gate;
                 gate.verify(&member.public_key, proof, now_ms)?;
                 None
             }
@@ -89,7 +89,7 @@ impl Node {
         check_joining_node(core, &request)?;
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
-        let _guard = self.shared.membership.lock().await;
+        let _guard = self.shared.membership_lock.lock().await;
         // The version may have been raised while this call waited for the lock.
         check_joining_node(core, &request)?;
         // Store the current addresses: the node may have joined earlier from another address.
@@ -99,7 +99,7 @@ impl Node {
             .await
             .map_err(|error| Status::unavailable(format!("failed to add the node: {error}")))?;
         if let Some(Proof::Challenge(proof)) = &request.proof {
-            self.shared.gate.admitted(&member, proof);
+            self.shared.join_gate.admitted(&member, proof);
         }
         self.join_response(core, id, member, &request.proof)
     }
@@ -119,7 +119,7 @@ impl Node {
         let cluster_proof = match proof {
             Some(Proof::Challenge(proof)) => self
                 .shared
-                .gate
+                .join_gate
                 .prove(
                     proof,
                     &cluster_id,
@@ -162,7 +162,7 @@ impl Node {
         let core = self
             .core()
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
-        let deadline = Instant::now() + EXCHANGE_WAIT;
+        let deadline = Instant::now() + JOIN_CALL_TIMEOUT;
         for _ in 0..CONFLICT_RETRIES {
             let (txn, id) =
                 self.plan_allocation(core, &local_view(core)?, member, token.as_ref())?;
@@ -187,7 +187,7 @@ impl Node {
         member: &Member,
         token: Option<&Bytes>,
     ) -> Result<(Option<Txn>, NodeId), Status> {
-        let failed = |error: ViewError| Status::unavailable(error.to_string());
+        let unavailable = |error: ViewError| Status::unavailable(error.to_string());
         let metrics = core.raft.metrics();
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
         let mut known = stored.membership().nodes();
@@ -200,7 +200,7 @@ impl Node {
         {
             return Ok((None, *id));
         }
-        let last = view.get(LAST_NODE_ID).map_err(failed)?;
+        let last = view.get(LAST_NODE_ID).map_err(unavailable)?;
         let allocated = last.as_ref().map_or(0, decode_node_id);
         let in_use = stored.membership().nodes().map(|(id, _)| *id).max();
         let id = allocated.max(in_use.unwrap_or(0)) + 1;
@@ -214,17 +214,20 @@ impl Node {
             create_revision: last.map(|record| record.create_revision),
         }];
         if let Some(key) = token {
-            let record = view.get(key).map_err(failed)?.ok_or_else(bad_token)?;
+            let record = view
+                .get(key)
+                .map_err(unavailable)?
+                .ok_or_else(invalid_token_error)?;
             let mut token =
-                wire::JoinToken::decode(record.value.clone()).map_err(|_| bad_token())?;
+                wire::JoinToken::decode(record.value.clone()).map_err(|_| invalid_token_error())?;
             if token.expires_ms <= core.clock.now_ms() {
-                return Err(bad_token());
+                return Err(invalid_token_error());
             }
             match token.node_id {
                 Some(id) if token.public_key == member.public_key && !is_voter(id) => {
                     return Ok((None, id));
                 }
-                Some(_) => return Err(bad_token()),
+                Some(_) => return Err(invalid_token_error()),
                 None => {}
             }
             token.node_id = Some(id);
@@ -252,7 +255,7 @@ fn local_view(core: &Core) -> Result<View, Status> {
 }
 
 /// Returns the single error used for unknown, used and expired tokens.
-fn bad_token() -> Status {
+fn invalid_token_error() -> Status {
     Status::permission_denied("the join token is unknown, used or expired")
 }
 
@@ -264,7 +267,7 @@ fn decode_node_id(record: &Record) -> NodeId {
 }
 
 fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Member, Status> {
-    let bounded = |what: &str, text: &str| {
+    let validate = |what: &str, text: &str| {
         if is_valid_name_or_address(text) {
             Ok(())
         } else {
@@ -274,9 +277,9 @@ fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Memb
             )))
         }
     };
-    bounded("name", &request.name)?;
-    bounded("peer_address", &request.peer_address)?;
-    bounded("api_address", &request.api_address)?;
+    validate("name", &request.name)?;
+    validate("peer_address", &request.peer_address)?;
+    validate("api_address", &request.api_address)?;
     Ok(Member {
         name: request.name.clone(),
         peer_address: request.peer_address.clone(),
@@ -300,7 +303,7 @@ mod tests {
         tls::PeerTlsOptions,
     };
 
-    const SOON: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// Starts an active single-node cluster.
     async fn single_node(dir: &std::path::Path) -> Node {
@@ -322,7 +325,7 @@ mod tests {
         let node = node.await.unwrap();
         node.bootstrap().await.unwrap();
         node.set_unsealed(true).await;
-        let deadline = Instant::now() + SOON;
+        let deadline = Instant::now() + TIMEOUT;
         while node.activate().await.is_err() {
             assert!(Instant::now() < deadline, "not active in time");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -352,7 +355,9 @@ mod tests {
     async fn join_token_stays_usable_after_name_conflict() {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
-        let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
+        let minted = node
+            .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
+            .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let secret = secret.as_slice();
         // An unauthenticated caller does not learn that the name is taken.
@@ -372,9 +377,11 @@ mod tests {
     async fn an_older_binary_cannot_join_after_the_cluster_version_is_raised() {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
-        let raised = node.raise_cluster_version(Instant::now() + SOON).await;
+        let raised = node.raise_cluster_version(Instant::now() + TIMEOUT).await;
         assert_eq!(raised.unwrap().previous, 1);
-        let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
+        let minted = node
+            .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
+            .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let result = join(&node, "old", "a", secret.as_slice()).await;
         assert_eq!(result, Err(Code::FailedPrecondition));
@@ -386,10 +393,12 @@ mod tests {
     async fn an_unreachable_learner_blocks_the_raise() {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
-        let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
+        let minted = node
+            .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
+            .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         assert_eq!(join(&node, "old", "a", secret.as_slice()).await, Ok(2));
-        let raised = node.raise_cluster_version(Instant::now() + SOON).await;
+        let raised = node.raise_cluster_version(Instant::now() + TIMEOUT).await;
         let error = raised.unwrap_err().to_string();
         assert!(error.contains("old is unreachable"), "{error}");
         assert_eq!(node.view().unwrap().cluster_version(), 1);

@@ -14,16 +14,16 @@ use tonic::Status;
 
 use super::{Core, Leadership, Node, sample::PeerSample};
 use crate::{
-    clock::SKEW_YIELD_MS,
+    clock::SKEW_STEP_DOWN_MS,
     limits::{LOG_BYTES_MAX, TRAILING_LOG_BYTES},
     peer_server::reports_removal,
     types::NodeId,
 };
 
 /// Interval between peer status polls.
-pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of a peer status request.
-const POLL_WAIT: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of the remaining periodic tasks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 /// The voter with the lowest ID campaigns this long after a dead leader's lease has expired.
@@ -31,9 +31,9 @@ const FIRST_CANDIDATE_DELAY: Duration = Duration::from_millis(30);
 /// The other voters follow at this interval, which must exceed the one-way latency.
 const CANDIDATE_STAGGER: Duration = Duration::from_millis(100);
 /// Timeout for one membership change, after which it is re-evaluated.
-const MEMBERSHIP_WAIT: Duration = Duration::from_secs(10);
+const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum interval between leadership transfers caused by clock skew.
-const YIELD_EVERY: Duration = Duration::from_secs(60);
+const SKEW_TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Spawns the background tasks. They stop with the node.
@@ -42,15 +42,15 @@ impl Node {
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
-            |node| Box::pin(async move { node.follow_raft().await }),
-            |node| Box::pin(async move { node.follow_time().await }),
+            |node| Box::pin(async move { node.watch_raft_metrics().await }),
+            |node| Box::pin(async move { node.advance_clock_on_apply().await }),
             |node| Box::pin(async move { node.poll_peers().await }),
             |node| Box::pin(async move { node.probe_reads().await }),
             |node| Box::pin(async move { node.search_for_members().await }),
             |node| Box::pin(async move { node.sample_disk_space().await }),
-            |node| Box::pin(async move { node.follow_connections().await }),
+            |node| Box::pin(async move { node.watch_leader_disconnect().await }),
             |node| Box::pin(async move { node.replace_resigned_leader().await }),
-            |node| Box::pin(async move { node.tick().await }),
+            |node| Box::pin(async move { node.run_periodic_tasks().await }),
         ];
         for task in tasks {
             let node = self.clone();
@@ -66,11 +66,11 @@ impl Node {
         let stored = metrics.borrow_watched().membership_config.clone();
         // A node that has just joined has no membership until its log receives one.
         if stored.membership().nodes().next().is_some() {
-            self.shared.peers.follow(&stored);
+            self.shared.peers.set_membership(&stored);
         }
     }
 
-    async fn follow_raft(self) {
+    async fn watch_raft_metrics(self) {
         let Some(core) = self.core() else { return };
         let mut metrics = core.raft.server_metrics();
         loop {
@@ -109,16 +109,16 @@ impl Node {
     /// well before a timeout. This node still waits for the leader lease to expire; only the random
     /// part of the election timeout is skipped. Voters campaign one after another to avoid a split
     /// vote.
-    async fn follow_connections(self) {
+    async fn watch_leader_disconnect(self) {
         let Some(core) = self.core() else { return };
         let mut disconnects = self.shared.peers.disconnects();
         loop {
-            let lost = match disconnects.recv().await {
-                Ok(lost) => lost,
+            let lost_peer = match disconnects.recv().await {
+                Ok(lost_peer) => lost_peer,
                 Err(RecvError::Lagged(_)) => continue,
                 Err(RecvError::Closed) => return,
             };
-            self.stand_after_lease(core, lost).await;
+            self.campaign_after_lease(core, lost_peer).await;
         }
     }
 
@@ -132,29 +132,29 @@ impl Node {
             if let Some((leader, sample)) = sample
                 && sample.leads == Some(false)
             {
-                self.stand_after_lease(core, leader).await;
+                self.campaign_after_lease(core, leader).await;
             }
         }
     }
 
     /// If `lost_peer` is the leader, waits for its lease to expire and starts a pre-vote. openraft
     /// skips the pre-vote if the leader has renewed the lease in the meantime.
-    async fn stand_after_lease(&self, core: &Core, lost: NodeId) {
+    async fn campaign_after_lease(&self, core: &Core, lost_peer: NodeId) {
         let leader = || core.raft.server_metrics().borrow_watched().current_leader;
-        let own = core.identity.node_id;
+        let own_id = core.identity.node_id;
         let voters = core.voters();
-        if leader() != Some(lost) || lost == own || !voters.contains(&own) {
+        if leader() != Some(lost_peer) || lost_peer == own_id || !voters.contains(&own_id) {
             return;
         }
         let rank = voters
             .iter()
-            .filter(|id| **id < own && **id != lost)
+            .filter(|id| **id < own_id && **id != lost_peer)
             .count();
         let wait = self.shared.config.timing.lease()
             + FIRST_CANDIDATE_DELAY
             + CANDIDATE_STAGGER * rank as u32;
         tokio::time::sleep(wait).await;
-        if leader() == Some(lost) && self.may_stand(core) {
+        if leader() == Some(lost_peer) && self.may_campaign(core) {
             let _ = core.raft.trigger().elect(true).await;
         }
     }
@@ -175,12 +175,12 @@ impl Node {
     }
 
     /// Keeps the clock at or ahead of the time in applied entries.
-    async fn follow_time(self) {
+    async fn advance_clock_on_apply(self) {
         let Some(core) = self.core() else { return };
         let mut applied = core.state.watch_applied();
         loop {
             let time_ms = applied.borrow_and_update().time_ms;
-            core.clock.anchor(time_ms);
+            core.clock.advance_to(time_ms);
             if applied.changed().await.is_err() {
                 return;
             }
@@ -189,7 +189,7 @@ impl Node {
 
     async fn poll_peers(self) {
         let Some(core) = self.core() else { return };
-        let mut ticks = interval(POLL_EVERY);
+        let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
@@ -205,10 +205,10 @@ impl Node {
             let stored = metrics.borrow_watched().membership_config.clone();
             stored.membership().nodes().map(|(id, _)| *id).collect()
         };
-        let own = core.identity.node_id;
+        let own_id = core.identity.node_id;
         let polls = members
             .iter()
-            .filter(|id| **id != own)
+            .filter(|id| **id != own_id)
             .map(|id| async move {
                 let response = self.sample_peer(core, *id).await;
                 // Store it now: a paused peer must not delay the samples of the others.
@@ -223,11 +223,11 @@ impl Node {
             .any(|response| response.as_ref().is_err_and(reports_removal));
         // A node that ran `recover` reports everyone else as removed. Ignore that if a leader with
         // a quorum still counts this node as a member.
-        let is_counted = self.leads_quorum()
+        let has_quorum_leader = self.leads_quorum()
             || responses
                 .iter()
                 .any(|response| response.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
-        self.record_removal_report(core, removed && !is_counted);
+        self.record_removal_report(core, removed && !has_quorum_leader);
         self.shared.samples().retain(|id, _| members.contains(id));
         self.correct_clock(core);
     }
@@ -238,11 +238,11 @@ impl Node {
         let request = wire::PeerStatusRequest {
             peer_address: self.address_to_announce(core, id),
         };
-        let response = timeout(POLL_WAIT, client.status(request)).await;
+        let response = timeout(POLL_TIMEOUT, client.status(request)).await;
         let response = response.map_err(|_| {
             // Heartbeats to a frozen peer are cancelled by openraft, so nothing else logs this.
             let node = self.shared.peers.member(id).map(|member| member.name);
-            tracing::warn!(node, "a Raft peer did not respond within {POLL_WAIT:?}");
+            tracing::warn!(node, "a Raft peer did not respond within {POLL_TIMEOUT:?}");
             Status::deadline_exceeded("the peer did not respond")
         })??;
         let response = response.into_inner();
@@ -267,30 +267,30 @@ impl Node {
     /// Corrects cluster time from the voters' known wall clocks. Returns whether a majority was
     /// known.
     pub(super) fn correct_clock(&self, core: &Core) -> bool {
-        let own = core.identity.node_id;
+        let own_id = core.identity.node_id;
         let voters = core.voters();
         let mut clocks: Vec<u64> = voters
             .iter()
-            .filter(|id| **id != own)
+            .filter(|id| **id != own_id)
             .filter_map(|id| {
                 let sample = self.recent_sample(core, *id)?;
                 let age = core.clock.boottime().saturating_sub(sample.at);
                 Some(sample.wall_ms + u64::try_from(age.as_millis()).ok()?)
             })
             .collect();
-        if voters.contains(&own) {
+        if voters.contains(&own_id) {
             clocks.push(core.clock.wall_ms());
         }
-        core.clock.observe(&clocks, voters.len());
+        core.clock.observe_wall_clocks(&clocks, voters.len());
         clocks.len() > voters.len() / 2
     }
 
-    async fn tick(self) {
+    async fn run_periodic_tasks(self) {
         let Some(core) = self.core() else { return };
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leaderless_since = Instant::now();
-        let mut yielded: Option<Instant> = None;
+        let mut last_skew_transfer: Option<Instant> = None;
         loop {
             ticks.tick().await;
             if core.log.bytes_since_purge() >= self.shared.config.snapshot_log_bytes {
@@ -301,8 +301,9 @@ impl Node {
             self.quorum();
             if self.has_live_leader(core) {
                 leaderless_since = Instant::now();
-            } else if leaderless_since.elapsed() > self.shared.config.timing.last_resort() {
-                self.stand_as_last_resort(core).await;
+            } else if leaderless_since.elapsed() > self.shared.config.timing.sealed_campaign_delay()
+            {
+                self.campaign_as_last_resort(core).await;
                 leaderless_since = Instant::now();
             }
             if core.leadership().is_none() {
@@ -310,21 +311,21 @@ impl Node {
             }
             if !self.shared.unsealed.load(Ordering::Acquire) {
                 // A sealed leader cannot become active, so transfer to an unsealed voter.
-                let _ = self.hand_over(None).await;
+                let _ = self.transfer_leadership(None).await;
                 continue;
             }
-            let skewed = core.clock.skew_ms().unsigned_abs() > SKEW_YIELD_MS;
-            if skewed && yielded.is_none_or(|at| at.elapsed() > YIELD_EVERY) {
-                yielded = Some(Instant::now());
+            let skewed = core.clock.skew_ms().unsigned_abs() > SKEW_STEP_DOWN_MS;
+            if skewed && last_skew_transfer.is_none_or(|at| at.elapsed() > SKEW_TRANSFER_INTERVAL) {
+                last_skew_transfer = Some(Instant::now());
                 tracing::warn!(
                     skew_ms = core.clock.skew_ms(),
                     "this node's clock differs too much from the other voters' clocks; \
                      giving up leadership"
                 );
-                let _ = self.hand_over(None).await;
+                let _ = self.transfer_leadership(None).await;
                 continue;
             }
-            let _ = timeout(MEMBERSHIP_WAIT, self.reconcile_membership(core)).await;
+            let _ = timeout(MEMBERSHIP_CHANGE_TIMEOUT, self.reconcile_membership(core)).await;
         }
     }
 
@@ -334,11 +335,11 @@ impl Node {
         let Some(snapshot) = snapshot.map(|id| id.index()) else {
             return;
         };
-        let point = |bytes| Some(core.log.purge_point_for(bytes)?.min(snapshot));
-        if let Some(index) = point(TRAILING_LOG_BYTES) {
+        let purge_point = |bytes| Some(core.log.purge_point_for(bytes)?.min(snapshot));
+        if let Some(index) = purge_point(TRAILING_LOG_BYTES) {
             let _ = core.raft.trigger().purge_log(index).await;
         }
-        let overdue = point(LOG_BYTES_MAX).unwrap_or(0);
+        let overdue = purge_point(LOG_BYTES_MAX).unwrap_or(0);
         self.shared.peers.progress().set_overdue_purge(overdue);
     }
 
@@ -354,7 +355,7 @@ impl Node {
     /// Returns whether this node may campaign. It must be unsealed. Unless it is the only voter, it
     /// must also have run for one lease period, because it may have granted a leader lease just
     /// before it restarted.
-    fn may_stand(&self, core: &Core) -> bool {
+    fn may_campaign(&self, core: &Core) -> bool {
         let just_started = core.started.elapsed() <= self.shared.config.timing.lease();
         self.shared.unsealed.load(Ordering::Acquire)
             && !self.is_removed()
@@ -363,12 +364,12 @@ impl Node {
     }
 
     /// Enables or disables Raft's elections.
-    pub(super) fn stand_if_allowed(&self) {
+    pub(super) fn update_elections_enabled(&self) {
         let Some(core) = self.core() else { return };
         // A single voter applies the end of its log only once it leads. It must campaign even while
         // sealed, because those entries may hold the keyring that unseals it.
         let is_behind = core.state.applied().index < core.log.last_index();
-        let allowed = self.may_stand(core) || (is_behind && core.is_single_voter());
+        let allowed = self.may_campaign(core) || (is_behind && core.is_single_voter());
         core.raft.runtime_config().elect(allowed);
     }
 
@@ -384,10 +385,10 @@ impl Node {
 
     /// Makes a sealed voter campaign after a long time without a leader, since it may have the most
     /// up-to-date log. A sealed single voter just waits.
-    async fn stand_as_last_resort(&self, core: &Core) {
-        let votes = core.voters().contains(&core.identity.node_id);
+    async fn campaign_as_last_resort(&self, core: &Core) {
+        let is_voter = core.voters().contains(&core.identity.node_id);
         let sealed = !self.shared.unsealed.load(Ordering::Acquire);
-        if votes && sealed && !core.is_single_voter() && !self.defers_election(core) {
+        if is_voter && sealed && !core.is_single_voter() && !self.defers_election(core) {
             tracing::info!(
                 "no leader has been elected; standing for election although this node is sealed"
             );

@@ -46,13 +46,13 @@ pub enum RaiseError {
 }
 
 /// Returns the version in a peer's message. Releases without cluster versions send no field.
-pub(super) fn announced(field: u32) -> u32 {
+pub(super) fn version_or_baseline(field: u32) -> u32 {
     field.max(BASELINE_CLUSTER_VERSION)
 }
 
 /// Rejects a joining node whose binary does not support the cluster version.
 pub(super) fn check_joining_node(core: &Core, request: &wire::JoinRequest) -> Result<(), Status> {
-    let supported = announced(request.supported_cluster_version);
+    let supported = version_or_baseline(request.supported_cluster_version);
     let required = core.state.cluster_version();
     if supported >= required {
         return Ok(());
@@ -76,7 +76,7 @@ impl Node {
         let core = self.core().filter(|_| self.is_active());
         let core = core.ok_or(SubmitError::NotActive)?;
         // No node may join between the check and the commit.
-        let membership = timeout_at(deadline, self.shared.membership.lock()).await;
+        let membership = timeout_at(deadline, self.shared.membership_lock.lock()).await;
         let membership = membership.map_err(|_| SubmitError::Expired)?;
         let previous = core.state.cluster_version();
         if previous < CLUSTER_VERSION {
@@ -166,12 +166,14 @@ impl Node {
         let leader = self.shared.leadership.borrow().leader;
         let sample = leader.and_then(|id| self.recent_sample(core, id));
         core.state.cluster_version() < CLUSTER_VERSION
-            && sample.is_none_or(|peer| announced(peer.supported_cluster_version) < CLUSTER_VERSION)
+            && sample.is_none_or(|peer| {
+                version_or_baseline(peer.supported_cluster_version) < CLUSTER_VERSION
+            })
     }
 }
 
 fn not_ready_reason(name: &str, status: Option<&wire::PeerStatusResponse>) -> Option<String> {
-    match status.map(|status| announced(status.supported_cluster_version)) {
+    match status.map(|status| version_or_baseline(status.supported_cluster_version)) {
         None => Some(format!("{name} is unreachable")),
         Some(supported) if supported < CLUSTER_VERSION => {
             Some(format!("{name} supports only version {supported}"))

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Interval between two checks while other members know this node under another address.
-const CHECK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the wall clock time in nanoseconds since the epoch.
 pub(super) fn now_ns() -> u64 {
@@ -36,7 +36,7 @@ impl Node {
     /// Stops this node if an older process has its identity.
     pub(super) async fn watch_for_duplicate(self) {
         loop {
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             let hints: Vec<String> = {
                 let samples = self.shared.samples();
                 samples
@@ -44,7 +44,7 @@ impl Node {
                     .flat_map(|peer| peer.own_addresses.clone())
                     .collect()
             };
-            if let Some(problem) = self.find_original(&hints).await {
+            if let Some(problem) = self.find_older_duplicate(&hints).await {
                 tracing::error!("stopping: {problem}");
                 self.shared.stop.cancel();
                 return;
@@ -71,7 +71,7 @@ impl Node {
 
     /// Looks for an older process with this identity, at the member's listed address and
     /// at `hints`. Returns the error to report if there is one.
-    pub(super) async fn find_original(&self, hints: &[String]) -> Option<String> {
+    pub(super) async fn find_older_duplicate(&self, hints: &[String]) -> Option<String> {
         let (config, own_start) = (&self.shared.config, self.shared.started_ns);
         let member = self.shared.peers.member(self.id()?)?;
         let addresses: BTreeSet<&String> = (hints.iter().chain([&member.peer_address]))

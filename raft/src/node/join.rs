@@ -32,7 +32,13 @@ pub trait ChallengeSolver: Send + Sync + 'static {
     /// [`JoinError::Provider`].
     async fn solve(&self, public_key: &[u8], challenge: &[u8]) -> Result<Bytes, JoinError>;
     /// Returns whether the cluster's proof is valid.
-    fn check(&self, answer: &[u8], cluster_id: &[u8; 16], membership: &[u8], proof: &[u8]) -> bool;
+    fn verify_cluster_proof(
+        &self,
+        answer: &[u8],
+        cluster_id: &[u8; 16],
+        membership: &[u8],
+        proof: &[u8],
+    ) -> bool;
 }
 
 /// The credential that a joining node presents.
@@ -82,9 +88,9 @@ impl JoinError {
 }
 
 /// File with the encoded `Membership` at the time this node joined.
-pub(crate) const FIRST_MEMBERS_FILE: &str = "first-members";
+pub(crate) const INITIAL_MEMBERS_FILE: &str = "first-members";
 /// Timeout of one call to a member.
-pub(super) const EXCHANGE_WAIT: Duration = Duration::from_secs(10);
+pub(super) const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Joins a cluster through any of the peer `addresses` (`host:port`), and starts Raft. Can be
@@ -101,15 +107,15 @@ impl Node {
         if self.is_initialized() {
             return Err(JoinError::Initialized);
         }
-        let mut last = JoinError::Unreachable("no address was given".to_owned());
+        let mut last_error = JoinError::Unreachable("no address was given".to_owned());
         for address in addresses {
             match self.join_through(address, credential).await {
-                Ok(response) => return self.adopt(response).await,
+                Ok(response) => return self.complete_join(response).await,
                 Err(JoinError::Malformed) => return Err(JoinError::Malformed),
-                Err(error) => last = last.most_informative(error),
+                Err(error) => last_error = last_error.most_informative(error),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     /// Requests a challenge from the members at `addresses`, without solving it.
@@ -117,13 +123,13 @@ impl Node {
     /// # Errors
     /// See [`JoinError`].
     pub async fn fetch_challenge(&self, addresses: &[String]) -> Result<Bytes, JoinError> {
-        let mut last = JoinError::Unreachable("no address was given".to_owned());
+        let mut last_error = JoinError::Unreachable("no address was given".to_owned());
         for address in addresses {
             let connect = self.shared.peers.join_channel(address, JoinPin::Unpinned);
             let channel = match connect.await {
                 Ok((channel, _)) => channel,
                 Err(error) => {
-                    last = last
+                    last_error = last_error
                         .most_informative(JoinError::Unreachable(format!("{address}: {error}")));
                     continue;
                 }
@@ -134,10 +140,10 @@ impl Node {
                 .await
             {
                 Ok(response) => return Ok(response.into_inner().challenge),
-                Err(status) => last = last.most_informative(to_join_error(status)),
+                Err(status) => last_error = last_error.most_informative(to_join_error(status)),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     async fn join_through(
@@ -207,7 +213,12 @@ impl Node {
             let cluster_id = cluster_id(&joined)?;
             let membership = joined.membership.clone().unwrap_or_default();
             let proof = &joined.cluster_proof;
-            if !solver.check(&answer, &cluster_id, &membership_bytes(&membership), proof) {
+            if !solver.verify_cluster_proof(
+                &answer,
+                &cluster_id,
+                &membership_bytes(&membership),
+                proof,
+            ) {
                 return Err(JoinError::WrongQuorum);
             }
         }
@@ -215,7 +226,7 @@ impl Node {
     }
 
     /// Stores the identity that the cluster assigned, and starts Raft with it.
-    async fn adopt(&self, joined: wire::JoinResponse) -> Result<(), JoinError> {
+    async fn complete_join(&self, joined: wire::JoinResponse) -> Result<(), JoinError> {
         let members = decode_members(&joined.membership.clone().unwrap_or_default());
         let identity = NodeIdentity {
             cluster_id: cluster_id(&joined)?,
@@ -226,14 +237,14 @@ impl Node {
         // a restart.
         let dir = &self.shared.config.data_dir;
         let membership = joined.membership.clone().unwrap_or_default();
-        files::replace_file(&dir.join(FIRST_MEMBERS_FILE), &membership.encode_to_vec()).map_err(
+        files::replace_file(&dir.join(INITIAL_MEMBERS_FILE), &membership.encode_to_vec()).map_err(
             |source| StartError::Io {
                 what: "failed to store the initial membership".to_owned(),
                 source,
             },
         )?;
         identity.save(dir).map_err(StartError::from)?;
-        self.shared.peers.update(&members);
+        self.shared.peers.set_initial_members(&members);
         self.start_core(identity).await?;
         Ok(())
     }
@@ -248,13 +259,15 @@ fn decode_members(membership: &wire::Membership) -> BTreeMap<NodeId, Member> {
 
 impl Node {
     /// Trusts the members from the join response until the log contains a membership.
-    pub(super) fn trust_first_members(&self) {
-        let path = self.shared.config.data_dir.join(FIRST_MEMBERS_FILE);
+    pub(super) fn trust_initial_members(&self) {
+        let path = self.shared.config.data_dir.join(INITIAL_MEMBERS_FILE);
         let stored = std::fs::read(path).ok();
         if let Some(stored) =
             stored.and_then(|bytes| wire::Membership::decode(bytes.as_slice()).ok())
         {
-            self.shared.peers.update(&decode_members(&stored));
+            self.shared
+                .peers
+                .set_initial_members(&decode_members(&stored));
         }
     }
 }
@@ -277,7 +290,7 @@ pub(super) fn membership_bytes(membership: &wire::Membership) -> Vec<u8> {
 
 pub(super) fn with_join_timeout<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
-    request.set_timeout(EXCHANGE_WAIT);
+    request.set_timeout(JOIN_CALL_TIMEOUT);
     request
 }
 

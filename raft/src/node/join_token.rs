@@ -13,7 +13,7 @@ use tenure_proto::internal as wire;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::{Node, join::EXCHANGE_WAIT};
+use super::{Node, join::JOIN_CALL_TIMEOUT};
 use crate::{
     batch::SubmitError,
     limits::FORMAT,
@@ -90,15 +90,15 @@ impl Node {
             read_revision: view.revision(),
             ..Txn::default()
         };
-        let known = view
+        let stored_tokens = view
             .scan(JOIN_TOKENS, JOIN_TOKENS_END, JOIN_TOKENS_MAX)
             .map_err(|_| SubmitError::NotActive)?;
-        let expired = known.iter().filter(|(_, record)| {
+        let expired = stored_tokens.iter().filter(|(_, record)| {
             wire::JoinToken::decode(record.value.clone()).is_ok_and(|t| t.expires_ms <= now_ms)
         });
         txn.ops
             .extend(expired.map(|(key, _)| Op::Delete(key.clone())));
-        if known.len() - txn.ops.len() >= JOIN_TOKENS_MAX {
+        if stored_tokens.len() - txn.ops.len() >= JOIN_TOKENS_MAX {
             return Err(SubmitError::Overloaded);
         }
         txn.ops.push(Op::Put {
@@ -127,14 +127,14 @@ impl Node {
     pub(super) async fn delete_join_tokens(&self, id: NodeId) -> Result<(), SubmitError> {
         let core = self.core().ok_or(SubmitError::NotActive)?;
         let view = core.state.view().map_err(|_| SubmitError::NotActive)?;
-        let known = view
+        let stored_tokens = view
             .scan(JOIN_TOKENS, JOIN_TOKENS_END, JOIN_TOKENS_MAX)
             .map_err(|_| SubmitError::NotActive)?;
         let used_by_node = |record: &Record| {
             wire::JoinToken::decode(record.value.clone())
                 .is_ok_and(|token| token.node_id == Some(id))
         };
-        let ops: Vec<Op> = known
+        let ops: Vec<Op> = stored_tokens
             .into_iter()
             .filter(|(_, record)| used_by_node(record))
             .map(|(key, _)| Op::Delete(key))
@@ -146,7 +146,7 @@ impl Node {
             ops,
             ..Txn::default()
         };
-        self.submit(txn, Instant::now() + EXCHANGE_WAIT).await?;
+        self.submit(txn, Instant::now() + JOIN_CALL_TIMEOUT).await?;
         Ok(())
     }
 }

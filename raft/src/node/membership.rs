@@ -19,11 +19,11 @@ impl Node {
     /// that have caught up. A learner with the name of an older member replaces that member in the
     /// same change.
     pub(super) async fn reconcile_membership(&self, core: &Core) {
-        let Ok(_guard) = self.shared.membership.try_lock() else {
+        let Ok(_guard) = self.shared.membership_lock.try_lock() else {
             return;
         };
         let metrics = core.raft.metrics();
-        let (stored, replication, last) = {
+        let (stored, replication, last_log_index) = {
             let now = metrics.borrow_watched();
             (
                 now.membership_config.clone(),
@@ -46,7 +46,7 @@ impl Node {
         let ready = membership.nodes().find(|(id, member)| {
             let matched = replication.get(*id).cloned().flatten();
             !voters.contains(*id)
-                && matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last)
+                && matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last_log_index)
                 && !self.is_promotion_blocked(core, membership, **id, member)
         });
         let Some((id, member)) = ready else { return };
@@ -86,7 +86,7 @@ impl Node {
         if id == core.identity.node_id {
             return Err(RemoveError::Leader);
         }
-        let _guard = self.shared.membership.lock().await;
+        let _guard = self.shared.membership_lock.lock().await;
         let stored = core
             .raft
             .server_metrics()
@@ -106,8 +106,9 @@ impl Node {
         let deleted = self.delete_join_tokens(id).await;
         deleted.map_err(|error| failed(error.to_string()))?;
         if voters.contains(&id) {
-            let rest: BTreeSet<NodeId> = voters.into_iter().filter(|voter| *voter != id).collect();
-            let change = core.raft.change_membership(rest, false);
+            let remaining_voters: BTreeSet<NodeId> =
+                voters.into_iter().filter(|voter| *voter != id).collect();
+            let change = core.raft.change_membership(remaining_voters, false);
             change.await.map_err(|error| failed(error.to_string()))?;
         } else {
             let change = ChangeMembers::RemoveNodes(BTreeSet::from([id]));

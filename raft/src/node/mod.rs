@@ -11,10 +11,10 @@ mod admit;
 mod background;
 mod cluster_version;
 mod duplicate;
-mod hand_over;
 mod join;
 mod join_gate;
 mod join_token;
+mod leadership_transfer;
 mod membership;
 mod names;
 mod peer;
@@ -41,13 +41,13 @@ use openraft::Raft;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::join::FIRST_MEMBERS_FILE;
+pub(crate) use self::join::INITIAL_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
     cluster_version::{RaiseError, RaisedVersion},
-    hand_over::HandOverError,
     join::{ChallengeSolver, JoinCredential, JoinError},
     join_gate::{JoinGate, TokensOnly},
+    leadership_transfer::TransferLeadershipError,
     membership::RemoveError,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
@@ -151,7 +151,7 @@ pub(crate) struct Shared {
     config: NodeConfig,
     key: Arc<NodeKey>,
     peers: Peers,
-    gate: Arc<dyn JoinGate>,
+    join_gate: Arc<dyn JoinGate>,
     observer: Arc<dyn ApplyObserver>,
     core: OnceLock<Core>,
     /// Serializes bootstrap and join.
@@ -165,7 +165,7 @@ pub(crate) struct Shared {
     activating: tokio::sync::Mutex<Option<Sequencer>>,
     /// Serializes membership changes. Each has two steps, and the task that completes a previous
     /// leader's change must not complete one that is still in progress.
-    membership: tokio::sync::Mutex<()>,
+    membership_lock: tokio::sync::Mutex<()>,
     /// When a name conflict was last logged.
     name_conflict_logged: Mutex<Option<Instant>>,
     /// Serializes restores, including their cleanup.
@@ -185,7 +185,7 @@ pub(crate) struct Shared {
     /// Set while this follower is too far behind its leader to serve reads.
     lagging: AtomicBool,
     /// This node does not take part in elections until this time, because it gave up leadership.
-    stand_after: Mutex<Option<Instant>>,
+    no_campaign_until: Mutex<Option<Instant>>,
     /// Identifies this process among processes with the same data: see [`duplicate`].
     started_ns: u64,
     leadership: watch::Sender<Leadership>,
@@ -242,7 +242,7 @@ impl Node {
         if !unsealed {
             self.deactivate();
         }
-        self.stand_if_allowed();
+        self.update_elections_enabled();
         // A single voter need not wait for the election timer.
         if let Some(core) = self
             .core()
@@ -303,9 +303,9 @@ impl Node {
         let Some(core) = self.core() else {
             return false;
         };
-        let has_all = core.state.applied().index >= core.log.last_index();
-        let is_alone = has_all && core.is_single_voter();
-        is_alone || self.read(Consistency::Quorum, deadline).await.is_ok()
+        let log_fully_applied = core.state.applied().index >= core.log.last_index();
+        let is_current_single_voter = log_fully_applied && core.is_single_voter();
+        is_current_single_voter || self.read(Consistency::Quorum, deadline).await.is_ok()
     }
 
     /// Returns this node's estimate of cluster time, in milliseconds since the Unix epoch.

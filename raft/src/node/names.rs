@@ -24,7 +24,9 @@ impl Node {
         loop {
             let metrics = core.raft.server_metrics();
             let stored = metrics.borrow_watched().membership_config.clone();
-            let Some((id, at)) = self.live_namesake(core, stored.membership(), joining) else {
+            let Some((id, at)) =
+                self.live_member_with_same_name(core, stored.membership(), joining)
+            else {
                 return Ok(());
             };
             if id == core.identity.node_id || at >= began {
@@ -49,7 +51,7 @@ impl Node {
         id: NodeId,
         learner: &Member,
     ) -> bool {
-        match self.live_namesake(core, membership, learner) {
+        match self.live_member_with_same_name(core, membership, learner) {
             Some((holder, _)) if holder < id => {
                 self.warn_name_conflict(holder, learner);
                 true
@@ -60,16 +62,16 @@ impl Node {
 
     /// Returns another recently seen member with the same name, and the local boot time when it was
     /// seen.
-    fn live_namesake(
+    fn live_member_with_same_name(
         &self,
         core: &Core,
         membership: &Membership,
         joining: &Member,
     ) -> Option<(NodeId, Duration)> {
-        let namesakes = membership.nodes().filter(|(_, known)| {
+        let same_name = membership.nodes().filter(|(_, known)| {
             known.name == joining.name && known.public_key != joining.public_key
         });
-        let live = namesakes.filter_map(|(id, _)| match *id == core.identity.node_id {
+        let live = same_name.filter_map(|(id, _)| match *id == core.identity.node_id {
             true => Some((*id, core.clock.boottime())),
             false => Some((*id, self.recent_sample(core, *id)?.at)),
         });

@@ -93,7 +93,7 @@ impl PeerHandler for Node {
         // After a full outage, a leader does not know cluster time until it is active.
         let is_known = core.clock.is_known();
         let point = confirm
-            .as_leader()
+            .confirm_as_leader()
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(wire::ReadIndexResponse {
@@ -127,7 +127,7 @@ impl PeerHandler for Node {
         }
     }
 
-    async fn hand_over(
+    async fn handle_transfer_request(
         &self,
         from: NodeId,
         request: wire::HandOverRequest,
@@ -138,7 +138,7 @@ impl PeerHandler for Node {
                 "a member may request leadership only for itself",
             ));
         }
-        let accepted = Node::hand_over(self, Some(from)).await.is_ok();
+        let accepted = Node::transfer_leadership(self, Some(from)).await.is_ok();
         Ok(wire::HandOverResponse { accepted })
     }
 
@@ -148,7 +148,7 @@ impl PeerHandler for Node {
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let challenge = self
             .shared
-            .gate
+            .join_gate
             .challenge(&peer_key, core.clock.now_ms())
             .await?;
         Ok(wire::ChallengeResponse {

@@ -47,7 +47,9 @@ impl Node {
         let mut seen_at = lock(&self.shared.quorum_seen_at);
         *seen_at = (*seen_at).max(self.leader_quorum_seen_at(core));
         match *seen_at {
-            Some(at) if now.saturating_sub(at) <= silence_max(&self.shared.config.timing) => Quorum::Held,
+            Some(at) if now.saturating_sub(at) <= silence_max(&self.shared.config.timing) => {
+                Quorum::Held
+            }
             _ => {
                 // The node may fall behind, so only a later read shows that it has caught up.
                 *lock(&self.shared.read_confirmed_at) = None;

@@ -18,7 +18,7 @@ use crate::{
         BackupFrame, FormatError, Summary,
         staging::{self, RestoreId, StagedError},
     },
-    batch::{Rejection, SubmitError, SwapIn},
+    batch::{ActivateRestore, Rejection, SubmitError},
     limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES, RESTORE_DISK_FREE_BYTES},
     txn::{Op, ReadSet, Txn},
     types::Revision,
@@ -147,7 +147,7 @@ impl Node {
             guard: Some(guard.map_err(|_| RestoreError::Busy)?),
         };
         // Delete any chunks left by an earlier restore.
-        clear(self).await?;
+        delete_staged_chunks(self).await?;
         Ok(restore)
     }
 
@@ -156,7 +156,7 @@ impl Node {
         let node = self.clone();
         tokio::spawn(async move {
             let _guard = node.shared.restoring.lock().await;
-            if let Err(error) = clear(&node).await {
+            if let Err(error) = delete_staged_chunks(&node).await {
                 tracing::debug!(%error, "failed to delete staged restore chunks; the next active node will retry");
             }
         });
@@ -164,7 +164,7 @@ impl Node {
 }
 
 /// Deletes all staged chunks, if there are any.
-async fn clear(node: &Node) -> Result<(), SubmitError> {
+async fn delete_staged_chunks(node: &Node) -> Result<(), SubmitError> {
     let view = node.view().map_err(|_| SubmitError::NotActive)?;
     let (start, end) = staging::RANGE;
     let staged = view.scan(start, end, 1);
@@ -194,9 +194,9 @@ impl Restore {
         let mut bytes = bytes;
         while !bytes.is_empty() {
             let remaining = RESTORE_CHUNK_BYTES - self.buffer.len();
-            let (now, later) = bytes.split_at(remaining.min(bytes.len()));
-            self.buffer.extend_from_slice(now);
-            bytes = later;
+            let (head, tail) = bytes.split_at(remaining.min(bytes.len()));
+            self.buffer.extend_from_slice(head);
+            bytes = tail;
             if self.buffer.len() >= RESTORE_CHUNK_BYTES {
                 self.stage().await?;
             }
@@ -293,7 +293,7 @@ impl Restore {
     /// # Errors
     /// Every error except `MaybeApplied` guarantees that nothing was restored. After `Changed`, the
     /// conflicting write is applied locally, and the call can be retried with a new plan.
-    pub async fn swap_in(
+    pub async fn activate(
         &mut self,
         verified: &VerifiedBackup,
         txn: Txn,
@@ -309,7 +309,7 @@ impl Restore {
             keys: Vec::new(),
             ranges: vec![(start, end)],
         };
-        let swap_in = SwapIn {
+        let activation = ActivateRestore {
             message: wire::SwapIn {
                 restore_id: Bytes::copy_from_slice(&self.id),
                 pieces: self.chunks,
@@ -319,7 +319,9 @@ impl Restore {
             // The chunks must be unchanged since they were verified.
             staged: (verified.read_revision, chunks),
         };
-        let submitted = active.sequencer.submit_with(txn, Some(swap_in), deadline);
+        let submitted = active
+            .sequencer
+            .submit_with(txn, Some(activation), deadline);
         match submitted.await {
             Ok(revision) => {
                 // The chunks were discarded with the old state, so no cleanup is needed.
@@ -372,7 +374,7 @@ impl Drop for Restore {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
                 let _guard = guard;
-                if let Err(error) = clear(&node).await {
+                if let Err(error) = delete_staged_chunks(&node).await {
                     tracing::debug!(%error, "failed to delete staged restore chunks; the next active node will retry");
                 }
             });

@@ -39,7 +39,7 @@ impl Node {
         config: NodeConfig,
         observer: Arc<dyn ApplyObserver>,
         gate: Arc<dyn JoinGate>,
-        extra: tonic::service::Routes,
+        extra_routes: tonic::service::Routes,
     ) -> Result<Self, StartError> {
         let key = Arc::new(NodeKey::open(&config.data_dir, &config.tls)?);
         let peers = Peers::new(Arc::clone(&key), config.tls.clone())
@@ -56,7 +56,7 @@ impl Node {
                 config,
                 key,
                 peers,
-                gate,
+                join_gate: gate,
                 observer,
                 core: OnceLock::new(),
                 initializing: tokio::sync::Mutex::default(),
@@ -65,7 +65,7 @@ impl Node {
                 active: ArcSwapOption::empty(),
                 proposed: Arc::default(),
                 activating: tokio::sync::Mutex::default(),
-                membership: tokio::sync::Mutex::default(),
+                membership_lock: tokio::sync::Mutex::default(),
                 name_conflict_logged: Mutex::default(),
                 restoring: Arc::default(),
                 samples: Mutex::default(),
@@ -75,7 +75,7 @@ impl Node {
                 removal_reported_since: Mutex::default(),
                 removed: AtomicBool::new(false),
                 lagging: AtomicBool::new(false),
-                stand_after: Mutex::default(),
+                no_campaign_until: Mutex::default(),
                 started_ns: super::duplicate::now_ns(),
                 leadership: watch::Sender::default(),
                 stop: CancellationToken::new(),
@@ -84,7 +84,7 @@ impl Node {
         if let Some(identity) = identity {
             node.start_core(identity).await?;
         }
-        node.serve_peers(listener, extra);
+        node.serve_peers(listener, extra_routes);
         Ok(node)
     }
 
@@ -144,10 +144,10 @@ impl Node {
             if shared.core.set(core).is_err() {
                 return Err(StartError::Initialized);
             }
-            self.trust_first_members();
+            self.trust_initial_members();
             self.trust_members();
             // Check for a duplicate before the other members learn this process's address.
-            if let Some(problem) = self.find_original(&[]).await {
+            if let Some(problem) = self.find_older_duplicate(&[]).await {
                 self.shutdown().await;
                 return Err(StartError::Duplicate(problem));
             }
@@ -195,13 +195,13 @@ impl Node {
         Ok(())
     }
 
-    fn serve_peers(&self, listener: tokio::net::TcpListener, extra: tonic::service::Routes) {
+    fn serve_peers(&self, listener: tokio::net::TcpListener, extra_routes: tonic::service::Routes) {
         let handler: Arc<dyn PeerHandler> = Arc::new(self.clone());
         let peers = self.shared.peers.clone();
         let stop = self.shared.stop.clone();
         tokio::spawn(async move {
             let stopped = stop.clone().cancelled_owned();
-            if let Err(error) = serve(listener, peers, handler, extra, stopped).await {
+            if let Err(error) = serve(listener, peers, handler, extra_routes, stopped).await {
                 tracing::error!(%error, "the peer listener failed");
                 stop.cancel();
             }

@@ -9,8 +9,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{
     Core, Node, Quorum,
-    background::POLL_EVERY,
-    cluster_version::announced,
+    background::POLL_INTERVAL,
+    cluster_version::version_or_baseline,
     sample::{PeerSample, SAMPLE_AGE_MAX},
 };
 use crate::batch::{self, ProposedCounts};
@@ -101,30 +101,30 @@ impl Node {
             .nodes()
             .map(|(id, member)| {
                 let sample = self.recent_sample(core, *id);
-                let own = *id == core.identity.node_id;
+                let is_self = *id == core.identity.node_id;
                 MemberStatus {
                     id: *id,
                     member: self.with_current_addresses(core, *id, member),
                     voter: voters.contains(id),
                     leader: leader == Some(*id),
-                    unsealed: if own {
+                    unsealed: if is_self {
                         Some(self.shared.unsealed.load(Ordering::Acquire))
                     } else {
                         sample.as_ref().map(|sample| sample.unsealed)
                     },
-                    applied_index: if own {
+                    applied_index: if is_self {
                         Some(applied.index)
                     } else {
                         sample.as_ref().map(|sample| sample.applied_index)
                     },
-                    supported_cluster_version: if own {
+                    supported_cluster_version: if is_self {
                         Some(CLUSTER_VERSION)
                     } else {
                         sample
                             .as_ref()
-                            .map(|sample| announced(sample.supported_cluster_version))
+                            .map(|sample| version_or_baseline(sample.supported_cluster_version))
                     },
-                    version: if own {
+                    version: if is_self {
                         Some(env!("CARGO_PKG_VERSION").to_owned())
                     } else {
                         sample.map(|sample| sample.version)
@@ -165,7 +165,7 @@ impl Node {
             let disk = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
             let disk = disk.ok().and_then(Result::ok);
             *self.lock_disk() = disk;
-            tokio::time::sleep(POLL_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -184,8 +184,11 @@ impl Node {
     /// recently.
     pub(super) async fn free_space_by_member(&self) -> io::Result<Vec<(String, u64)>> {
         let dir = self.shared.config.data_dir.clone();
-        let own = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
-        let mut free = vec![("this node".to_owned(), own.map_err(io::Error::other)??.free)];
+        let local_space = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
+        let mut free = vec![(
+            "this node".to_owned(),
+            local_space.map_err(io::Error::other)??.free,
+        )];
         let Some(core) = self.core() else {
             return Ok(free);
         };

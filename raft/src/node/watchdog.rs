@@ -17,12 +17,12 @@ const PROGRESS_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Measures how long a value has been stuck. It counts ticks instead of elapsed time, so that a
 /// paused process does not blame the pause on its peers.
-struct Stall<T> {
+struct StallTimer<T> {
     value: Option<T>,
     duration: Duration,
 }
 
-impl<T: PartialEq> Stall<T> {
+impl<T: PartialEq> StallTimer<T> {
     fn new() -> Self {
         Self {
             value: None,
@@ -44,9 +44,9 @@ impl<T: PartialEq> Stall<T> {
 impl Node {
     /// Returns whether an fsync of the log has been running for too long.
     pub fn is_disk_stalled(&self) -> bool {
-        let limit = self.shared.config.timing.stall_limit();
+        let stall_limit = self.shared.config.timing.stall_limit();
         self.core()
-            .is_some_and(|core| core.log.sync_pending_for() > limit)
+            .is_some_and(|core| core.log.sync_pending_for() > stall_limit)
     }
 
     /// Returns whether this follower is so far behind its leader that reads here time out.
@@ -64,12 +64,12 @@ impl Node {
 
     pub(super) async fn watchdog(self) {
         let Some(core) = self.core() else { return };
-        let limit = self.shared.config.timing.stall_limit();
-        let (mut quorum, mut commit) = (Stall::new(), Stall::new());
-        let (mut lag, mut lag_target) = (Stall::new(), 0);
+        let stall_limit = self.shared.config.timing.stall_limit();
+        let (mut quorum_timer, mut commit_timer) = (StallTimer::new(), StallTimer::new());
+        let (mut lag_timer, mut lag_target) = (StallTimer::new(), 0);
         loop {
             sleep(TICK).await;
-            self.stand_if_allowed();
+            self.update_elections_enabled();
 
             // Measure how long this follower takes to reach the leader's applied index. The target
             // moves to the leader's current index only after the previous target has been reached.
@@ -79,31 +79,33 @@ impl Node {
                 Some(_) => lag_target,
                 None => 0,
             };
-            let behind = lag.tick((applied < lag_target).then_some(lag_target));
+            let lagging_for = lag_timer.tick((applied < lag_target).then_some(lag_target));
             self.shared
                 .lagging
-                .store(behind > limit * 2, Ordering::Relaxed);
+                .store(lagging_for > stall_limit * 2, Ordering::Relaxed);
 
             let leadership = core.leadership().filter(|_| !core.is_single_voter());
             let metrics = core.raft.data_metrics().borrow_watched().clone();
             let acked = metrics.last_quorum_acked.map(|at| *at);
-            let unacknowledged = quorum.tick(leadership.map(|leadership| (leadership, acked)));
-            let pending = metrics.cluster_committed.map_or(0, |id| id.index()) + 1;
-            let is_blocked = leadership.is_some() && self.is_replication_blocked(core, pending);
-            let blocked = commit.tick(is_blocked.then_some(pending));
+            let unacknowledged_for =
+                quorum_timer.tick(leadership.map(|leadership| (leadership, acked)));
+            let next_commit_index = metrics.cluster_committed.map_or(0, |id| id.index()) + 1;
+            let is_blocked =
+                leadership.is_some() && self.is_replication_blocked(core, next_commit_index);
+            let blocked_for = commit_timer.tick(is_blocked.then_some(next_commit_index));
             let Some(leadership) = leadership else {
                 continue;
             };
             if self.is_disk_stalled() {
                 // Transfer only if there is a successor. Otherwise an election would need this
                 // node's disk.
-                if !self.candidates(core, None).is_empty() {
+                if !self.transfer_candidates(core, None).is_empty() {
                     tracing::warn!("transferring leadership: an fsync of the log is overdue");
-                    let _ = self.hand_over(None).await;
+                    let _ = self.transfer_leadership(None).await;
                 }
-            } else if unacknowledged >= limit {
+            } else if unacknowledged_for >= stall_limit {
                 self.resign(core, leadership, "no quorum responds").await;
-            } else if blocked >= limit - PROGRESS_AGE_MAX {
+            } else if blocked_for >= stall_limit - PROGRESS_AGE_MAX {
                 self.resign(core, leadership, "no log data reaches a quorum")
                     .await;
             }
@@ -123,7 +125,7 @@ impl Node {
             .iter()
             .filter(|id| self.recent_sample(core, **id).is_some());
         let receiving = responding.clone().filter(|id| {
-            !progress.lacks(**id, index) || progress.received_within(**id, PROGRESS_AGE_MAX)
+            !progress.lacks_entry(**id, index) || progress.received_within(**id, PROGRESS_AGE_MAX)
         });
         let quorum = voters.len() / 2 + 1;
         index <= core.log.last_index()
@@ -135,7 +137,7 @@ impl Node {
     /// that time it neither campaigns nor responds to vote requests, because its longer log would
     /// make the candidates back off.
     pub(super) fn has_just_resigned(&self) -> bool {
-        let stand_after = self.shared.stand_after.lock();
+        let stand_after = self.shared.no_campaign_until.lock();
         let stand_after = *stand_after.unwrap_or_else(PoisonError::into_inner);
         stand_after.is_some_and(|at| Instant::now() < at)
     }
@@ -143,9 +145,9 @@ impl Node {
     /// Steps down, and lets the other voters stand for election first.
     async fn resign(&self, core: &Core, leadership: LeaderId, reason: &str) {
         tracing::warn!(term = leadership.term, "stepping down: {reason}");
-        if !self.candidates(core, None).is_empty() {
+        if !self.transfer_candidates(core, None).is_empty() {
             let until = Instant::now() + self.shared.config.timing.lease() * 4;
-            let stand_after = self.shared.stand_after.lock();
+            let stand_after = self.shared.no_campaign_until.lock();
             *stand_after.unwrap_or_else(PoisonError::into_inner) = Some(until);
         }
         self.step_down(core, leadership).await;

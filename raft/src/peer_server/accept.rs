@@ -81,18 +81,19 @@ async fn accept_all(
             }
         };
         let network = ClientNetwork::from_address(Some(from.ip()));
-        let is_known = peers.inbound().is_member_network(network);
-        let claim = if is_known {
+        let is_member_network = peers.inbound().is_member_network(network);
+        let slot_class = if is_member_network {
             SlotClass::Unrestricted
         } else {
             SlotClass::Common
         };
         let pending = Arc::new(PendingConnection {
             signal: PreemptionSignal::default(),
-            is_known,
+            is_member_network,
             has_sent_data: AtomicBool::new(false),
         });
-        let Ok(permit) = handshakes.acquire_preemptible(network, claim, pending.clone()) else {
+        let Ok(permit) = handshakes.acquire_preemptible(network, slot_class, pending.clone())
+        else {
             tracing::debug!(?from, "too many handshakes on the peer port");
             continue;
         };
@@ -122,7 +123,7 @@ async fn accept_all(
 struct PendingConnection {
     signal: PreemptionSignal,
     /// Whether a member has connected from its address.
-    is_known: bool,
+    is_member_network: bool,
     /// Whether its first byte has arrived.
     has_sent_data: AtomicBool,
 }
@@ -130,7 +131,7 @@ struct PendingConnection {
 impl Preemptible for PendingConnection {
     fn priority(&self) -> Option<PreemptionPriority> {
         let sent_data = u8::from(self.has_sent_data.load(Ordering::Relaxed));
-        let level = 2 * u8::from(self.is_known) + sent_data;
+        let level = 2 * u8::from(self.is_member_network) + sent_data;
         self.signal
             .priority()
             .map(|priority| PreemptionPriority { level, ..priority })
@@ -250,7 +251,7 @@ pub(super) struct PeerStream {
 }
 
 impl PeerStream {
-    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    fn check_not_closed(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.closed.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
             Poll::Pending => Ok(()),
@@ -272,7 +273,7 @@ impl AsyncRead for PeerStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.check(cx)?;
+        self.check_not_closed(cx)?;
         Pin::new(&mut self.io).poll_read(cx, buffer)
     }
 }
@@ -283,12 +284,12 @@ impl AsyncWrite for PeerStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.check(cx)?;
+        self.check_not_closed(cx)?;
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.check(cx)?;
+        self.check_not_closed(cx)?;
         Pin::new(&mut self.io).poll_flush(cx)
     }
 
@@ -301,7 +302,7 @@ impl AsyncWrite for PeerStream {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.check(cx)?;
+        self.check_not_closed(cx)?;
         Pin::new(&mut self.io).poll_write_vectored(cx, bytes)
     }
 

@@ -150,16 +150,16 @@ impl GuardLayer {
     }
 
     fn check_cluster(&self, headers: &MetadataMap) -> Result<(), Status> {
-        let Some(own) = self.handler.cluster_id() else {
+        let Some(own_id) = self.handler.cluster_id() else {
             return Err(Status::unavailable(
                 "this node does not belong to a cluster yet",
             ));
         };
-        let theirs = headers
+        let caller_id = headers
             .get_bin(CLUSTER_HEADER)
             .and_then(|value| value.to_bytes().ok());
-        match theirs {
-            Some(theirs) if theirs.as_ref() == own.as_slice() => Ok(()),
+        match caller_id {
+            Some(caller_id) if caller_id.as_ref() == own_id.as_slice() => Ok(()),
             Some(_) => Err(Status::failed_precondition(
                 "the caller belongs to another cluster",
             )),

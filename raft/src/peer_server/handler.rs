@@ -69,7 +69,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns the node's status.
     async fn status(&self) -> PeerStatusResponse;
     /// Handles a member's request to transfer leadership to it.
-    async fn hand_over(
+    async fn handle_transfer_request(
         &self,
         from: NodeId,
         request: HandOverRequest,

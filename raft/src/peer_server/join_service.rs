@@ -31,11 +31,11 @@ impl Service {
         let caller = extensions.get::<PeerCaller>();
         let from = caller.map_or_else(ClientNetwork::default, |caller| caller.from);
         // Members forward other nodes' requests, so they may use reserved capacity.
-        let claim = match extensions.get::<PeerIdentity>() {
+        let slot_class = match extensions.get::<PeerIdentity>() {
             Some(_) => SlotClass::Unrestricted,
             None => SlotClass::Common,
         };
-        self.calls.acquire(from, claim).map_err(|_| {
+        self.calls.acquire(from, slot_class).map_err(|_| {
             Status::resource_exhausted("too many nodes are joining at once; try again")
         })
     }

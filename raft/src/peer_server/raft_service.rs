@@ -105,7 +105,7 @@ impl Service {
         if !self.handler.votes_allowed() {
             return Err(Status::unavailable("this node is temporarily not voting"));
         }
-        let rpc = wire::vote_request_from_proto(request.get_ref()).map_err(invalid)?;
+        let rpc = wire::vote_request_from_proto(request.get_ref()).map_err(codec_error_status)?;
         self.caller(request.extensions())?
             .check_owns_vote(&rpc.vote)?;
         Ok(rpc)
@@ -113,7 +113,7 @@ impl Service {
 }
 
 /// Returns the status for an undecodable message.
-pub(super) fn invalid(error: CodecError) -> Status {
+pub(super) fn codec_error_status(error: CodecError) -> Status {
     match error {
         CodecError::NewerFormat { .. } => Status::failed_precondition(error.to_string()),
         _ => Status::invalid_argument(error.to_string()),
@@ -121,7 +121,7 @@ pub(super) fn invalid(error: CodecError) -> Status {
 }
 
 /// Returns the status for a stopped Raft instance.
-pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
+pub(super) fn raft_stopped_status(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("Raft has stopped on this node: {error}"))
 }
 
@@ -136,7 +136,7 @@ fn accepted_requests(
         let (mut inbound, caller, failure) = state?;
         let accept = |message: AppendRequest| {
             caller.check()?;
-            let rpc = wire::append_request_from_proto(message).map_err(invalid)?;
+            let rpc = wire::append_request_from_proto(message).map_err(codec_error_status)?;
             caller.check_owns_vote(&rpc.vote)?;
             if !rpc.vote.committed {
                 return Err(Status::invalid_argument("only a leader may append entries"));
@@ -193,7 +193,7 @@ impl RaftService for Service {
                 follower: Some(handler.follower_state()),
                 ..wire::append_response_to_proto(&result)
             }),
-            Err(fatal) => Err(stopped(fatal)),
+            Err(fatal) => Err(raft_stopped_status(fatal)),
         });
         // Send the error after the responses to all accepted requests.
         let reason = stream::once(failed).filter_map(async |status| status.ok().map(Err));
@@ -202,7 +202,7 @@ impl RaftService for Service {
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
         let rpc = self.vote_request(&request)?;
-        let response = self.raft()?.vote(rpc).await.map_err(stopped)?;
+        let response = self.raft()?.vote(rpc).await.map_err(raft_stopped_status)?;
         Ok(Response::new(wire::vote_response_to_proto(&response)))
     }
 
@@ -211,7 +211,11 @@ impl RaftService for Service {
         request: Request<VoteRequest>,
     ) -> Result<Response<VoteResponse>, Status> {
         let rpc = self.vote_request(&request)?;
-        let response = self.raft()?.pre_vote(rpc).await.map_err(stopped)?;
+        let response = self
+            .raft()?
+            .pre_vote(rpc)
+            .await
+            .map_err(raft_stopped_status)?;
         Ok(Response::new(wire::vote_response_to_proto(&response)))
     }
 
@@ -219,14 +223,15 @@ impl RaftService for Service {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let rpc = wire::transfer_request_from_proto(request.get_ref()).map_err(invalid)?;
+        let rpc =
+            wire::transfer_request_from_proto(request.get_ref()).map_err(codec_error_status)?;
         self.caller(request.extensions())?
             .check_owns_vote(rpc.from_leader())?;
         let response = self
             .raft()?
             .handle_transfer_leader(rpc)
             .await
-            .map_err(stopped)?;
+            .map_err(raft_stopped_status)?;
         Ok(Response::new(wire::transfer_response_to_proto(&response)))
     }
 
@@ -285,7 +290,10 @@ impl RaftService for Service {
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
         let from = self.caller(request.extensions())?.node_id;
-        let response = self.handler.hand_over(from, request.into_inner()).await?;
+        let response = self
+            .handler
+            .handle_transfer_request(from, request.into_inner())
+            .await?;
         Ok(Response::new(response))
     }
 }

@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 
 use super::{
     RaftHandle,
-    raft_service::{CallingMember, invalid, stopped},
+    raft_service::{CallingMember, codec_error_status, raft_stopped_status},
 };
 use crate::{
     codec::{CodecError, check_format, snapshot_meta_from_proto, vote_from_proto},
@@ -46,7 +46,7 @@ impl SnapshotReceiver {
         caller: &CallingMember,
         mut chunks: Streaming<SnapshotChunk>,
     ) -> Result<Vote, Status> {
-        let header = match next(&mut chunks, caller).await?.part {
+        let header = match next_chunk(&mut chunks, caller).await?.part {
             Some(Part::Header(header)) => header,
             _ => {
                 return Err(Status::invalid_argument(
@@ -77,7 +77,7 @@ impl SnapshotReceiver {
         let response = raft
             .install_full_snapshot(vote, staged)
             .await
-            .map_err(stopped)?;
+            .map_err(raft_stopped_status)?;
         Ok(response.vote)
     }
 
@@ -102,7 +102,7 @@ impl SnapshotReceiver {
 }
 
 /// Returns the next chunk. Fails after the idle timeout, or if the caller is no longer a member.
-async fn next(
+async fn next_chunk(
     chunks: &mut Streaming<SnapshotChunk>,
     caller: &CallingMember,
 ) -> Result<SnapshotChunk, Status> {
@@ -120,7 +120,7 @@ fn check_header(
     cluster_id: [u8; 16],
     caller: &CallingMember,
 ) -> Result<(Vote, SnapshotMeta), Status> {
-    check_format("snapshot", header.format).map_err(invalid)?;
+    check_format("snapshot", header.format).map_err(codec_error_status)?;
     if header.cluster_id.as_ref() != cluster_id.as_slice() {
         return Err(Status::failed_precondition(
             "the snapshot belongs to another cluster",
@@ -131,14 +131,14 @@ fn check_header(
         .as_ref()
         .map(vote_from_proto)
         .ok_or(CodecError::Missing { what: "vote" })
-        .map_err(invalid)?;
+        .map_err(codec_error_status)?;
     caller.check_owns_vote(&vote)?;
-    let meta = snapshot_meta_from_proto(header).map_err(invalid)?;
+    let meta = snapshot_meta_from_proto(header).map_err(codec_error_status)?;
     let covers_nothing = meta.last_log_id.is_none();
-    let beyond_its_leader = meta
+    let newer_than_sender_term = meta
         .last_log_id
         .is_some_and(|last| last.committed_leader_id().term > vote.leader_id.term);
-    if !vote.committed || covers_nothing || beyond_its_leader {
+    if !vote.committed || covers_nothing || newer_than_sender_term {
         return Err(Status::invalid_argument(
             "the snapshot's vote and log ID cannot come from a leader",
         ));
@@ -153,12 +153,12 @@ async fn check_against_local_state(
     vote: Vote,
     meta: &SnapshotMeta,
 ) -> Result<Option<Vote>, Status> {
-    let (own, committed) = raft
+    let (local_vote, committed) = raft
         .with_raft_state(|state| (*state.vote_ref(), state.local_committed().copied()))
         .await
-        .map_err(stopped)?;
-    if own > vote {
-        return Ok(Some(own));
+        .map_err(raft_stopped_status)?;
+    if local_vote > vote {
+        return Ok(Some(local_vote));
     }
     if let (Some(last), Some(committed)) = (meta.last_log_id, committed)
         && last > committed
@@ -188,7 +188,7 @@ async fn stage(
         .map_err(import_error_status)?;
     let mut incoming = Incoming(Some(import));
     loop {
-        let chunk = next(&mut chunks, caller).await?;
+        let chunk = next_chunk(&mut chunks, caller).await?;
         let last = matches!(chunk.part, Some(Part::End(_)));
         incoming
             .import()?
@@ -199,7 +199,7 @@ async fn stage(
             break;
         }
     }
-    let import = incoming.0.take().ok_or_else(abandoned)?;
+    let import = incoming.0.take().ok_or_else(abandoned_error)?;
     let (_, meta, snapshot) = import.finish().await.map_err(import_error_status)?;
     Ok(Snapshot { meta, snapshot })
 }
@@ -211,7 +211,7 @@ struct Incoming(Option<SnapshotImport>);
 
 impl Incoming {
     fn import(&mut self) -> Result<&mut SnapshotImport, Status> {
-        self.0.as_mut().ok_or_else(abandoned)
+        self.0.as_mut().ok_or_else(abandoned_error)
     }
 }
 
@@ -223,7 +223,7 @@ impl Drop for Incoming {
     }
 }
 
-fn abandoned() -> Status {
+fn abandoned_error() -> Status {
     Status::internal("the snapshot import was abandoned")
 }
 
@@ -231,7 +231,7 @@ fn import_error_status(error: ImportError) -> Status {
     tracing::warn!(%error, "failed to receive a snapshot");
     match error {
         ImportError::OtherCluster => Status::failed_precondition(error.to_string()),
-        ImportError::Codec(error) => invalid(error),
+        ImportError::Codec(error) => codec_error_status(error),
         _ => Status::data_loss(format!("failed to receive the snapshot: {error}")),
     }
 }

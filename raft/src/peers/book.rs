@@ -44,7 +44,7 @@ fn put_first(addresses: &mut Vec<String>, address: &str) {
 
 impl AddressBook {
     /// Records a successful connection from `source_ip`, so that `address` is tried first next time.
-    pub(super) fn reached(&self, key: &Bytes, address: &str, source_ip: Option<IpAddr>) {
+    pub(super) fn record_connection(&self, key: &Bytes, address: &str, source_ip: Option<IpAddr>) {
         let mut book = lock(&self.0);
         let hints = book.entry(key.clone()).or_default();
         put_first(&mut hints.verified, address);
@@ -87,7 +87,7 @@ impl AddressBook {
 
     /// Returns all candidate addresses for `key`, most likely first, including the address in the
     /// Raft membership.
-    pub(super) fn candidates(&self, key: &Bytes, listed: &str) -> Vec<String> {
+    pub(super) fn candidates(&self, key: &Bytes, membership_address: &str) -> Vec<String> {
         let book = lock(&self.0);
         let hints = book.get(key);
         let verified = hints.iter().flat_map(|hints| &hints.verified);
@@ -95,7 +95,7 @@ impl AddressBook {
         let mut candidates: Vec<String> = Vec::new();
         for candidate in verified
             .map(String::as_str)
-            .chain([listed])
+            .chain([membership_address])
             .chain(reported.map(String::as_str))
         {
             if !candidates.iter().any(|known| known == candidate) {
@@ -132,7 +132,7 @@ mod tests {
             ["new:1", "old:1", "heard:1"]
         );
         assert_eq!(book.last_verified(&KEY).as_deref(), Some("new:1"));
-        book.reached(&KEY, "old:1", None);
+        book.record_connection(&KEY, "old:1", None);
         assert_eq!(book.last_verified(&KEY).as_deref(), Some("old:1"));
         book.retain(|_| false);
         assert_eq!(book.candidates(&KEY, "listed:1"), ["listed:1"]);

@@ -43,7 +43,7 @@ pub(super) enum DialTarget {
     Member {
         book: AddressBook,
         public_key: Bytes,
-        listed: Arc<str>,
+        membership_address: Arc<str>,
     },
 }
 
@@ -54,12 +54,12 @@ impl DialTarget {
             Self::Member {
                 book,
                 public_key,
-                listed,
+                membership_address,
             } => {
-                let addresses = book.candidates(public_key, listed);
+                let addresses = book.candidates(public_key, membership_address);
                 let (stream, at) = connect_to_any(addresses, config).await?;
                 let source = stream.get_ref().0.local_addr().ok();
-                book.reached(public_key, &at, source.map(|source| source.ip()));
+                book.record_connection(public_key, &at, source.map(|source| source.ip()));
                 Ok(stream)
             }
         }
@@ -70,9 +70,9 @@ impl DialTarget {
 pub(super) fn lazy_channel(
     target: DialTarget,
     config: Arc<ClientConfig>,
-    lane: TrafficClass,
+    traffic_class: TrafficClass,
 ) -> Channel {
-    let keepalive_timeout_ms = match lane {
+    let keepalive_timeout_ms = match traffic_class {
         TrafficClass::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
         TrafficClass::Forward | TrafficClass::Log | TrafficClass::Snapshot => {
             limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS
@@ -108,11 +108,11 @@ async fn connect_to_any(
     addresses: Vec<String>,
     config: Arc<ClientConfig>,
 ) -> io::Result<(TlsStream<TcpStream>, String)> {
-    let mut rest = addresses.into_iter();
+    let mut remaining = addresses.into_iter();
     let mut attempts = FuturesUnordered::new();
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
-        match rest.next() {
+        match remaining.next() {
             Some(address) => {
                 let config = Arc::clone(&config);
                 attempts.push(async move { (connect(&address, config).await, address) });
@@ -126,7 +126,7 @@ async fn connect_to_any(
                 Ok(stream) => return Ok((stream, address)),
                 Err(error) => failure = error,
             },
-            () = sleep(pause), if rest.len() > 0 => {}
+            () = sleep(pause), if remaining.len() > 0 => {}
         }
     }
 }

@@ -22,7 +22,7 @@ const DISCONNECT_EVENTS_MAX: usize = 64;
 
 /// All connections to the peer port of this node.
 pub(crate) struct Inbound {
-    next: AtomicU64,
+    next_id: AtomicU64,
     connections: Mutex<HashMap<u64, Connection>>,
     /// The network that each member last connected from.
     networks: Mutex<HashMap<NodeId, ClientNetwork>>,
@@ -53,7 +53,7 @@ pub(crate) struct InboundSlot {
 impl Default for Inbound {
     fn default() -> Self {
         Self {
-            next: AtomicU64::new(0),
+            next_id: AtomicU64::new(0),
             connections: Mutex::default(),
             networks: Mutex::default(),
             disconnects: broadcast::Sender::new(DISCONNECT_EVENTS_MAX),
@@ -73,11 +73,11 @@ impl Inbound {
             lock(&self.networks).insert(member, from);
         }
         let mut connections = lock(&self.connections);
-        let own = connections.values().filter(|c| c.public_key == *public_key);
-        if member.is_some() && own.count() >= limits::PEER_MEMBER_CONNECTIONS_MAX {
+        let same_key = connections.values().filter(|c| c.public_key == *public_key);
+        if member.is_some() && same_key.count() >= limits::PEER_MEMBER_CONNECTIONS_MAX {
             return Admission::Full;
         }
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let close_signal = CancellationToken::new();
         connections.insert(
             id,

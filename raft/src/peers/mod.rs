@@ -25,23 +25,23 @@ use crate::{
 
 mod book;
 mod dial;
+mod headers;
 mod inbound;
 mod lock;
 mod progress;
 mod refresh;
-mod stamp;
 mod trust;
 
 use book::AddressBook;
 pub(crate) use book::is_valid_name_or_address;
 use dial::DialTarget;
 pub(crate) use dial::{TrafficClass, configure_socket};
+pub use headers::ClusterHeaderInterceptor;
+pub(crate) use headers::{CLUSTER_HEADER, FORMAT_HEADER};
 pub(crate) use inbound::{Admission, Inbound, InboundSlot};
 use lock::lock;
 pub(crate) use progress::Progress;
 pub(crate) use refresh::refresh_on_rejections;
-pub use stamp::ClusterHeaderInterceptor;
-pub(crate) use stamp::{CLUSTER_HEADER, FORMAT_HEADER};
 use trust::{MembershipSources, TrustStore, collect_members};
 
 /// A channel to a peer. It connects on first use, reconnects after a failure, and adds the cluster
@@ -90,13 +90,13 @@ struct Shared {
     sources: Mutex<MembershipSources>,
     trust: ArcSwap<TrustStore>,
     book: AddressBook,
-    links: Mutex<HashMap<(NodeId, TrafficClass), Link>>,
+    channels: Mutex<HashMap<(NodeId, TrafficClass), CachedChannel>>,
     inbound: Arc<Inbound>,
     rejections: watch::Sender<u64>,
     progress: Progress,
 }
 
-struct Link {
+struct CachedChannel {
     address: String,
     public_key: Bytes,
     channel: PeerChannel,
@@ -121,7 +121,7 @@ impl Peers {
                 sources: Mutex::default(),
                 trust: ArcSwap::default(),
                 book: AddressBook::default(),
-                links: Mutex::default(),
+                channels: Mutex::default(),
                 inbound: Arc::default(),
                 rejections: watch::Sender::new(0),
                 progress: Progress::default(),
@@ -146,8 +146,8 @@ impl Peers {
 
     /// Replaces the known members with those from a join response, until the local log has a
     /// membership. See [`Peers::set_membership`].
-    pub fn update(&self, members: &BTreeMap<NodeId, Member>) {
-        self.update_trust(|sources, own_key| sources.set_own(members.clone(), None, own_key));
+    pub fn set_initial_members(&self, members: &BTreeMap<NodeId, Member>) {
+        self.update_trust(|sources, own_key| sources.set_local(members.clone(), None, own_key));
     }
 
     /// Adopts the membership in the local log. Only its keys are trusted from now on, plus those of
@@ -157,10 +157,10 @@ impl Peers {
     /// node replays old memberships while it catches up.
     ///
     /// If two nodes have the same key, it identifies the one with the higher ID.
-    pub fn follow(&self, stored: &StoredMembership) {
+    pub fn set_membership(&self, stored: &StoredMembership) {
         let members = collect_members(stored);
         self.update_trust(|sources, own_key| {
-            sources.set_own(members, *stored.log_id(), own_key);
+            sources.set_local(members, *stored.log_id(), own_key);
         });
     }
 
@@ -174,9 +174,9 @@ impl Peers {
         let changed = change(&mut sources, &self.shared.own_key);
         let now = Arc::new(sources.trust());
         let before = self.shared.trust.swap(now.clone());
-        lock(&self.shared.links).retain(|(id, _), link| {
+        lock(&self.shared.channels).retain(|(id, _), cached| {
             let member = now.members.get(id);
-            member.is_some_and(|member| link.matches_member(member))
+            member.is_some_and(|member| cached.matches_member(member))
         });
         let inbound = &self.shared.inbound;
         inbound.retain_networks(|id| now.members.contains_key(&id));
@@ -214,7 +214,7 @@ impl Peers {
     /// Returns the channel for forwarding calls to a member. It is reused until the member's
     /// address or key changes, and connects to any address at which the member was found.
     pub fn channel(&self, id: NodeId) -> Result<PeerChannel, PeerError> {
-        self.lane(id, None, TrafficClass::Forward)
+        self.channel_for(id, None, TrafficClass::Forward)
     }
 
     /// Returns a `RaftService` client for a member.
@@ -226,33 +226,35 @@ impl Peers {
         &self,
         id: NodeId,
         fallback: Option<&Member>,
-        lane: TrafficClass,
+        traffic_class: TrafficClass,
     ) -> Result<RaftServiceClient<PeerChannel>, PeerError> {
-        Ok(RaftServiceClient::new(self.lane(id, fallback, lane)?)
-            .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX))
+        Ok(
+            RaftServiceClient::new(self.channel_for(id, fallback, traffic_class)?)
+                .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX),
+        )
     }
 
     /// Returns the channel to a member for one traffic class. openraft may learn of a member from
     /// an uncommitted entry before the trust store does; `fallback` then supplies its address and
     /// key. That allows only outbound connections to it.
-    fn lane(
+    fn channel_for(
         &self,
         id: NodeId,
         fallback: Option<&Member>,
-        lane: TrafficClass,
+        traffic_class: TrafficClass,
     ) -> Result<PeerChannel, PeerError> {
-        let mut links = lock(&self.shared.links);
+        let mut channels = lock(&self.shared.channels);
         let trust = self.shared.trust.load();
         let member = trust
             .members
             .get(&id)
             .or(fallback)
             .ok_or(PeerError::Unknown(id))?;
-        if let Some(link) = links.get(&(id, lane))
-            && link.matches_member(member)
+        if let Some(cached) = channels.get(&(id, traffic_class))
+            && cached.matches_member(member)
         {
-            return Ok(link.channel.clone());
+            return Ok(cached.channel.clone());
         }
         let config = self
             .shared
@@ -261,16 +263,18 @@ impl Peers {
         let target = DialTarget::Member {
             book: self.shared.book.clone(),
             public_key: member.public_key.clone(),
-            listed: member.peer_address.as_str().into(),
+            membership_address: member.peer_address.as_str().into(),
         };
-        let channel =
-            InterceptedService::new(dial::lazy_channel(target, config, lane), self.stamp());
-        let link = Link {
+        let channel = InterceptedService::new(
+            dial::lazy_channel(target, config, traffic_class),
+            self.header_interceptor(),
+        );
+        let cached = CachedChannel {
             address: member.peer_address.clone(),
             public_key: member.public_key.clone(),
             channel: channel.clone(),
         };
-        links.insert((id, lane), link);
+        channels.insert((id, traffic_class), cached);
         Ok(channel)
     }
 
@@ -297,7 +301,10 @@ impl Peers {
             config,
             TrafficClass::Calls,
         );
-        Ok((InterceptedService::new(channel, self.stamp()), public_key))
+        Ok((
+            InterceptedService::new(channel, self.header_interceptor()),
+            public_key,
+        ))
     }
 
     /// Records an address that a member reported itself or was found at.
@@ -393,12 +400,12 @@ impl Peers {
         &self.shared.inbound
     }
 
-    fn stamp(&self) -> ClusterHeaderInterceptor {
+    fn header_interceptor(&self) -> ClusterHeaderInterceptor {
         ClusterHeaderInterceptor::new(self.shared.cluster_id.clone())
     }
 }
 
-impl Link {
+impl CachedChannel {
     fn matches_member(&self, member: &Member) -> bool {
         self.address == member.peer_address && self.public_key == member.public_key
     }

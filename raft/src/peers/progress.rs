@@ -68,7 +68,7 @@ impl Progress {
     }
 
     /// Records the state that came with a response.
-    pub fn report(&self, id: NodeId, state: Option<FollowerState>) {
+    pub fn record_state(&self, id: NodeId, state: Option<FollowerState>) {
         let mut followers = lock(&self.followers);
         let follower = followers.entry(id).or_default();
         let received = |state: Option<FollowerState>| state.map(|state| state.received_bytes);
@@ -85,7 +85,8 @@ impl Progress {
         };
         let mut followers = lock(&self.followers);
         let follower = followers.entry(id).or_default();
-        if !matches!(follower.acknowledged, Some((known, at)) if known == vote && at >= index) {
+        if !matches!(follower.acknowledged, Some((acked_vote, at)) if acked_vote == vote && at >= index)
+        {
             follower.acknowledged = Some((vote, index));
             follower.reverted = false;
         }
@@ -95,8 +96,7 @@ impl Progress {
     pub fn detect_reversion(&self, id: NodeId, vote: Vote, index: u64) -> bool {
         let mut followers = lock(&self.followers);
         let follower = followers.entry(id).or_default();
-        let lost =
-            matches!(follower.acknowledged, Some((known, at)) if known == vote && at >= index);
+        let lost = matches!(follower.acknowledged, Some((acked_vote, at)) if acked_vote == vote && at >= index);
         follower.reverted |= lost;
         lost
     }
@@ -110,11 +110,11 @@ impl Progress {
 
     /// Returns the shortest leader lease that these voters grant; `None` if any has not reported
     /// one.
-    pub fn shortest_promise(&self, mut voters: impl Iterator<Item = NodeId>) -> Option<Duration> {
+    pub fn min_voter_lease(&self, mut voters: impl Iterator<Item = NodeId>) -> Option<Duration> {
         let followers = lock(&self.followers);
         voters.try_fold(Duration::MAX, |shortest, id| {
-            let promise = followers.get(&id)?.state?.lease_ms;
-            Some(shortest.min(Duration::from_millis(promise)))
+            let lease_ms = followers.get(&id)?.state?.lease_ms;
+            Some(shortest.min(Duration::from_millis(lease_ms)))
         })
     }
 
@@ -126,7 +126,7 @@ impl Progress {
     }
 
     /// Returns whether a follower reports that it has not received the entry at `index`.
-    pub fn lacks(&self, id: NodeId, index: u64) -> bool {
+    pub fn lacks_entry(&self, id: NodeId, index: u64) -> bool {
         let followers = lock(&self.followers);
         let state = followers.get(&id).and_then(|follower| follower.state);
         state.is_some_and(|state| state.last_log_index < index)
@@ -150,17 +150,17 @@ mod tests {
     #[test]
     fn a_voter_without_a_promise_disables_the_lease() {
         let progress = Progress::default();
-        let promise = |lease_ms| FollowerState {
+        let state_with_lease = |lease_ms| FollowerState {
             lease_ms,
             ..FollowerState::default()
         };
-        let shortest = || progress.shortest_promise([2, 3].into_iter());
-        progress.report(2, Some(promise(1_000)));
+        let shortest = || progress.min_voter_lease([2, 3].into_iter());
+        progress.record_state(2, Some(state_with_lease(1_000)));
         assert_eq!(shortest(), None);
-        progress.report(3, Some(promise(200)));
+        progress.record_state(3, Some(state_with_lease(200)));
         assert_eq!(shortest(), Some(Duration::from_millis(200)));
         // The voter was rolled back to an earlier release.
-        progress.report(3, None);
+        progress.record_state(3, None);
         assert_eq!(shortest(), None);
     }
 

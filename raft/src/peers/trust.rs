@@ -16,8 +16,8 @@ type Members = BTreeMap<NodeId, Member>;
 /// The memberships that this node knows: its own, and a newer one reported by a peer.
 #[derive(Default)]
 pub(super) struct MembershipSources {
-    own: Members,
-    own_at: Option<LogId>,
+    local: Members,
+    local_log_id: Option<LogId>,
     reported: Option<(LogId, Members)>,
 }
 
@@ -35,29 +35,31 @@ impl MembershipSources {
     /// replays old memberships while it catches up, and those may not include the current leader.
     /// This also ignores the node's own removal, which is harmless because a removed node no longer
     /// serves the cluster.
-    pub(super) fn set_own(&mut self, members: Members, at: Option<LogId>, own_key: &[u8]) {
-        if contains_key(&self.own, own_key) && !contains_key(&members, own_key) {
+    pub(super) fn set_local(&mut self, members: Members, log_id: Option<LogId>, own_key: &[u8]) {
+        if contains_key(&self.local, own_key) && !contains_key(&members, own_key) {
             tracing::debug!("ignoring a membership that does not include this node");
             return;
         }
-        self.own = members;
-        self.own_at = at;
+        self.local = members;
+        self.local_log_id = log_id;
         self.reported
-            .take_if(|(reported_at, _)| Some(*reported_at) <= at);
+            .take_if(|(reported_at, _)| Some(*reported_at) <= log_id);
     }
 
     /// Accepts a membership from another member, if it is the newest known one and includes this
     /// node.
     pub(super) fn set_reported(&mut self, stored: &StoredMembership, own_key: &[u8]) -> bool {
-        let Some(at) = *stored.log_id() else {
+        let Some(log_id) = *stored.log_id() else {
             return false;
         };
-        let newest = self.own_at.max(self.reported.as_ref().map(|(at, _)| *at));
+        let newest = self
+            .local_log_id
+            .max(self.reported.as_ref().map(|(log_id, _)| *log_id));
         let members = collect_members(stored);
-        if Some(at) <= newest || !contains_key(&members, own_key) {
+        if Some(log_id) <= newest || !contains_key(&members, own_key) {
             return false;
         }
-        self.reported = Some((at, members));
+        self.reported = Some((log_id, members));
         true
     }
 
@@ -65,7 +67,7 @@ impl MembershipSources {
         let mut trust = TrustStore::default();
         let reported = self.reported.iter().map(|(_, members)| members);
         // The reported membership is newer, so its addresses take precedence.
-        for (id, member) in std::iter::once(&self.own).chain(reported).flatten() {
+        for (id, member) in std::iter::once(&self.local).chain(reported).flatten() {
             if !member.public_key.is_empty() {
                 trust.by_key.insert(member.public_key.clone(), *id);
             }
@@ -94,7 +96,7 @@ mod tests {
     use super::*;
     use crate::types::Membership;
 
-    const OWN: &[u8] = b"key-3";
+    const OWN_KEY: &[u8] = b"key-3";
 
     fn members(ids: &[NodeId]) -> Members {
         ids.iter()
@@ -108,14 +110,14 @@ mod tests {
             .collect()
     }
 
-    fn at(index: u64) -> LogId {
+    fn log_id_at(index: u64) -> LogId {
         LogId::new(1.into(), index)
     }
 
     fn stored(index: u64, ids: &[NodeId]) -> StoredMembership {
         let voters = vec![ids.iter().copied().collect::<BTreeSet<_>>()];
         StoredMembership::new(
-            Some(at(index)),
+            Some(log_id_at(index)),
             Membership::new(voters, members(ids)).unwrap(),
         )
     }
@@ -130,46 +132,46 @@ mod tests {
     fn local_log_adds_and_removes_members() {
         let mut sources = MembershipSources::default();
         assert!(trusted(&sources).is_empty());
-        sources.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
-        sources.set_own(members(&[2, 3, 4]), Some(at(2)), OWN);
+        sources.set_local(members(&[1, 2, 3]), Some(log_id_at(1)), OWN_KEY);
+        sources.set_local(members(&[2, 3, 4]), Some(log_id_at(2)), OWN_KEY);
         assert_eq!(trusted(&sources), [2, 3, 4]);
         // An uncommitted entry is truncated.
-        sources.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
+        sources.set_local(members(&[1, 2, 3]), Some(log_id_at(1)), OWN_KEY);
         assert_eq!(trusted(&sources), [1, 2, 3]);
     }
 
     #[test]
     fn memberships_from_before_the_join_are_ignored() {
         let mut sources = MembershipSources::default();
-        sources.set_own(members(&[1, 2, 3]), None, OWN);
-        sources.set_own(members(&[1]), Some(at(0)), OWN);
+        sources.set_local(members(&[1, 2, 3]), None, OWN_KEY);
+        sources.set_local(members(&[1]), Some(log_id_at(0)), OWN_KEY);
         assert_eq!(trusted(&sources), [1, 2, 3]);
-        sources.set_own(members(&[2, 3]), Some(at(9)), OWN);
+        sources.set_local(members(&[2, 3]), Some(log_id_at(9)), OWN_KEY);
         assert_eq!(trusted(&sources), [2, 3]);
     }
 
     #[test]
     fn reported_members_are_trusted_while_newer() {
         let mut sources = MembershipSources::default();
-        sources.set_own(members(&[1, 2, 3]), Some(at(5)), OWN);
+        sources.set_local(members(&[1, 2, 3]), Some(log_id_at(5)), OWN_KEY);
         assert!(
-            !sources.set_reported(&stored(5, &[2, 3, 4]), OWN),
+            !sources.set_reported(&stored(5, &[2, 3, 4]), OWN_KEY),
             "not newer"
         );
         assert!(
-            !sources.set_reported(&stored(8, &[2, 4]), OWN),
+            !sources.set_reported(&stored(8, &[2, 4]), OWN_KEY),
             "without this node"
         );
-        assert!(sources.set_reported(&stored(8, &[2, 3, 4]), OWN));
+        assert!(sources.set_reported(&stored(8, &[2, 3, 4]), OWN_KEY));
         assert_eq!(trusted(&sources), [1, 2, 3, 4]);
         assert!(
-            !sources.set_reported(&stored(7, &[3, 9]), OWN),
+            !sources.set_reported(&stored(7, &[3, 9]), OWN_KEY),
             "older than the reported one"
         );
-        sources.set_own(members(&[2, 3]), Some(at(6)), OWN);
+        sources.set_local(members(&[2, 3]), Some(log_id_at(6)), OWN_KEY);
         assert_eq!(trusted(&sources), [2, 3, 4]);
         // Once the log has caught up, it is the only source.
-        sources.set_own(members(&[2, 3, 5]), Some(at(8)), OWN);
+        sources.set_local(members(&[2, 3, 5]), Some(log_id_at(8)), OWN_KEY);
         assert_eq!(trusted(&sources), [2, 3, 5]);
     }
 }

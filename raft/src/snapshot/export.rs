@@ -22,7 +22,7 @@ use crate::{
     types::Vote,
 };
 
-type Chunks = mpsc::Sender<io::Result<SnapshotChunk>>;
+type ChunkSender = mpsc::Sender<io::Result<SnapshotChunk>>;
 
 /// Returns a snapshot's header. [`export`] fills in the file and byte counts.
 pub fn header(snapshot: &SnapshotDir, cluster_id: [u8; 16], vote: &Vote) -> SnapshotHeader {
@@ -47,7 +47,7 @@ pub fn export(
 ) -> impl Stream<Item = io::Result<SnapshotChunk>> + Send + Unpin + use<> {
     let (chunks, queue) = mpsc::channel(SNAPSHOT_CHUNKS_QUEUED);
     tokio::task::spawn_blocking(move || {
-        if let Err(Stopped::Failed(error)) = send_all(snapshot.path(), header, &chunks) {
+        if let Err(StopReason::Failed(error)) = send_all(snapshot.path(), header, &chunks) {
             // The receiver may already have been dropped.
             let _ = chunks.blocking_send(Err(error));
         }
@@ -55,19 +55,23 @@ pub fn export(
     ReceiverStream::new(queue)
 }
 
-enum Stopped {
+enum StopReason {
     /// The receiver was dropped.
     ReceiverGone,
     Failed(io::Error),
 }
 
-impl From<io::Error> for Stopped {
+impl From<io::Error> for StopReason {
     fn from(error: io::Error) -> Self {
         Self::Failed(error)
     }
 }
 
-fn send_all(dir: &Path, mut header: SnapshotHeader, chunks: &Chunks) -> Result<(), Stopped> {
+fn send_all(
+    dir: &Path,
+    mut header: SnapshotHeader,
+    chunks: &ChunkSender,
+) -> Result<(), StopReason> {
     let mut list = Vec::new();
     header.total_bytes = 0;
     for name in list_files(dir)? {
@@ -83,13 +87,13 @@ fn send_all(dir: &Path, mut header: SnapshotHeader, chunks: &Chunks) -> Result<(
     send(chunks, Part::End(Blank {}))
 }
 
-fn send_file(dir: &Path, file: SnapshotFile, chunks: &Chunks) -> Result<(), Stopped> {
+fn send_file(dir: &Path, file: SnapshotFile, chunks: &ChunkSender) -> Result<(), StopReason> {
     let mut source = File::open(dir.join(&file.name))?;
-    let mut left = file.size_bytes;
+    let mut remaining = file.size_bytes;
     send(chunks, Part::File(file))?;
     let mut file_checksum = crc32fast::Hasher::new();
-    while left > 0 {
-        let size = left.min(SNAPSHOT_CHUNK_BYTES as u64);
+    while remaining > 0 {
+        let size = remaining.min(SNAPSHOT_CHUNK_BYTES as u64);
         let mut bytes = BytesMut::zeroed(size as usize);
         source.read_exact(&mut bytes)?;
         file_checksum.update(&bytes);
@@ -100,13 +104,13 @@ fn send_file(dir: &Path, file: SnapshotFile, chunks: &Chunks) -> Result<(), Stop
                 bytes: bytes.freeze(),
             }),
         )?;
-        left -= size;
+        remaining -= size;
     }
     send(chunks, Part::FileEnd(file_checksum.finalize()))
 }
 
-fn send(chunks: &Chunks, part: Part) -> Result<(), Stopped> {
+fn send(chunks: &ChunkSender, part: Part) -> Result<(), StopReason> {
     chunks
         .blocking_send(Ok(SnapshotChunk { part: Some(part) }))
-        .map_err(|_| Stopped::ReceiverGone)
+        .map_err(|_| StopReason::ReceiverGone)
 }

@@ -98,9 +98,9 @@ impl SnapshotImport {
 }
 
 async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
+    operation: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, io::Error> {
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(operation)
         .await
         .map_err(io::Error::other)
 }
@@ -130,7 +130,7 @@ impl Drop for Staging {
         if self.released {
             return;
         }
-        if let Err(error) = files::remove_dir_if_there(&self.dir) {
+        if let Err(error) = files::remove_dir_if_exists(&self.dir) {
             tracing::warn!(%error, "failed to remove a partial snapshot; it will be removed at the next start");
         }
     }
@@ -156,7 +156,7 @@ impl Staging {
         let dir = data_dir
             .join(INCOMING_DIR)
             .join(next_dir_number().to_string());
-        files::remove_dir_if_there(&dir)?;
+        files::remove_dir_if_exists(&dir)?;
         files::create_private_dir(&dir)?;
         Ok(Self {
             dir,
@@ -266,7 +266,7 @@ impl Staging {
         if meta != self.meta {
             return Err(StateError::SnapshotMismatch.into());
         }
-        let snapshot = SnapshotDir::received(self.dir.clone(), meta);
+        let snapshot = SnapshotDir::from_received(self.dir.clone(), meta);
         self.released = true;
         Ok((self.vote, self.meta.clone(), snapshot))
     }

@@ -63,7 +63,7 @@ impl Drop for Directory {
     fn drop(&mut self) {
         if self.superseded.load(Ordering::Acquire) {
             let path = std::mem::take(&mut self.path);
-            files::clean_up_in_background(move || files::remove_dir_if_there(&path));
+            files::clean_up_in_background(move || files::remove_dir_if_exists(&path));
         }
     }
 }
@@ -78,7 +78,7 @@ impl SnapshotDir {
     }
 
     /// Wraps a received directory, which is deleted with its last handle unless it is installed.
-    fn received(path: PathBuf, meta: SnapshotMeta) -> Self {
+    fn from_received(path: PathBuf, meta: SnapshotMeta) -> Self {
         let received = Self::new(path, meta);
         received.supersede();
         received
@@ -86,7 +86,7 @@ impl SnapshotDir {
 
     /// Moves a received directory into `snapshots_dir` after its install, so that it survives a
     /// restart.
-    pub(crate) fn installed(self, snapshots_dir: &Path) -> Result<Self, StateError> {
+    pub(crate) fn persist(self, snapshots_dir: &Path) -> Result<Self, StateError> {
         if !self.0.superseded.load(Ordering::Acquire) {
             return Ok(self);
         }
@@ -134,7 +134,7 @@ pub(crate) fn build(
     // can be purged up to here.
     generation.flush()?;
     let staged = snapshots_dir.join(format!("{STAGED_PREFIX}{}", next_dir_number()));
-    files::remove_dir_if_there(&staged)?;
+    files::remove_dir_if_exists(&staged)?;
     Checkpoint::new(generation.db()?)?.create_checkpoint(&staged)?;
     fail::fail_point!("snapshot::checkpointed");
     fs::set_permissions(&staged, fs::Permissions::from_mode(0o700))?;
@@ -183,7 +183,7 @@ pub(crate) fn keep_newest(
     for name in files::names_in(snapshots_dir)? {
         let path = snapshots_dir.join(&name);
         if name.starts_with(STAGED_PREFIX) {
-            files::remove_dir_if_there(&path)?;
+            files::remove_dir_if_exists(&path)?;
             continue;
         }
         match read_meta(&path, cluster_id) {
@@ -202,7 +202,7 @@ pub(crate) fn keep_newest(
             }
             Err(error) => {
                 tracing::warn!(%error, "removing an unusable snapshot directory");
-                files::remove_dir_if_there(&path)?;
+                files::remove_dir_if_exists(&path)?;
             }
         }
     }

@@ -24,7 +24,7 @@ const CLUSTER: [u8; 16] = [7; 16];
 const ROW_BYTES: usize = 64 << 10;
 
 /// Returns deterministic pseudo-random bytes.
-fn noise(seed: u64, bytes: usize) -> Bytes {
+fn pseudo_random_bytes(seed: u64, bytes: usize) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut out = Vec::with_capacity(bytes + 8);
     while out.len() < bytes {
@@ -40,7 +40,7 @@ fn noise(seed: u64, bytes: usize) -> Bytes {
 fn row(index: u64) -> Entry {
     let put = internal::Put {
         key: Bytes::from([b"\x02".as_slice(), &index.to_be_bytes()].concat()),
-        value: noise(index, ROW_BYTES),
+        value: pseudo_random_bytes(index, ROW_BYTES),
         create_revision: None,
     };
     let command = internal::Command {
@@ -134,7 +134,10 @@ async fn transfers_64_mib_state_intact() {
     for index in 1..=ROWS {
         let key = [b"\x02".as_slice(), &index.to_be_bytes()].concat();
         let record = view.get(&key).unwrap().unwrap();
-        assert!(record.value == noise(index, ROW_BYTES), "row {index}");
+        assert!(
+            record.value == pseudo_random_bytes(index, ROW_BYTES),
+            "row {index}"
+        );
         assert_eq!(record.mod_revision, index);
     }
 }

@@ -8,7 +8,7 @@ use prost::Message;
 use rocksdb::{ErrorKind, WriteBatch};
 use tenure_proto::internal;
 
-use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, swap};
+use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, restore};
 use crate::{
     codec, identity, rocks,
     types::{Entry, LogId, Revision, StoredMembership},
@@ -16,15 +16,15 @@ use crate::{
 };
 
 /// The combined write of a group of entries.
-struct Plan {
+struct WritePlan {
     batch: WriteBatch,
     after: AppliedRecord,
     membership: Option<StoredMembership>,
     /// One per entry.
-    effects: Vec<Effect>,
+    effects: Vec<EntryEffect>,
 }
 
-struct Effect {
+struct EntryEffect {
     log_index: u64,
     revision: Revision,
     time_ms: u64,
@@ -33,10 +33,10 @@ struct Effect {
 
 /// Applies entries in order, one write per group. A restore entry is applied on its own.
 pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<()> {
-    let mut rest = entries;
-    while !rest.is_empty() {
+    let mut remaining = entries;
+    while !remaining.is_empty() {
         let before = *inner.current.load().applied_record();
-        let (group, swap_in) = plan(&before, rest)?;
+        let (group, activation) = plan(&before, remaining)?;
         let version = group.after.cluster_version;
         if version > before.cluster_version {
             let dir = inner.dirs.data.clone();
@@ -45,19 +45,23 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
                 .map_err(io::Error::other)?
                 .map_err(io::Error::other)?;
         }
-        let done = group.effects.len();
-        match swap_in {
-            Some(swap_in) => restore(inner, group, swap_in).await?,
-            None => write(inner, group, &rest[..done]).await?,
+        let group_len = group.effects.len();
+        match activation {
+            Some(activation) => apply_restore_entry(inner, group, activation).await?,
+            None => write(inner, group, &remaining[..group_len]).await?,
         }
-        rest = rest.get(done..).unwrap_or_default();
+        remaining = remaining.get(group_len..).unwrap_or_default();
     }
     Ok(())
 }
 
 /// Replaces the state with a staged backup and applies the entry's own writes on top.
-async fn restore(inner: &Arc<Inner>, group: Plan, swap_in: internal::SwapIn) -> io::Result<()> {
-    let Plan {
+async fn apply_restore_entry(
+    inner: &Arc<Inner>,
+    group: WritePlan,
+    activation: internal::SwapIn,
+) -> io::Result<()> {
+    let WritePlan {
         mut batch,
         mut after,
         ..
@@ -68,18 +72,18 @@ async fn restore(inner: &Arc<Inner>, group: Plan, swap_in: internal::SwapIn) -> 
         .ok_or_else(|| invalid("the restore epoch overflowed".to_owned()))?;
     batch.put(keys::APPLIED, after.encode());
     let inner = Arc::clone(inner);
-    tokio::task::spawn_blocking(move || swap::swap(&inner, &swap_in, batch, &after))
+    tokio::task::spawn_blocking(move || restore::replace_state(&inner, &activation, batch, &after))
         .await
         .map_err(io::Error::other)?
         .map_err(StateError::into)
 }
 
 /// Writes a group of entries atomically and publishes the resulting state.
-async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result<()> {
+async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::Result<()> {
     fail::fail_point!("apply::before");
     let current = View::clone(&inner.current.load());
     let generation = Arc::clone(current.generation());
-    let Plan {
+    let WritePlan {
         batch,
         after,
         membership,
@@ -129,8 +133,11 @@ async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result
 }
 
 /// Plans the entries up to the next restore. A leading restore entry is planned on its own.
-fn plan(before: &AppliedRecord, entries: &[Entry]) -> io::Result<(Plan, Option<internal::SwapIn>)> {
-    let mut plan = Plan {
+fn plan(
+    before: &AppliedRecord,
+    entries: &[Entry],
+) -> io::Result<(WritePlan, Option<internal::SwapIn>)> {
+    let mut plan = WritePlan {
         batch: WriteBatch::default(),
         after: *before,
         membership: None,
@@ -138,11 +145,11 @@ fn plan(before: &AppliedRecord, entries: &[Entry]) -> io::Result<(Plan, Option<i
     };
     for entry in entries {
         let command = decode_command(entry)?;
-        let swap_in = command.as_ref().and_then(|command| command.swap_in.clone());
-        if swap_in.is_some() {
+        let activation = command.as_ref().and_then(|command| command.swap_in.clone());
+        if activation.is_some() {
             if plan.effects.is_empty() {
                 plan.add(entry, command)?;
-                return Ok((plan, swap_in));
+                return Ok((plan, activation));
             }
             break;
         }
@@ -165,7 +172,7 @@ fn decode_command(entry: &Entry) -> io::Result<Option<internal::Command>> {
     Ok(Some(command))
 }
 
-impl Plan {
+impl WritePlan {
     fn add(&mut self, entry: &Entry, command: Option<internal::Command>) -> io::Result<()> {
         let log_id: LogId = entry.log_id;
         let mut changes = Vec::new();
@@ -176,7 +183,7 @@ impl Plan {
             self.add_command(command, &mut changes)?;
         }
         self.after.log_id = Some(log_id);
-        self.effects.push(Effect {
+        self.effects.push(EntryEffect {
             log_index: log_id.index(),
             revision: self.after.revision,
             time_ms: self.after.time_ms,

@@ -131,7 +131,7 @@ impl Drop for Generation {
             self.closer.spawn(move || {
                 db.cancel_all_background_work(true);
                 drop(db);
-                files::remove_dir_if_there(&dir)
+                files::remove_dir_if_exists(&dir)
             });
         }
     }

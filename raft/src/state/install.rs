@@ -38,7 +38,7 @@ pub(super) fn install(
             // Remove the new generation; if that fails, the next start does. Keep it if `CURRENT`
             // already names it, even though a later step failed.
             let is_current = open::current_generation(&inner.dirs.state).ok() == Some(number);
-            if !is_current && let Err(error) = files::remove_dir_if_there(&dir) {
+            if !is_current && let Err(error) = files::remove_dir_if_exists(&dir) {
                 tracing::warn!(%error, "failed to remove the files of a failed snapshot install");
             }
             return Err(error);
@@ -50,7 +50,7 @@ pub(super) fn install(
     old.retire();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),
-        preview: Some(view.clone()),
+        unpublished_view: Some(view.clone()),
     });
     *inner.membership() = membership;
     let applied = view.applied();
@@ -61,7 +61,7 @@ pub(super) fn install(
 
 /// Stores the snapshot for restarts and lagging peers, replacing the previous one.
 fn store_snapshot(inner: &Inner, snapshot: SnapshotDir) -> Result<(), StateError> {
-    let snapshot = snapshot.installed(&inner.dirs.snapshots)?;
+    let snapshot = snapshot.persist(&inner.dirs.snapshots)?;
     if let Some(older) = inner.snapshot().replace(snapshot.clone())
         && !older.is_same(&snapshot)
     {
@@ -78,7 +78,7 @@ fn prepare(
     dir: &Path,
     number: u64,
 ) -> Result<(View, crate::types::StoredMembership), StateError> {
-    files::remove_dir_if_there(dir)?;
+    files::remove_dir_if_exists(dir)?;
     files::create_private_dir(dir)?;
     for name in snapshot::list_files(snapshot.path())? {
         let (from, to) = (snapshot.path().join(&name), dir.join(&name));

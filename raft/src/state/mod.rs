@@ -15,7 +15,7 @@ mod install;
 pub(crate) mod keys;
 mod machine;
 mod open;
-mod swap;
+mod restore;
 #[cfg(test)]
 mod tests;
 
@@ -153,14 +153,14 @@ impl Inner {
 pub struct State {
     inner: Arc<Inner>,
     /// Set during an install, when only the observer may see the new state.
-    preview: Option<View>,
+    unpublished_view: Option<View>,
 }
 
 impl State {
     /// Returns a view of the published state. Fails with [`ViewError::GenerationReplaced`] during a
     /// snapshot install.
     pub fn view(&self) -> Result<View, StateError> {
-        if let Some(view) = &self.preview {
+        if let Some(view) = &self.unpublished_view {
             return Ok(view.clone());
         }
         let view = View::clone(&self.inner.current.load());
@@ -172,7 +172,7 @@ impl State {
 
     /// Returns the applied position from memory. It is never ahead of the observer.
     pub fn applied(&self) -> AppliedInfo {
-        match &self.preview {
+        match &self.unpublished_view {
             Some(view) => view.applied(),
             None => *self.inner.applied.borrow(),
         }

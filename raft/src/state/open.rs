@@ -37,7 +37,7 @@ impl State {
         }
         // Interrupted transfers restart from the beginning.
         for name in files::names_in(&dirs.incoming)? {
-            files::remove_dir_if_there(&dirs.incoming.join(name))?;
+            files::remove_dir_if_exists(&dirs.incoming.join(name))?;
         }
         let number = current_generation(&dirs.state)?;
         remove_other_generations(&dirs.state, number)?;
@@ -72,7 +72,7 @@ impl State {
                 membership: Mutex::new(membership),
                 snapshot: Mutex::new(newest_snapshot),
             }),
-            preview: None,
+            unpublished_view: None,
         };
         // Flushed entries are not replayed, so the observer must load them from the state.
         state.inner.observer.reset(&state);
@@ -124,7 +124,7 @@ pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
 fn remove_other_generations(state_dir: &Path, current: u64) -> Result<(), StateError> {
     for name in files::names_in(state_dir)? {
         if generation_number(&name).is_some_and(|number| number != current) {
-            files::remove_dir_if_there(&state_dir.join(name))?;
+            files::remove_dir_if_exists(&state_dir.join(name))?;
         }
     }
     files::sync_dir(state_dir)?;

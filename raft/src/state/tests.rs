@@ -33,8 +33,8 @@ struct RecordingObserver {
     batches: Mutex<Vec<(u64, Revision, u64, usize)>>,
     resets: AtomicU64,
     /// If set, a reset checks that this other handle cannot open a view.
-    outside: Mutex<Option<State>>,
-    outside_could_read: AtomicBool,
+    other_handle: Mutex<Option<State>>,
+    other_handle_could_read: AtomicBool,
 }
 
 impl ApplyObserver for RecordingObserver {
@@ -53,9 +53,10 @@ impl ApplyObserver for RecordingObserver {
             state.applied().revision,
             "the observer sees the new state"
         );
-        if let Some(outside) = &*self.outside.lock().unwrap() {
-            let could_read = outside.view().is_ok();
-            self.outside_could_read.store(could_read, Ordering::Relaxed);
+        if let Some(other_handle) = &*self.other_handle.lock().unwrap() {
+            let could_read = other_handle.view().is_ok();
+            self.other_handle_could_read
+                .store(could_read, Ordering::Relaxed);
         }
         self.resets.fetch_add(1, Ordering::Relaxed);
     }
@@ -105,7 +106,7 @@ fn command(time_ms: u64, first_revision: u64, transactions: Vec<Vec<Op>>) -> int
     }
 }
 
-fn normal(index: u64, command: &internal::Command) -> Entry {
+fn command_entry(index: u64, command: &internal::Command) -> Entry {
     Entry {
         log_id: LogId::new(1.into(), index),
         payload: EntryPayload::Normal(Command(command.encode_to_vec().into())),
@@ -121,7 +122,7 @@ async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> io::Result<()
 fn one_put(index: u64) -> Entry {
     let key = [b"\x02k".as_slice(), &index.to_be_bytes()].concat();
     let put = put(&key, &index.to_be_bytes(), None);
-    normal(index, &command(1000 + index, index, vec![vec![put]]))
+    command_entry(index, &command(1000 + index, index, vec![vec![put]]))
 }
 
 fn copy_tree(from: &Path, to: &Path) {
@@ -137,9 +138,9 @@ fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-async fn until(what: &str, mut met: impl FnMut() -> bool) {
+async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
-    while !met() {
+    while !condition() {
         assert!(Instant::now() < deadline, "{what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -172,9 +173,11 @@ async fn transactions_write_records_with_their_revisions() {
         payload: EntryPayload::Blank,
     };
     let mut published = state.watch_applied();
-    apply(&mut machine, vec![normal(1, &first)]).await.unwrap();
+    apply(&mut machine, vec![command_entry(1, &first)])
+        .await
+        .unwrap();
     let before = state.view().unwrap();
-    let more = vec![normal(2, &second), blank];
+    let more = vec![command_entry(2, &second), blank];
     apply(&mut machine, more).await.unwrap();
 
     let record = |value: &'static [u8], create_revision, mod_revision| {
@@ -216,20 +219,20 @@ async fn invalid_entry_fails_and_changes_nothing() {
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
     let mut newer = command(1, 2, vec![]);
     newer.format = crate::limits::CLUSTER_VERSION + 1;
-    let none = internal::Command {
+    let missing_operation = internal::Command {
         transactions: vec![internal::Transaction {
             operations: vec![internal::Operation { operation: None }],
         }],
         ..command(1, 2, vec![])
     };
     let invalid_entries = [
-        normal(2, &newer),
-        normal(2, &none),
-        normal(2, &command(1, 1, vec![vec![put(b"\x02a", b"", None)]])),
-        normal(2, &command(1, 0, vec![vec![put(b"\x02a", b"", None)]])),
-        normal(2, &command(1, 2, vec![vec![put(keys::APPLIED, b"", None)]])),
-        normal(2, &command(1, 2, vec![vec![put(b"", b"", None)]])),
-        normal(
+        command_entry(2, &newer),
+        command_entry(2, &missing_operation),
+        command_entry(2, &command(1, 1, vec![vec![put(b"\x02a", b"", None)]])),
+        command_entry(2, &command(1, 0, vec![vec![put(b"\x02a", b"", None)]])),
+        command_entry(2, &command(1, 2, vec![vec![put(keys::APPLIED, b"", None)]])),
+        command_entry(2, &command(1, 2, vec![vec![put(b"", b"", None)]])),
+        command_entry(
             2,
             &command(1, 2, vec![vec![delete_range(b"\x00", b"\x03")]]),
         ),
@@ -253,7 +256,9 @@ async fn revision_gap_is_allowed() {
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
     let later = command(1, 5, vec![vec![put(b"\x02a", b"", None)]]);
-    apply(&mut machine, vec![normal(2, &later)]).await.unwrap();
+    apply(&mut machine, vec![command_entry(2, &later)])
+        .await
+        .unwrap();
     let record = state.view().unwrap().get(b"\x02a").unwrap().unwrap();
     assert_eq!(
         (state.view().unwrap().revision(), record.mod_revision),
@@ -356,7 +361,7 @@ async fn install_replaces_generation_and_invalidates_views() {
     apply(&mut machine, (1..=5).map(one_put).collect())
         .await
         .unwrap();
-    *observer.outside.lock().unwrap() = Some(state.clone());
+    *observer.other_handle.lock().unwrap() = Some(state.clone());
     let old_view = state.view().unwrap();
     let old_dir = dir.path().join("state/gen-1");
     machine.install_snapshot(&meta, snapshot).await.unwrap();
@@ -371,7 +376,7 @@ async fn install_replaces_generation_and_invalidates_views() {
     ));
     // Once for the open, once for the install.
     assert_eq!(observer.resets.load(Ordering::Relaxed), 2);
-    assert!(!observer.outside_could_read.load(Ordering::Relaxed));
+    assert!(!observer.other_handle_could_read.load(Ordering::Relaxed));
     assert_eq!((state.applied().index, state.generation()), (30, 2));
     let rows = state.view().unwrap().scan(b"\x02", b"\x03", 99).unwrap();
     assert_eq!(rows.len(), 30);
@@ -380,13 +385,13 @@ async fn install_replaces_generation_and_invalidates_views() {
 
     assert!(old_dir.exists(), "a view still holds it");
     drop(old_view);
-    until("the old generation is deleted with its last view", || {
+    wait_until("the old generation is deleted with its last view", || {
         !old_dir.exists()
     })
     .await;
     // Apply continues, and a reopen finds the new generation.
     apply(&mut machine, vec![one_put(31)]).await.unwrap();
-    observer.outside.lock().unwrap().take();
+    observer.other_handle.lock().unwrap().take();
     drop((state, machine, observer, current));
     let (state, _, _) = open(dir.path());
     assert_eq!((state.applied().index, state.generation()), (31, 2));
@@ -416,27 +421,27 @@ async fn open_removes_crash_leftovers() {
         builder.build_snapshot().await.unwrap();
     }
     let snapshots = dir.path().join("snapshots");
-    until("older snapshots are deleted", || {
+    wait_until("older snapshots are deleted", || {
         files::names_in(&snapshots).unwrap().len() == 1
     })
     .await;
     drop((state, machine, builder));
 
-    let left = [
+    let leftovers = [
         "state/gen-2",
         "state/gen-9",
         "incoming/4",
         "snapshots/new-5",
         "snapshots/1-2-6",
     ];
-    for leftover in left {
+    for leftover in leftovers {
         let leftover = dir.path().join(leftover);
         fs::create_dir_all(&leftover).unwrap();
         fs::write(leftover.join("000001.sst"), "half").unwrap();
     }
     fs::write(dir.path().join("state/CURRENT.new"), "gen-9").unwrap();
     let (state, mut machine, _) = open(dir.path());
-    for leftover in left {
+    for leftover in leftovers {
         assert!(!dir.path().join(leftover).exists(), "{leftover}");
     }
     assert_eq!((state.applied().index, state.generation()), (3, 1));
@@ -467,7 +472,7 @@ async fn range_deletions_do_not_accumulate_in_the_memtable() {
     for index in 1..=DELETIONS {
         let end = [b"\x02k".as_slice(), &index.to_be_bytes()].concat();
         let transaction = vec![delete_range(b"\x02k", &end)];
-        let entry = normal(index, &command(index, index, vec![transaction]));
+        let entry = command_entry(index, &command(index, index, vec![transaction]));
         apply(&mut machine, vec![entry]).await.unwrap();
     }
     let view = state.view().unwrap();
@@ -485,8 +490,8 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
     let puts = keys().map(|key| put(&key, b"", None)).collect();
     let deletes = keys().map(|key| Op::Delete(key.into())).collect();
     let entries = vec![
-        normal(1, &command(1, 1, vec![puts])),
-        normal(2, &command(2, 2, vec![deletes])),
+        command_entry(1, &command(1, 1, vec![puts])),
+        command_entry(2, &command(2, 2, vec![deletes])),
     ];
     apply(&mut machine, entries).await.unwrap();
     assert!(

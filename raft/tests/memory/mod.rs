@@ -34,21 +34,21 @@ const FILL_DIR: &str = "TENURE_TEST_FILL_DIR";
 
 struct CountingAllocator;
 
-static NOW_BYTES: AtomicUsize = AtomicUsize::new(0);
+static CURRENT_BYTES: AtomicUsize = AtomicUsize::new(0);
 static PEAK_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 // SAFETY: every call is passed on unchanged to the system's allocator; counting touches
 // atomics only.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let now = NOW_BYTES.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
+        let now = CURRENT_BYTES.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
         PEAK_BYTES.fetch_max(now, Ordering::Relaxed);
         // SAFETY: the caller keeps the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        NOW_BYTES.fetch_sub(layout.size(), Ordering::Relaxed);
+        CURRENT_BYTES.fetch_sub(layout.size(), Ordering::Relaxed);
         // SAFETY: the caller keeps the contract of `dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
@@ -88,16 +88,20 @@ pub fn entry(index: u64, puts: Vec<(Vec<u8>, Vec<u8>)>, swap_in: Option<SwapIn>)
 }
 
 /// Returns one entry's rows. The keys are in random order, like hashed keys.
-pub fn rows(index: u64, noise: &mut u64) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub fn rows(index: u64, rng_state: &mut u64) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut row = |row: u64| {
         let mut value = Vec::with_capacity(ROW_BYTES);
         while value.len() < ROW_BYTES {
-            *noise ^= *noise << 13;
-            *noise ^= *noise >> 7;
-            *noise ^= *noise << 17;
-            value.extend_from_slice(&noise.to_le_bytes());
+            *rng_state ^= *rng_state << 13;
+            *rng_state ^= *rng_state >> 7;
+            *rng_state ^= *rng_state << 17;
+            value.extend_from_slice(&rng_state.to_le_bytes());
         }
-        let numbers = [noise.to_le_bytes(), index.to_be_bytes(), row.to_be_bytes()];
+        let numbers = [
+            rng_state.to_le_bytes(),
+            index.to_be_bytes(),
+            row.to_be_bytes(),
+        ];
         ([b"\x02".as_slice(), &numbers.concat()].concat(), value)
     };
     (0..ROWS_PER_ENTRY as u64).map(&mut row).collect()
@@ -135,22 +139,22 @@ fn status_bytes(name: &str) -> usize {
 }
 
 /// Runs `operation` and asserts that its peak allocated and resident growth are within the limit.
-pub async fn assert_bounded_memory(what: &str, work: impl Future<Output = ()>) {
+pub async fn assert_bounded_memory(label: &str, operation: impl Future<Output = ()>) {
     // Reset the high-water mark to the current resident size.
     fs::write("/proc/self/clear_refs", "5").expect("procfs");
     let resident_before = status_bytes("VmRSS:");
-    let allocated_before = NOW_BYTES.load(Ordering::Relaxed);
+    let allocated_before = CURRENT_BYTES.load(Ordering::Relaxed);
     PEAK_BYTES.store(allocated_before, Ordering::Relaxed);
-    work.await;
+    operation.await;
     let allocated = PEAK_BYTES.load(Ordering::Relaxed) - allocated_before;
     let resident = status_bytes("VmHWM:").saturating_sub(resident_before);
-    println!("{what}: peak growth of {allocated} bytes allocated, {resident} bytes resident");
+    println!("{label}: peak growth of {allocated} bytes allocated, {resident} bytes resident");
     assert!(
         allocated <= MEMORY_BYTES_MAX,
-        "{what}: {allocated} bytes allocated"
+        "{label}: {allocated} bytes allocated"
     );
     assert!(
         resident <= MEMORY_BYTES_MAX,
-        "{what}: {resident} bytes resident"
+        "{label}: {resident} bytes resident"
     );
 }

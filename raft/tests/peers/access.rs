@@ -25,7 +25,9 @@ use tokio::{
 };
 use tonic::Code;
 
-use crate::support::{CLUSTER, SOON, TestNode, members, soon, trust_each_other, until};
+use crate::support::{
+    CLUSTER, TIMEOUT, TestNode, members, trust_each_other, wait_until, with_timeout,
+};
 
 fn vote_for(node_id: u64) -> internal::VoteRequest {
     internal::VoteRequest {
@@ -112,8 +114,8 @@ async fn members_can_call_each_other() {
     let index = client.read_index(ReadIndexRequest {}).await.unwrap();
     assert_eq!(index.into_inner().index, 7);
     // The handler gets the caller's identity from the connection.
-    let mine = client.request_hand_over(HandOverRequest { node_id: 1 });
-    assert!(mine.await.unwrap().into_inner().accepted);
+    let for_self = client.request_hand_over(HandOverRequest { node_id: 1 });
+    assert!(for_self.await.unwrap().into_inner().accepted);
     let other = client.request_hand_over(HandOverRequest { node_id: 2 });
     assert!(!other.await.unwrap().into_inner().accepted);
     a.stop().await;
@@ -124,8 +126,10 @@ async fn members_can_call_each_other() {
 async fn non_member_can_call_only_the_join_service() {
     let (non_member, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    non_member.peers.update(&members(&[&non_member, &b]));
-    b.peers.update(&members(&[&b]));
+    non_member
+        .peers
+        .set_initial_members(&members(&[&non_member, &b]));
+    b.peers.set_initial_members(&members(&[&b]));
 
     let rejections = b.peers.rejections();
     for (method, code) in call_all(non_member.peers.raft_client(2).unwrap()).await {
@@ -169,15 +173,15 @@ async fn non_member_can_call_only_the_join_service() {
 #[tokio::test]
 async fn new_member_is_trusted_on_its_existing_connection() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
-    a.peers.update(&members(&[&a, &b]));
-    b.peers.update(&members(&[&b]));
+    a.peers.set_initial_members(&members(&[&a, &b]));
+    b.peers.set_initial_members(&members(&[&b]));
     let mut client = a.peers.raft_client(2).unwrap();
     let status = client
         .status(PeerStatusRequest::default())
         .await
         .unwrap_err();
     assert_eq!(status.code(), Code::PermissionDenied);
-    b.peers.update(&members(&[&a, &b]));
+    b.peers.set_initial_members(&members(&[&a, &b]));
     client.status(PeerStatusRequest::default()).await.unwrap();
     a.stop().await;
     b.stop().await;
@@ -202,15 +206,15 @@ async fn removed_member_is_rejected_and_its_streams_close() {
     })
     .await
     .unwrap();
-    soon("a response", responses.message())
+    with_timeout("a response", responses.message())
         .await
         .unwrap()
         .unwrap();
 
-    b.peers.update(&members(&[&b]));
-    let ended = soon("the stream ends", responses.message()).await;
+    b.peers.set_initial_members(&members(&[&b]));
+    let ended = with_timeout("the stream ends", responses.message()).await;
     assert!(!matches!(ended, Ok(Some(_))), "{ended:?}");
-    until("the key is rejected", || async {
+    wait_until("the key is rejected", || async {
         match client.clone().status(PeerStatusRequest::default()).await {
             // The first call may still use the closed connection.
             Err(status) => status.code() == Code::PermissionDenied,
@@ -239,7 +243,7 @@ async fn a_caller_without_a_certificate_fails_the_handshake() {
         // The client finishes its side of the handshake before the server rejects it.
         connector.connect(name, tcp).await?.read_u8().await
     };
-    let error = soon("the rejection", outcome).await.unwrap_err();
+    let error = with_timeout("the rejection", outcome).await.unwrap_err();
     assert!(error.to_string().contains("CertificateRequired"), "{error}");
     b.stop().await;
 }
@@ -301,7 +305,7 @@ async fn client_rejects_a_peer_with_the_wrong_key() {
             ..b.member()
         },
     );
-    a.peers.update(&wrong);
+    a.peers.set_initial_members(&wrong);
     let mut client = a.peers.raft_client(2).unwrap();
     let status = client
         .status(PeerStatusRequest::default())
@@ -309,7 +313,7 @@ async fn client_rejects_a_peer_with_the_wrong_key() {
         .unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
     // Restoring the right key creates a new channel.
-    a.peers.update(&members(&[&a, &b]));
+    a.peers.set_initial_members(&members(&[&a, &b]));
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
 
@@ -404,10 +408,15 @@ async fn undelivered_pre_vote_is_an_error() {
             .is_err()
     );
     b.handler.votes_allowed.store(false, Ordering::SeqCst);
-    let mut quiet = factory.new_client(2, &b.member()).await;
-    assert!(quiet.pre_vote(vote.clone(), option.clone()).await.is_err());
+    let mut network = factory.new_client(2, &b.member()).await;
+    assert!(
+        network
+            .pre_vote(vote.clone(), option.clone())
+            .await
+            .is_err()
+    );
     b.handler.votes_allowed.store(true, Ordering::SeqCst);
-    assert!(quiet.pre_vote(vote, option).await.unwrap().vote_granted);
+    assert!(network.pre_vote(vote, option).await.unwrap().vote_granted);
     a.stop().await;
     b.stop().await;
 }
@@ -417,7 +426,7 @@ async fn old_membership_does_not_lock_out_the_leader() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     trust_each_other(&[&a, &b]);
     // A joining node replays memberships that do not include it yet.
-    b.peers.update(&BTreeMap::new());
+    b.peers.set_initial_members(&BTreeMap::new());
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
     a.stop().await;
@@ -426,16 +435,16 @@ async fn old_membership_does_not_lock_out_the_leader() {
 
 #[tokio::test]
 async fn stale_member_learns_of_new_member_from_a_peer() {
-    let (new, away, known) = (
+    let (new, stale, known) = (
         TestNode::start(1).await,
         TestNode::start(2).await,
         TestNode::start(3).await,
     );
-    let everyone = members(&[&new, &away, &known]);
-    new.peers.update(&everyone);
-    known.peers.update(&everyone);
+    let everyone = members(&[&new, &stale, &known]);
+    new.peers.set_initial_members(&everyone);
+    known.peers.set_initial_members(&everyone);
     known.start_raft().await.initialize(everyone).await.unwrap();
-    away.peers.update(&members(&[&away, &known]));
+    stale.peers.set_initial_members(&members(&[&stale, &known]));
 
     let client = new.peers.raft_client(2).unwrap();
     let mut first = client.clone();
@@ -444,7 +453,7 @@ async fn stale_member_learns_of_new_member_from_a_peer() {
         .await
         .unwrap_err();
     assert_eq!(status.code(), Code::PermissionDenied);
-    until("the new member is trusted", || async {
+    wait_until("the new member is trusted", || async {
         client
             .clone()
             .status(PeerStatusRequest::default())
@@ -452,7 +461,7 @@ async fn stale_member_learns_of_new_member_from_a_peer() {
             .is_ok()
     })
     .await;
-    for node in [new, away, known] {
+    for node in [new, stale, known] {
         node.stop().await;
     }
 }
@@ -466,8 +475,8 @@ async fn member_disconnect_is_reported() {
     client.status(PeerStatusRequest::default()).await.unwrap();
     drop(client);
     // Removing b closes the connection to it.
-    a.peers.update(&members(&[&a]));
-    let gone = tokio::time::timeout(SOON, disconnects.recv()).await;
+    a.peers.set_initial_members(&members(&[&a]));
+    let gone = tokio::time::timeout(TIMEOUT, disconnects.recv()).await;
     assert_eq!(gone.unwrap().unwrap(), 1);
     a.stop().await;
     b.stop().await;

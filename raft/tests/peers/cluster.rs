@@ -8,7 +8,7 @@ use tenure_proto::internal::{self, operation};
 use tenure_raft::peer_server::RaftHandle;
 use tenure_raft::types::{Command, NodeId};
 
-use crate::support::{TestNode, members, soon, trust_each_other, until};
+use crate::support::{TestNode, members, trust_each_other, wait_until, with_timeout};
 
 /// Returns a command with one transaction that writes `size` bytes.
 fn command(first_revision: u64, size: usize) -> Command {
@@ -33,7 +33,7 @@ fn command(first_revision: u64, size: usize) -> Command {
 }
 
 async fn wait_for_revision(nodes: &[&TestNode], revision: u64) {
-    until("everyone applied", || async {
+    wait_until("everyone applied", || async {
         nodes.iter().all(|node| {
             node.state
                 .get()
@@ -45,7 +45,7 @@ async fn wait_for_revision(nodes: &[&TestNode], revision: u64) {
 
 async fn wait_for_leader(node: &TestNode, leader: NodeId) {
     let raft = node.handler.raft.get().unwrap();
-    until("the leader is known", || async {
+    wait_until("the leader is known", || async {
         raft.current_leader().await == Some(leader)
     })
     .await;
@@ -54,7 +54,7 @@ async fn wait_for_leader(node: &TestNode, leader: NodeId) {
 /// Writes on the leader, with retries. On a stalled machine, Raft may briefly reject writes for
 /// lack of a recent quorum acknowledgement. A rejected write appends nothing.
 async fn write(raft: &RaftHandle, command: Command) {
-    until("the write is committed", || async {
+    wait_until("the write is committed", || async {
         raft.client_write(command.clone()).await.is_ok()
     })
     .await;
@@ -85,14 +85,14 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
 
     // A new member receives the purged entries as a snapshot.
     raft.trigger().snapshot().await.unwrap();
-    until("the snapshot is built", || async {
+    wait_until("the snapshot is built", || async {
         raft.get_snapshot().await.unwrap().is_some()
     })
     .await;
     let covered = raft.get_snapshot().await.unwrap().unwrap();
     let covered = covered.meta.last_log_id.unwrap().index();
     raft.trigger().purge_log(covered).await.unwrap();
-    until("the log is purged", || async {
+    wait_until("the log is purged", || async {
         raft.data_metrics()
             .borrow_watched()
             .purged
@@ -103,7 +103,7 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
     let everyone: Vec<&TestNode> = nodes.iter().chain([&joiner]).collect();
     trust_each_other(&everyone);
     joiner.start_raft().await;
-    soon("the learner", raft.add_learner(4, joiner.member(), true))
+    with_timeout("the learner", raft.add_learner(4, joiner.member(), true))
         .await
         .unwrap();
     wait_for_revision(&[&joiner], 50).await;

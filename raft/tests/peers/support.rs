@@ -35,18 +35,18 @@ use tonic::{Status, service::Routes};
 
 pub const CLUSTER: [u8; 16] = [42; 16];
 /// Timeout for anything that should happen promptly.
-pub const SOON: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match timeout(SOON, future).await {
+pub async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match timeout(TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("{what}: did not happen within {SOON:?}"),
+        Err(_) => panic!("{what}: did not happen within {TIMEOUT:?}"),
     }
 }
 
 /// Waits until `condition` holds.
-pub async fn until<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
-    soon(what, async {
+pub async fn wait_until<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
+    with_timeout(what, async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -109,7 +109,7 @@ impl PeerHandler for Handler {
         }
     }
 
-    async fn hand_over(
+    async fn handle_transfer_request(
         &self,
         from: NodeId,
         request: HandOverRequest,
@@ -223,7 +223,9 @@ impl TestNode {
         if let Some(stop) = self.stop.take() {
             let _ = stop.send(());
         }
-        soon("the peer port stops", &mut self.server).await.unwrap();
+        with_timeout("the peer port stops", &mut self.server)
+            .await
+            .unwrap();
         if let Some(raft) = self.handler.raft.get() {
             raft.shutdown().await.unwrap();
         }
@@ -239,6 +241,6 @@ pub fn members(nodes: &[&TestNode]) -> BTreeMap<NodeId, Member> {
 pub fn trust_each_other(nodes: &[&TestNode]) {
     let members = members(nodes);
     for node in nodes {
-        node.peers.update(&members);
+        node.peers.set_initial_members(&members);
     }
 }

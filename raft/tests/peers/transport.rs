@@ -18,7 +18,7 @@ use tenure_raft::{
 use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream};
 use tonic::Code;
 
-use crate::support::{SOON, TestNode, members, soon, trust_each_other};
+use crate::support::{TIMEOUT, TestNode, members, trust_each_other, with_timeout};
 
 fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest {
@@ -30,7 +30,7 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 }
 
 fn option() -> RPCOption {
-    RPCOption::new(SOON)
+    RPCOption::new(TIMEOUT)
 }
 
 /// A stream whose drop is observable through the `Arc`'s count.
@@ -56,7 +56,7 @@ async fn append_stream_yields_one_response_per_request() {
     let mut network = factory.new_client(2, &b.member()).await;
     let requests = stream::iter((0..100).map(|_| heartbeat()));
     let responses = network.stream_append(requests, option()).await.unwrap();
-    let responses: Vec<_> = soon("all responses", responses.collect()).await;
+    let responses: Vec<_> = with_timeout("all responses", responses.collect()).await;
     assert_eq!(responses.len(), 100);
     assert!(
         responses
@@ -70,7 +70,7 @@ async fn append_stream_yields_one_response_per_request() {
         .await
         .unwrap();
     assert_eq!(
-        soon("the response", responses.collect::<Vec<_>>())
+        with_timeout("the response", responses.collect::<Vec<_>>())
             .await
             .len(),
         1
@@ -95,8 +95,8 @@ async fn idle_append_stream_stays_open_and_drops_its_input() {
     let mut responses = network.stream_append(requests, option).await.unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     // No response is outstanding, so the stream does not time out.
-    let rest = tokio::time::timeout(Duration::from_secs(5), responses.next()).await;
-    assert!(rest.is_err(), "{rest:?}");
+    let next_response = tokio::time::timeout(Duration::from_secs(5), responses.next()).await;
+    assert!(next_response.is_err(), "{next_response:?}");
     assert_eq!(Arc::strong_count(&alive), 2);
     drop(responses);
     // The request stream is dropped immediately, without waiting for HTTP/2.
@@ -119,7 +119,7 @@ async fn unresponsive_peer_times_out() {
     let mut network = factory.new_heartbeat_client(2, &member).await;
     let option = RPCOption::new(Duration::from_millis(400));
     let outcome = network.stream_append(stream::iter([heartbeat()]), option);
-    let error = soon("the timeout", outcome).await.err().unwrap();
+    let error = with_timeout("the timeout", outcome).await.err().unwrap();
     assert!(matches!(error, RPCError::Timeout(_)), "{error}");
     a.stop().await;
 }
@@ -140,7 +140,7 @@ async fn dead_peer_is_unreachable_before_the_deadline() {
         .unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     b.stop().await;
-    let error = soon("the end", responses.next()).await;
+    let error = with_timeout("the end", responses.next()).await;
     assert!(
         matches!(error, Some(Err(RPCError::Unreachable(_))) | None),
         "{error:?}"
@@ -213,7 +213,7 @@ async fn idle_handshakes_do_not_block_members() {
     client.status(PeerStatusRequest::default()).await.unwrap();
     // The idle connections are eventually closed.
     let mut buffer = [0; 16];
-    let read = soon("the idle connection is closed", idle[0].read(&mut buffer)).await;
+    let read = with_timeout("the idle connection is closed", idle[0].read(&mut buffer)).await;
     assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
     a.stop().await;
     b.stop().await;
@@ -287,9 +287,9 @@ async fn configured_ca_is_required_in_addition_to_the_pinned_key() {
             .unwrap_err();
     }
     // A certificate from the CA is not enough without membership.
-    b.peers.update(&members(&[&b]));
+    b.peers.set_initial_members(&members(&[&b]));
     let mut client = a.peers.raft_client(2).unwrap();
-    crate::support::until("the key is rejected", || async {
+    crate::support::wait_until("the key is rejected", || async {
         client
             .clone()
             .status(PeerStatusRequest::default())

@@ -95,8 +95,8 @@ impl ForwardService for ForwardReceiver {
                 "the forwarded restore request is malformed or incomplete",
             ))
         };
-        let idle = Duration::from_millis(RESTORE_IDLE_MS);
-        let first = tokio::time::timeout(idle, parts.message()).await;
+        let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
+        let first = tokio::time::timeout(idle_timeout, parts.message()).await;
         let first = first.map_err(|_| malformed())??;
         let Some(Part::Call(mut call)) = first.and_then(|first| first.part) else {
             return Err(malformed());

@@ -20,5 +20,5 @@ pub struct Services {
     /// The open `KeepAlive` and `Watch` streams.
     pub streams: Streams,
     /// The snapshot downloads in progress.
-    pub saves: SnapshotSaver,
+    pub snapshot_saver: SnapshotSaver,
 }

@@ -31,12 +31,15 @@ impl ApiRouter {
     /// as reflection and health, and `unauthenticated_access` is the listener's setting.
     pub fn new(
         services: Arc<Services>,
-        others: Routes,
+        standard_services: Routes,
         unauthenticated_access: UnauthenticatedAccess,
     ) -> Self {
         Self {
             http: Arc::clone(&services),
-            grpc: GrpcApi { services, others },
+            grpc: GrpcApi {
+                services,
+                standard_services,
+            },
             unauthenticated_access,
         }
     }

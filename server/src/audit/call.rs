@@ -67,9 +67,9 @@ impl AuditCollector {
 
     /// Creates the collector for a forwarded request, with the headers that the standby received.
     pub fn forwarded(headers: Vec<AuditedHeader>) -> Self {
-        let record = Self::default();
-        record.lock_details().headers = headers;
-        record
+        let collector = Self::default();
+        collector.lock_details().headers = headers;
+        collector
     }
 
     fn lock_details(&self) -> MutexGuard<'_, AuditDetails> {

@@ -43,7 +43,7 @@ struct WriteJob {
 struct DeviceHealth {
     status: Mutex<IoStatus>,
     /// The size of the queued records, in bytes.
-    queued: AtomicUsize,
+    queued_bytes: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -83,29 +83,29 @@ impl Device {
         lines: Vec<u8>,
         rejected: &RejectedFlag,
     ) -> impl Future<Output = bool> + Send + use<> {
-        let done = self.queue(lines, rejected);
+        let ack = self.queue(lines, rejected);
         async move {
-            match done {
-                Some(done) => matches!(timeout(WRITE_TIMEOUT, done).await, Ok(Ok(true))),
+            match ack {
+                Some(ack) => matches!(timeout(WRITE_TIMEOUT, ack).await, Ok(Ok(true))),
                 None => false,
             }
         }
     }
 
     fn queue(&self, lines: Vec<u8>, rejected: &RejectedFlag) -> Option<oneshot::Receiver<bool>> {
-        let queued = &self.health.queued;
-        if self.health.is_hung() || queued.load(Ordering::Relaxed) > AUDIT_QUEUED_BYTES_MAX {
+        let queued_bytes = &self.health.queued_bytes;
+        if self.health.is_hung() || queued_bytes.load(Ordering::Relaxed) > AUDIT_QUEUED_BYTES_MAX {
             return None;
         }
-        let (written, done) = oneshot::channel();
+        let (written, ack) = oneshot::channel();
         let rejected = Arc::clone(rejected);
-        queued.fetch_add(lines.len(), Ordering::Relaxed);
+        queued_bytes.fetch_add(lines.len(), Ordering::Relaxed);
         let job = WriteJob {
             lines,
             rejected,
             written,
         };
-        self.jobs.send(job).ok().map(|()| done)
+        self.jobs.send(job).ok().map(|()| ack)
     }
 
     /// Returns whether the target can be opened.
@@ -133,9 +133,9 @@ impl DeviceHealth {
     }
 
     /// Runs an I/O operation, recording its start time and result. Returns whether it succeeded.
-    fn track_io(&self, work: impl FnOnce() -> std::io::Result<()>) -> bool {
+    fn track_io(&self, operation: impl FnOnce() -> std::io::Result<()>) -> bool {
         self.lock_status().busy_since = Some(Instant::now());
-        let error = work().err().map(|error| error.to_string());
+        let error = operation().err().map(|error| error.to_string());
         let mut status = self.lock_status();
         status.busy_since = None;
         status.error = error;
@@ -160,21 +160,23 @@ fn run(mut sink: Sink, jobs: &Receiver<WriteJob>, health: &DeviceHealth) {
             }
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        let (mut lines, mut waiting, mut batch_bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut lines, mut acks, mut batch_bytes) = (Vec::new(), Vec::new(), 0);
         while let Some(job) = next {
             batch_bytes += job.lines.len();
             if !job.rejected.load(Ordering::Relaxed) {
                 lines.extend_from_slice(&job.lines);
-                waiting.push(job.written);
+                acks.push(job.written);
             }
-            let has_room = batch_bytes < AUDIT_BATCH_BYTES;
-            next = has_room.then(|| jobs.try_recv().ok()).flatten();
+            let batch_has_capacity = batch_bytes < AUDIT_BATCH_BYTES;
+            next = batch_has_capacity.then(|| jobs.try_recv().ok()).flatten();
         }
-        if !waiting.is_empty() {
+        if !acks.is_empty() {
             is_working = health.track_io(|| sink.write(&lines));
         }
-        health.queued.fetch_sub(batch_bytes, Ordering::Relaxed);
-        for written in waiting {
+        health
+            .queued_bytes
+            .fetch_sub(batch_bytes, Ordering::Relaxed);
+        for written in acks {
             let _ = written.send(is_working);
         }
     }

@@ -14,7 +14,7 @@ use crate::limits::{
 pub(super) fn hash_json(
     text: &str,
     (key, is_response): (&AuditKey, bool),
-    treatment: impl Fn(&str) -> AuditVisibility,
+    visibility: impl Fn(&str) -> AuditVisibility,
 ) -> Option<String> {
     // The scanner below assumes valid JSON.
     serde_json::from_str::<&serde_json::value::RawValue>(text).ok()?;
@@ -22,14 +22,14 @@ pub(super) fn hash_json(
     text.starts_with('{').then(|| {
         let mut hasher = JsonHasher {
             text,
-            at: 0,
+            offset: 0,
             out: String::with_capacity((text.len() * 2).min(AUDIT_VALUES_BYTES_MAX)),
             value_count: 0,
             key,
             is_response,
         };
-        hasher.items('}', AUDIT_LEVELS_MAX, &|name| {
-            treatment(name.unwrap_or_default())
+        hasher.hash_items('}', AUDIT_LEVELS_MAX, &|name| {
+            visibility(name.unwrap_or_default())
         });
         hasher.out
     })
@@ -38,7 +38,7 @@ pub(super) fn hash_json(
 /// Hashes valid JSON in a single forward pass.
 struct JsonHasher<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
     out: String,
     /// The number of values written to `out`.
     value_count: usize,
@@ -49,37 +49,37 @@ struct JsonHasher<'a> {
 impl<'a> JsonHasher<'a> {
     /// Skips whitespace and returns the next character without consuming it.
     fn peek(&mut self) -> Option<char> {
-        let rest = self.text.get(self.at..)?;
+        let rest = self.text.get(self.offset..)?;
         let found = rest.find(|next: char| !next.is_ascii_whitespace())?;
-        self.at += found;
+        self.offset += found;
         rest.get(found..)?.chars().next()
     }
 
     /// Consumes the next character if it is `expected`.
     fn consume(&mut self, expected: char) -> bool {
         let found = self.peek() == Some(expected);
-        self.at += usize::from(found);
+        self.offset += usize::from(found);
         found
     }
 
     /// Consumes one complete value and returns its text.
-    fn raw(&mut self) -> &'a str {
+    fn consume_value(&mut self) -> &'a str {
         self.peek();
-        let rest = self.text.get(self.at..).unwrap_or_default();
+        let rest = self.text.get(self.offset..).unwrap_or_default();
         let raw = rest.get(..end_of_value(rest.as_bytes())).unwrap_or(rest);
-        self.at += raw.len();
+        self.offset += raw.len();
         raw
     }
 
     /// Processes the items of an object or array that closes with `end`.
-    fn items(
+    fn hash_items(
         &mut self,
         end: char,
-        levels: usize,
-        treatment: &dyn Fn(Option<&str>) -> AuditVisibility,
+        depth_left: usize,
+        visibility: &dyn Fn(Option<&str>) -> AuditVisibility,
     ) {
         let is_object = end == '}';
-        self.at += 1;
+        self.offset += 1;
         self.out.push(if is_object { '{' } else { '[' });
         let mut count = 0;
         while !self.consume(end) && self.peek().is_some() {
@@ -91,10 +91,10 @@ impl<'a> JsonHasher<'a> {
                 break;
             }
             count += 1;
-            let mut item_treatment = treatment(None);
+            let mut item_visibility = visibility(None);
             if is_object {
-                let name = self.raw();
-                item_treatment = treatment(Some(&unescaped(name)));
+                let name = self.consume_value();
+                item_visibility = visibility(Some(&unescaped(name)));
                 match name.len() > AUDIT_NAME_BYTES_MAX {
                     true => self.push_hash(name),
                     false => self.out.push_str(name),
@@ -102,7 +102,7 @@ impl<'a> JsonHasher<'a> {
                 self.out.push(':');
                 self.consume(':');
             }
-            self.value(levels, item_treatment);
+            self.hash_value(depth_left, item_visibility);
             self.consume(',');
         }
         self.out.push(end);
@@ -110,14 +110,14 @@ impl<'a> JsonHasher<'a> {
 
     /// Consumes the remaining items and the closing character, and writes one hash for all of them.
     fn hash_remaining(&mut self, end: char) {
-        let (start, mut count) = (self.at, 0);
+        let (start, mut count) = (self.offset, 0);
         let mut items_end = start;
         while !self.consume(end) && self.peek().is_some() {
-            self.raw();
+            self.consume_value();
             if self.consume(':') {
-                self.raw();
+                self.consume_value();
             }
-            (items_end, count) = (self.at, count + 1);
+            (items_end, count) = (self.offset, count + 1);
             self.consume(',');
         }
         let hash = (self.key).hash(self.text.get(start..items_end).unwrap_or_default());
@@ -126,35 +126,35 @@ impl<'a> JsonHasher<'a> {
             .push_str(&format!("\"and {count} others{separator}{hash}\""));
     }
 
-    fn value(&mut self, levels: usize, treatment: AuditVisibility) {
+    fn hash_value(&mut self, depth_left: usize, visibility: AuditVisibility) {
         self.value_count += 1;
         let first = self.peek();
-        match (first, treatment) {
+        match (first, visibility) {
             (Some('{' | '['), AuditVisibility::StringsHashed | AuditVisibility::AllHashed)
-                if levels > 0 =>
+                if depth_left > 0 =>
             {
                 let end = if first == Some('{') { '}' } else { ']' };
-                self.items(end, levels - 1, &|_| treatment);
+                self.hash_items(end, depth_left - 1, &|_| visibility);
             }
             (
                 Some('"' | '{' | '['),
                 AuditVisibility::StringsHashed | AuditVisibility::AllHashed,
             ) => {
-                let raw = self.raw();
+                let raw = self.consume_value();
                 match self.is_response
-                    && treatment == AuditVisibility::StringsHashed
-                    && is_time(raw)
+                    && visibility == AuditVisibility::StringsHashed
+                    && is_timestamp(raw)
                 {
                     true => self.out.push_str(raw),
                     false => self.push_hash(&unescaped(raw)),
                 }
             }
             (Some(first), AuditVisibility::AllHashed) if first != 'n' => {
-                let raw = self.raw();
+                let raw = self.consume_value();
                 self.push_hash(raw);
             }
             _ => {
-                let raw = self.raw();
+                let raw = self.consume_value();
                 self.out.push_str(raw);
             }
         }
@@ -168,7 +168,7 @@ impl<'a> JsonHasher<'a> {
 }
 
 /// Returns whether a string is a timestamp in the server's format.
-fn is_time(raw: &str) -> bool {
+fn is_timestamp(raw: &str) -> bool {
     let text = raw.trim_matches('"');
     text.ends_with('Z') && text.len() >= 20 && text.parse::<prost_types::Timestamp>().is_ok()
 }
@@ -180,22 +180,22 @@ fn unescaped(raw: &str) -> String {
 
 /// Returns the length of the value at the start of the text.
 fn end_of_value(text: &[u8]) -> usize {
-    let (mut levels, mut in_string, mut is_escaped) = (0_usize, false, false);
-    for (at, byte) in text.iter().enumerate() {
+    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
+    for (offset, byte) in text.iter().enumerate() {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' if in_string => is_escaped = true,
             b'"' => {
                 in_string = !in_string;
-                if !in_string && levels == 0 {
-                    return at + 1;
+                if !in_string && depth == 0 {
+                    return offset + 1;
                 }
             }
             _ if in_string => {}
-            b'{' | b'[' => levels += 1,
-            b'}' | b']' if levels > 1 => levels -= 1,
-            b'}' | b']' => return at + levels,
-            b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' if levels == 0 => return at,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' if depth > 1 => depth -= 1,
+            b'}' | b']' => return offset + depth,
+            b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' if depth == 0 => return offset,
             _ => {}
         }
     }
@@ -220,7 +220,7 @@ mod tests {
         Barrier::new(&keyring).unwrap().audit_key("file")
     }
 
-    fn treatment(name: &str) -> AuditVisibility {
+    fn visibility_of(name: &str) -> AuditVisibility {
         match name {
             "clear" => AuditVisibility::InClear,
             "secret" => AuditVisibility::AllHashed,
@@ -233,7 +233,7 @@ mod tests {
         let key = key();
         let text = r#" { "a" : "x\u0079" , "n":1.50,"l":["x",{"b":"x"},null,true], "e":{}, "f":[],
             "secret":{"pin":12345678901234567890,"no":null,"yes":true},"clear":{"a":["x", 1]}} "#;
-        let found = hash_json(text, (&key, false), treatment).unwrap();
+        let found = hash_json(text, (&key, false), visibility_of).unwrap();
         let (x, xy) = (key.hash("x"), key.hash("xy"));
         let expected = json!({
             "a": xy, "n": 1.5, "l": [x, {"b": x}, null, true], "e": {}, "f": [],
@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);
         for invalid in ["", "[]", "1", "{", r#"{"a":}"#, "{} {}"] {
             assert_eq!(
-                hash_json(invalid, (&key, false), treatment),
+                hash_json(invalid, (&key, false), visibility_of),
                 None,
                 "{invalid}"
             );
@@ -255,7 +255,7 @@ mod tests {
         let key = key();
         let text = r#"{"at":"2026-12-23T12:00:00.5Z","secret":"2026-12-23T12:00:00Z","no":"Z"}"#;
         let found = |is_response| -> Value {
-            let found = hash_json(text, (&key, is_response), treatment).unwrap();
+            let found = hash_json(text, (&key, is_response), visibility_of).unwrap();
             serde_json::from_str(&found).unwrap()
         };
         assert_eq!(found(true)["at"], "2026-12-23T12:00:00.5Z");
@@ -269,7 +269,7 @@ mod tests {
     fn long_and_deep_values_are_hashed_together() {
         let key = key();
         let list = json!({ "keys": vec!["x"; AUDIT_VALUES_MAX + 1], "more": [[1], 2], "one": "y" });
-        let found = hash_json(&list.to_string(), (&key, false), treatment).unwrap();
+        let found = hash_json(&list.to_string(), (&key, false), visibility_of).unwrap();
         let found: Value = serde_json::from_str(&found).unwrap();
         let keys = found["keys"].as_array().unwrap();
         assert_eq!(keys.len(), AUDIT_VALUES_MAX);
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(found["and 2 others"], others);
         // Many nested lists, and a long field name.
         let lists = json!({ "a": vec![vec![""; 1000]; 1000], "x".repeat(100_000): 1 });
-        let found = hash_json(&lists.to_string(), (&key, false), treatment).unwrap();
+        let found = hash_json(&lists.to_string(), (&key, false), visibility_of).unwrap();
         assert!(
             found.len() < AUDIT_VALUES_BYTES_MAX + 1_000,
             "{}",
@@ -287,7 +287,7 @@ mod tests {
         );
         assert!(serde_json::from_str::<Value>(&found).is_ok());
         let deep = format!(r#"{{"a":{}"x"{}}}"#, "[".repeat(5_000), "]".repeat(5_000));
-        let found = hash_json(&deep, (&key, false), treatment).unwrap();
+        let found = hash_json(&deep, (&key, false), visibility_of).unwrap();
         assert!(
             found.contains("hmac-sha256:") && found.len() < 300,
             "{found}"

@@ -52,7 +52,7 @@ impl IncomingRequest {
         let id = request.extensions().get::<RequestId>();
         let incoming = Arc::new(Self {
             id: id.map_or_else(String::new, ToString::to_string),
-            remote: remote(request.extensions_mut()),
+            remote: remote_address(request.extensions_mut()),
             path,
             headers: request.headers().clone(),
             operation,
@@ -85,15 +85,15 @@ impl IncomingRequest {
         if self.recorded.load(Ordering::Relaxed) || !(is_rejected || is_node_operation) {
             return;
         }
-        let record = match is_node_operation {
+        let kind = match is_node_operation {
             true => RecordKind::Response,
             false => RecordKind::Both,
         };
         let error = is_rejected.then(|| code.description());
-        self.write(audit, record, error).await;
+        self.write(audit, kind, error).await;
     }
 
-    async fn write(&self, audit: &Audit, record: RecordKind, error: Option<&str>) {
+    async fn write(&self, audit: &Audit, kind: RecordKind, error: Option<&str>) {
         let request = AuditedRequest {
             id: &self.id,
             remote: &self.remote,
@@ -105,15 +105,14 @@ impl IncomingRequest {
             error,
             ..AuditedOutcome::default()
         };
-        let written =
-            audit.write(&|device| format_records(record, device, None, &request, &outcome));
+        let written = audit.write(&|device| format_records(kind, device, None, &request, &outcome));
         // Device failures are reported as health problems.
         let _ = written.await;
     }
 }
 
 /// Returns the client's address and port.
-fn remote(extensions: &mut Extensions) -> String {
+fn remote_address(extensions: &mut Extensions) -> String {
     let request = tonic::Request::from_parts(MetadataMap::new(), std::mem::take(extensions), ());
     let remote = request.remote_addr();
     *extensions = request.into_parts().1;

@@ -21,19 +21,19 @@ pub fn request_fields_json(call: &dyn AnyCall) -> Option<String> {
     let name = call.kind().message;
     let kind = POOL.as_ref()?.get_message_by_name(name)?;
     let message = DynamicMessage::decode(kind, call.encode().as_slice()).ok()?;
-    let mut fields = fields(&message);
+    let mut fields = fields_to_json(&message);
     fields.retain(|name, _| !OMITTED_FIELDS.contains(&name.as_str()));
     (!fields.is_empty()).then(|| Value::from(fields).to_string())
 }
 
-fn fields(message: &DynamicMessage) -> Map<String, Value> {
+fn fields_to_json(message: &DynamicMessage) -> Map<String, Value> {
     let entries = message.fields();
-    let entries =
-        entries.map(|(field, value)| (field.name().to_owned(), json(&field.kind(), value)));
+    let entries = entries
+        .map(|(field, value)| (field.name().to_owned(), value_to_json(&field.kind(), value)));
     entries.collect()
 }
 
-fn json(kind: &Kind, value: &Wire) -> Value {
+fn value_to_json(kind: &Kind, value: &Wire) -> Value {
     match value {
         Wire::Bool(flag) => (*flag).into(),
         Wire::I32(number) => (*number).into(),
@@ -50,7 +50,7 @@ fn json(kind: &Kind, value: &Wire) -> Value {
                 .map_or((*number).into(), |value| value.name().into()),
             _ => (*number).into(),
         },
-        Wire::List(items) => items.iter().map(|item| json(kind, item)).collect(),
+        Wire::List(items) => items.iter().map(|item| value_to_json(kind, item)).collect(),
         Wire::Map(entries) => {
             let value_kind = match kind {
                 Kind::Message(entry) => entry.map_entry_value_field().kind(),
@@ -61,7 +61,8 @@ fn json(kind: &Kind, value: &Wire) -> Value {
                 other => format!("{other:?}"),
             };
             let entries = entries.iter();
-            let entries = entries.map(|(key, value)| (name(key), json(&value_kind, value)));
+            let entries =
+                entries.map(|(key, value)| (name(key), value_to_json(&value_kind, value)));
             Value::from(entries.collect::<Map<_, _>>())
         }
         Wire::Message(inner) => match inner.descriptor().full_name() {
@@ -70,7 +71,7 @@ fn json(kind: &Kind, value: &Wire) -> Value {
                 let seconds = inner.get_field_by_name("seconds");
                 seconds.and_then(|seconds| seconds.as_i64()).into()
             }
-            _ => fields(inner).into(),
+            _ => fields_to_json(inner).into(),
         },
     }
 }

@@ -43,7 +43,7 @@ pub const BLOCKED: &str = "audit_blocked";
 pub struct Audit {
     active: ArcSwap<ActiveDevices>,
     /// Serializes changes to the set of devices.
-    changes: Mutex<()>,
+    change_lock: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -60,13 +60,16 @@ impl Audit {
     /// Applies the configuration and reopens every device, including those created through the API.
     /// A working device is kept if its replacement cannot be opened.
     pub async fn configure(&self, config: AuditConfig) {
-        let _guard = self.changes.lock().await;
+        let _guard = self.change_lock.lock().await;
         let old = self.active.load_full();
-        let is_not_configured = |api_device: &&AuditDevice| {
-            config.devices.iter().all(|new| new.path != api_device.path)
+        let is_not_configured = |api_devices: &&AuditDevice| {
+            config
+                .devices
+                .iter()
+                .all(|new| new.path != api_devices.path)
         };
-        let api_device = old.api_devices().filter(is_not_configured);
-        let configs = config.devices.iter().chain(api_device).cloned();
+        let api_devices = old.api_devices().filter(is_not_configured);
+        let configs = config.devices.iter().chain(api_devices).cloned();
         let opened = configs.map(|new| old.open_replacement(new));
         let (devices, problems): (Vec<_>, Vec<_>) = join_all(opened).await.into_iter().unzip();
         self.active.store(Arc::new(ActiveDevices {
@@ -152,10 +155,10 @@ impl Audit {
     /// # Errors
     /// The path is in use, or the test record cannot be written.
     pub async fn enable(&self, config: AuditDevice) -> Result<(), Error> {
-        let taken = || Error::invalid_argument("path already in use");
+        let path_in_use = || Error::invalid_argument("path already in use");
         let is_taken = |active: &ActiveDevices| active.find(&config.path).is_some();
         if is_taken(&self.active.load()) {
-            return Err(taken());
+            return Err(path_in_use());
         }
         let device = Device::start(config.clone(), None);
         if !device
@@ -166,10 +169,10 @@ impl Audit {
             let message = format!("audit backend failed test message: {reason}");
             return Err(Error::invalid_argument(message));
         }
-        let _guard = self.changes.lock().await;
+        let _guard = self.change_lock.lock().await;
         let active = self.active.load_full();
         if is_taken(&active) {
-            return Err(taken());
+            return Err(path_in_use());
         }
         self.active.store(Arc::new(ActiveDevices {
             config: active.config.clone(),
@@ -185,7 +188,7 @@ impl Audit {
     /// # Errors
     /// The device is defined in the configuration.
     pub async fn disable(&self, path: &str) -> Result<(), Error> {
-        let _guard = self.changes.lock().await;
+        let _guard = self.change_lock.lock().await;
         let active = self.active.load_full();
         if active
             .config
@@ -273,7 +276,7 @@ impl ActiveDevices {
             self.config
                 .devices
                 .iter()
-                .all(|known| known.path != device.path)
+                .all(|configured| configured.path != device.path)
         })
     }
 
@@ -282,9 +285,9 @@ impl ActiveDevices {
     async fn open_replacement(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
         let old = self.find(&new.path);
         let problem = old.and_then(|old| old.problem());
-        let works = problem.is_none();
+        let old_is_working = problem.is_none();
         let device = Arc::new(Device::start(new, problem));
-        match old.filter(|_| works) {
+        match old.filter(|_| old_is_working) {
             Some(old) if !device.can_open().await => {
                 let (path, problem) = (&device.config.path, device.problem().unwrap_or_default());
                 tracing::error!(

@@ -19,7 +19,7 @@ const MODE: u32 = 0o600;
 pub(super) struct Sink {
     /// The file's path, or `None` for standard output.
     path: Option<PathBuf>,
-    open: Option<OpenTarget>,
+    target: Option<OpenTarget>,
 }
 
 struct OpenTarget {
@@ -33,7 +33,7 @@ struct OpenTarget {
 
 impl Sink {
     pub(super) fn new(path: Option<PathBuf>) -> Self {
-        Self { path, open: None }
+        Self { path, target: None }
     }
 
     /// Opens the target, unless it is already open.
@@ -45,11 +45,11 @@ impl Sink {
     }
 
     fn ensure_open(&mut self) -> io::Result<&mut OpenTarget> {
-        if self.open.is_none() {
-            self.open = Some(OpenTarget::new(self.path.as_ref())?);
+        if self.target.is_none() {
+            self.target = Some(OpenTarget::new(self.path.as_ref())?);
         }
-        let open = self.open.as_mut();
-        open.ok_or_else(|| ErrorKind::NotFound.into())
+        let target = self.target.as_mut();
+        target.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// Writes complete lines.
@@ -57,12 +57,12 @@ impl Sink {
     /// # Errors
     /// Some or all of the lines were not written. The next call reopens the target.
     pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        let open = self.ensure_open()?;
-        let written = open.write(lines);
+        let target = self.ensure_open()?;
+        let written = target.write(lines);
         // After a partial write, keep the target open, so that the next write knows to end the
         // incomplete line.
-        if written.is_err() && !open.is_torn {
-            self.open = None;
+        if written.is_err() && !target.is_torn {
+            self.target = None;
         }
         written
     }
@@ -94,7 +94,7 @@ impl OpenTarget {
             self.file.write_all(b"\n")?;
             self.is_torn = false;
         }
-        let before = match self.is_file {
+        let previous_len = match self.is_file {
             true => Some(self.file.metadata()?.len()),
             false => None,
         };
@@ -110,9 +110,9 @@ impl OpenTarget {
                 Err(error) => error,
             };
             // A full disk can leave a partial record. Try to remove it.
-            let part = lines.len() - remaining.len();
-            self.is_torn =
-                part > 0 && !before.is_some_and(|length| self.truncate_partial(length, part));
+            let bytes_written = lines.len() - remaining.len();
+            self.is_torn = bytes_written > 0
+                && !previous_len.is_some_and(|length| self.truncate_partial(length, bytes_written));
             return Err(error);
         }
         Ok(())
@@ -120,9 +120,10 @@ impl OpenTarget {
 
     /// Truncates a partial record by restoring the previous length, unless another process has
     /// written since.
-    fn truncate_partial(&self, length: u64, part: usize) -> bool {
-        let is_last = |metadata: std::fs::Metadata| metadata.len() == length + part as u64;
-        self.file.metadata().is_ok_and(is_last) && self.file.set_len(length).is_ok()
+    fn truncate_partial(&self, previous_len: u64, bytes_written: usize) -> bool {
+        let is_last =
+            |metadata: std::fs::Metadata| metadata.len() == previous_len + bytes_written as u64;
+        self.file.metadata().is_ok_and(is_last) && self.file.set_len(previous_len).is_ok()
     }
 }
 

@@ -43,19 +43,24 @@ pub fn pack(frames: Frames) -> Frames {
     // Hold back one frame, because the last frame is only known when the stream ends.
     let state = Some((frames, None::<Bytes>, Packer::default()));
     let packed = stream::unfold(state, |state| async move {
-        let (mut frames, mut held, mut packer) = state?;
+        let (mut frames, mut pending_frame, mut packer) = state?;
         loop {
             match frames.next().await {
                 Some(Ok(frame)) => {
-                    let Some(before) = held.replace(frame) else {
+                    let Some(previous_frame) = pending_frame.replace(frame) else {
                         continue;
                     };
-                    let packed = packer.frame(&before).map_err(pack_error);
-                    let next_state = packed.is_ok().then_some((frames, held, packer));
+                    let packed = packer.write_frame(&previous_frame).map_err(pack_error);
+                    let next_state = packed.is_ok().then_some((frames, pending_frame, packer));
                     return Some((packed, next_state));
                 }
                 Some(Err(status)) => return Some((Err(status), None)),
-                None => return Some((packer.end(held.as_deref()).map_err(pack_error), None)),
+                None => {
+                    return Some((
+                        packer.finish(pending_frame.as_deref()).map_err(pack_error),
+                        None,
+                    ));
+                }
             }
         }
     });
@@ -69,7 +74,7 @@ fn pack_error(_: io::Error) -> Status {
 struct Packer {
     gzip: GzEncoder<Vec<u8>>,
     members: u64,
-    seconds: u64,
+    modified_unix_secs: u64,
 }
 
 impl Default for Packer {
@@ -79,30 +84,30 @@ impl Default for Packer {
             // Ciphertext does not compress.
             gzip: GzEncoder::new(Vec::new(), Compression::none()),
             members: 0,
-            seconds: now.map_or(0, |since| since.as_secs()),
+            modified_unix_secs: now.map_or(0, |since| since.as_secs()),
         }
     }
 }
 
 impl Packer {
-    fn frame(&mut self, frame: &[u8]) -> io::Result<Bytes> {
+    fn write_frame(&mut self, frame: &[u8]) -> io::Result<Bytes> {
         self.members += 1;
         let name = format!("{MEMBER_DIR}{:06}", self.members);
-        self.member(&name, frame)?;
+        self.write_member(&name, frame)?;
         Ok(std::mem::take(self.gzip.get_mut()).into())
     }
 
     /// Writes the last frame and the tar trailer.
-    fn end(mut self, last: Option<&[u8]>) -> io::Result<Bytes> {
+    fn finish(mut self, last: Option<&[u8]>) -> io::Result<Bytes> {
         let last = last.ok_or(io::ErrorKind::UnexpectedEof)?;
-        self.member(LAST_MEMBER, last)?;
+        self.write_member(LAST_MEMBER, last)?;
         self.gzip.write_all(&[0; 2 * BLOCK])?;
         self.gzip.finish().map(Bytes::from)
     }
 
-    fn member(&mut self, name: &str, data: &[u8]) -> io::Result<()> {
+    fn write_member(&mut self, name: &str, data: &[u8]) -> io::Result<()> {
         self.gzip
-            .write_all(&header(name, data.len(), self.seconds))?;
+            .write_all(&header(name, data.len(), self.modified_unix_secs))?;
         self.gzip.write_all(data)?;
         let padding = data.len().next_multiple_of(BLOCK) - data.len();
         self.gzip.write_all(&[0; BLOCK][..padding])
@@ -110,17 +115,17 @@ impl Packer {
 }
 
 /// Returns a POSIX ustar header for a file with mode 0600.
-fn header(name: &str, size: usize, seconds: u64) -> [u8; BLOCK] {
+fn header(name: &str, size: usize, modified_unix_secs: u64) -> [u8; BLOCK] {
     let mut header = [0; BLOCK];
-    let mut put = |(at, _): (usize, usize), text: &[u8]| {
-        header[at..at + text.len()].copy_from_slice(text);
+    let mut put = |(offset, _): (usize, usize), text: &[u8]| {
+        header[offset..offset + text.len()].copy_from_slice(text);
     };
     put(NAME, name.as_bytes());
     put(MODE, b"0000600");
     put(OWNER, b"0000000");
     put(GROUP, b"0000000");
     put(SIZE, format!("{size:011o}").as_bytes());
-    put(MODIFIED, format!("{seconds:011o}").as_bytes());
+    put(MODIFIED, format!("{modified_unix_secs:011o}").as_bytes());
     put((KIND, 1), b"0");
     put(MAGIC, b"ustar\x0000");
     let sum = format!("{:06o}\0 ", checksum(&header));
@@ -130,10 +135,10 @@ fn header(name: &str, size: usize, seconds: u64) -> [u8; BLOCK] {
 
 /// Returns the sum of a header's bytes, counting the checksum field as spaces.
 fn checksum(header: &[u8; BLOCK]) -> u64 {
-    let (at, length) = CHECKSUM;
-    let checksum_field = at..at + length;
+    let (offset, length) = CHECKSUM;
+    let checksum_field = offset..offset + length;
     let bytes = header.iter().enumerate();
-    let counted = bytes.map(|(at, byte)| match checksum_field.contains(&at) {
+    let counted = bytes.map(|(offset, byte)| match checksum_field.contains(&offset) {
         true => u64::from(b' '),
         false => u64::from(*byte),
     });
@@ -199,7 +204,7 @@ impl Unpacker {
                         "trailing data after the end of the archive",
                     ));
                 }
-                InputFormat::Packed(packed) => match packed.step(&mut self.input)? {
+                InputFormat::Packed(packed) => match packed.decompress_some(&mut self.input)? {
                     None => return Ok(None),
                     Some(data) if !data.is_empty() => return Ok(Some(data.into())),
                     Some(_) => {}
@@ -224,18 +229,18 @@ impl Unpacker {
 impl Packed {
     /// Decompresses some input and returns the snapshot bytes in it, possibly none. Returns `None`
     /// if more input is needed.
-    fn step(&mut self, input: &mut BytesMut) -> Result<Option<Vec<u8>>, FormatError> {
-        let mut plain = Vec::with_capacity(SNAPSHOT_UNPACKED_BYTES);
-        let before = self.gzip.total_in();
-        let step = (self.gzip).decompress_vec(input, &mut plain, FlushDecompress::None);
-        let step = step.map_err(|_| FormatError::Checksum)?;
-        let read = usize::try_from(self.gzip.total_in() - before).unwrap_or(usize::MAX);
+    fn decompress_some(&mut self, input: &mut BytesMut) -> Result<Option<Vec<u8>>, FormatError> {
+        let mut decompressed = Vec::with_capacity(SNAPSHOT_UNPACKED_BYTES);
+        let total_in_before = self.gzip.total_in();
+        let progress = (self.gzip).decompress_vec(input, &mut decompressed, FlushDecompress::None);
+        let progress = progress.map_err(|_| FormatError::Checksum)?;
+        let read = usize::try_from(self.gzip.total_in() - total_in_before).unwrap_or(usize::MAX);
         input.advance(read.min(input.len()));
-        self.ended = step == Progress::StreamEnd;
-        if plain.is_empty() && read == 0 && !self.ended {
+        self.ended = progress == Progress::StreamEnd;
+        if decompressed.is_empty() && read == 0 && !self.ended {
             return Ok(None);
         }
-        self.tar.consume(&plain).map(Some)
+        self.tar.consume(&decompressed).map(Some)
     }
 }
 
@@ -290,10 +295,10 @@ impl TarReader {
             self.ended = true;
             return Ok(());
         }
-        if number(header, CHECKSUM) != Some(checksum(header)) {
+        if octal_field(header, CHECKSUM) != Some(checksum(header)) {
             return Err(FormatError::NotASnapshot);
         }
-        let size = number(header, SIZE).ok_or(FormatError::NotASnapshot)?;
+        let size = octal_field(header, SIZE).ok_or(FormatError::NotASnapshot)?;
         // A repacked archive may contain directories and extended headers, which are skipped.
         self.is_snapshot_data = matches!(header[KIND], b'0' | 0);
         if self.is_snapshot_data {
@@ -312,13 +317,13 @@ impl TarReader {
 }
 
 /// Returns a NUL-terminated header field.
-fn field(header: &[u8; BLOCK], (at, length): (usize, usize)) -> &[u8] {
-    let field = &header[at..at + length];
+fn field(header: &[u8; BLOCK], (offset, length): (usize, usize)) -> &[u8] {
+    let field = &header[offset..offset + length];
     field.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
 /// Parses an octal header field, which may be padded with spaces.
-fn number(header: &[u8; BLOCK], location: (usize, usize)) -> Option<u64> {
+fn octal_field(header: &[u8; BLOCK], location: (usize, usize)) -> Option<u64> {
     let text = std::str::from_utf8(field(header, location)).ok()?;
     u64::from_str_radix(text.trim(), 8).ok()
 }

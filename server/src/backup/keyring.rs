@@ -18,12 +18,12 @@ use crate::{
 };
 
 /// The seal records found in a snapshot.
-pub struct SealRows {
-    wanted: [Bytes; 6],
+pub struct SealRecords {
+    wanted_keys: [Bytes; 6],
     found: BTreeMap<Bytes, StoredRecord>,
 }
 
-impl SealRows {
+impl SealRecords {
     /// Creates a collector for the records that a node with these keys needs to decrypt the
     /// snapshot's keyring.
     ///
@@ -31,7 +31,7 @@ impl SealRows {
     /// This node is sealed.
     pub fn for_keys(keys: &Keys) -> Result<Self, Error> {
         let keys = keys.get().ok_or_else(Error::sealed)?;
-        let wanted = [
+        let wanted_keys = [
             key_of::<SealConfigs>(&()),
             key_of::<ShareDigestSets>(&()),
             key_of::<Keyrings>(&()),
@@ -42,15 +42,18 @@ impl SealRows {
             key_of::<StoredRootKeys>(&()),
         ];
         let found = BTreeMap::new();
-        Ok(Self { wanted, found })
+        Ok(Self { wanted_keys, found })
     }
 
     /// Stores the seal records found in a decoded frame.
-    pub fn collect_from(&mut self, part: &BackupFrame) {
-        let BackupFrame::Records(records) = part else {
+    pub fn collect_from(&mut self, frame: &BackupFrame) {
+        let BackupFrame::Records(records) = frame else {
             return;
         };
-        for record in records.iter().filter(|row| self.wanted.contains(&row.key)) {
+        for record in records
+            .iter()
+            .filter(|row| self.wanted_keys.contains(&row.key))
+        {
             let stored = StoredRecord {
                 value: record.value.clone(),
                 create_revision: record.create_revision,
@@ -77,7 +80,7 @@ impl SealRows {
     }
 }
 
-impl Store for SealRows {
+impl Store for SealRecords {
     fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
         Ok(self.found.get(key).cloned())
     }

@@ -20,7 +20,7 @@ use tenure_raft::{
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
-use super::{Unpacker, forward, keyring::SealRows};
+use super::{Unpacker, forward, keyring::SealRecords};
 use crate::{
     error::Error,
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
@@ -31,7 +31,7 @@ use crate::{
 
 /// The maximum number of attempts to activate the staged snapshot. An attempt is repeated if the
 /// caller's permissions changed concurrently.
-const SWAP_ATTEMPTS_MAX: usize = 5;
+const ACTIVATION_ATTEMPTS_MAX: usize = 5;
 
 /// An uploaded snapshot file, as a stream of chunks.
 pub type SnapshotUpload = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
@@ -90,17 +90,17 @@ async fn restore_unaudited(
         return Err(Error::no_active_node().into());
     }
     pipeline.audit_request(&options, context, None).await?;
-    let rows = SealRows::for_keys(&pipeline.state.keys)?;
+    let seal_records = SealRecords::for_keys(&pipeline.state.keys)?;
     let mut restore = pipeline
         .state
         .node
         .begin_restore()
         .await
         .map_err(Error::from)?;
-    let (summary, rows) = stage(&mut restore, file, rows, context.deadline).await?;
-    let snapshot_keys = rows.unseal_with(&pipeline.state.keys)?;
+    let (summary, seal_records) = stage(&mut restore, file, seal_records, context.deadline).await?;
+    let snapshot_keys = seal_records.unseal_with(&pipeline.state.keys)?;
     let sealer = &pipeline.instance.sealer;
-    sealer.check_snapshot_seal_type(&rows)?;
+    sealer.check_snapshot_seal_type(&seal_records)?;
     // A snapshot from before a rekey can be decrypted too, but would make the old shares valid
     // again.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
@@ -109,7 +109,7 @@ async fn restore_unaudited(
     if !has_same_root_key && !options.force {
         return Err(keyring_mismatch().into());
     }
-    let wrapped_key = sealer.wrapped_key_for_snapshot(&rows).await?;
+    let wrapped_key = sealer.wrapped_key_for_snapshot(&seal_records).await?;
     let verified = restore.verify(|_| {}).await.map_err(Error::from)?;
     if verified.summary != summary {
         return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
@@ -136,8 +136,8 @@ async fn restore_unaudited(
         // The transaction emits no events, so the barrier has nothing more to encrypt.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
         let extra_txn = transaction(auth_reads, txn.clone(), &keys.barrier).map_err(Error::from)?;
-        match restore.swap_in(&verified, extra_txn, deadline).await {
-            Err(RestoreError::Changed) if attempts < SWAP_ATTEMPTS_MAX => attempts += 1,
+        match restore.activate(&verified, extra_txn, deadline).await {
+            Err(RestoreError::Changed) if attempts < ACTIVATION_ATTEMPTS_MAX => attempts += 1,
             done => break done.map_err(Error::from)?,
         }
     };
@@ -163,23 +163,25 @@ async fn restore_unaudited(
 async fn stage(
     restore: &mut Restore,
     mut file: SnapshotUpload,
-    mut rows: SealRows,
+    mut seal_records: SealRecords,
     deadline: Instant,
-) -> Result<(Summary, SealRows), Status> {
+) -> Result<(Summary, SealRecords), Status> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     loop {
         if Instant::now() >= deadline {
             return Err(Error::deadline(Applied::No).into());
         }
-        let idle = Duration::from_millis(RESTORE_IDLE_MS);
-        let next = timeout(idle, file.next()).await.map_err(|_| stalled())?;
+        let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
+        let next = timeout(idle_timeout, file.next())
+            .await
+            .map_err(|_| stalled())?;
         let Some(bytes) = next else { break };
         unpacker.push(&bytes?);
         while let Some(chunk) = unpacker.next_chunk().map_err(format_error)? {
             decoder.push(&chunk);
-            while let Some(part) = decoder.next_frame().map_err(format_error)? {
-                if let BackupFrame::Records(_) = part {
-                    rows.collect_from(&part);
+            while let Some(frame) = decoder.next_frame().map_err(format_error)? {
+                if let BackupFrame::Records(_) = frame {
+                    seal_records.collect_from(&frame);
                 }
             }
             restore.push(&chunk).await.map_err(Error::from)?;
@@ -187,7 +189,7 @@ async fn stage(
     }
     unpacker.finish().map_err(format_error)?;
     let summary = decoder.finish().map_err(format_error)?;
-    Ok((summary, rows))
+    Ok((summary, seal_records))
 }
 
 fn format_error(error: tenure_raft::backup::FormatError) -> Status {

@@ -43,7 +43,7 @@ impl SnapshotSaver {
     pub async fn save(&self, pipeline: &Pipeline, context: &Context) -> Result<Frames, Status> {
         let call = v1::SaveSnapshotRequest {};
         pipeline.serve(&call, context).await?;
-        let frames = self.frames(pipeline, context).await;
+        let frames = self.stream_frames(pipeline, context).await;
         if let Err(error) = &frames {
             // The request was already audited as successful, so record the failure too.
             (pipeline.audit_final_response(&call, context, Err(error.clone()))).await;
@@ -51,7 +51,11 @@ impl SnapshotSaver {
         frames
     }
 
-    async fn frames(&self, pipeline: &Pipeline, context: &Context) -> Result<Frames, Status> {
+    async fn stream_frames(
+        &self,
+        pipeline: &Pipeline,
+        context: &Context,
+    ) -> Result<Frames, Status> {
         let permit = Arc::clone(&self.0).try_acquire_owned();
         let permit = permit.map_err(|_| {
             let message =

@@ -141,20 +141,23 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<AuditDevice, ConfigError> {
     let label = section.label();
-    let mut section = section.with(&keys::AUDIT);
-    let text = |set: Option<tenure_edge::config::Configured<String>>| set.map(|set| set.value);
-    let path = text(section.parse("path", as_string)?).or(label);
-    let description = text(section.parse("description", as_string)?).unwrap_or_default();
+    let mut section = section.with_table(&keys::AUDIT);
+    let value_of = |setting: Option<tenure_edge::config::Configured<String>>| {
+        setting.map(|setting| setting.value)
+    };
+    let path = value_of(section.parse("path", as_string)?).or(label);
+    let description = value_of(section.parse("description", as_string)?).unwrap_or_default();
     let mut options = BTreeMap::new();
-    if let Some(given) = section.stanza("options")? {
-        let mut given = given.with(&keys::AUDIT_OPTIONS);
+    if let Some(options_stanza) = section.stanza("options")? {
+        let mut options_stanza = options_stanza.with_table(&keys::AUDIT_OPTIONS);
         for name in ["file_path", "prefix"] {
-            let value = text(given.parse(name, as_string)?);
+            let value = value_of(options_stanza.parse(name, as_string)?);
             options.extend(value.map(|value| (name.to_owned(), value)));
         }
-        let hashed = given.parse("hmac_accessor", tenure_edge::config::as_bool)?;
-        options.extend(hashed.map(|set| ("hmac_accessor".to_owned(), set.value.to_string())));
-        given.finish(warnings)?;
+        let hashed = options_stanza.parse("hmac_accessor", tenure_edge::config::as_bool)?;
+        options
+            .extend(hashed.map(|setting| ("hmac_accessor".to_owned(), setting.value.to_string())));
+        options_stanza.finish(warnings)?;
     }
     let path = path.unwrap_or_else(|| kind.to_owned());
     // Allow a prefix for now. Another file may set `allow_audit_log_prefixing`, so it is checked

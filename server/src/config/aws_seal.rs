@@ -3,7 +3,7 @@
 use tenure_backends::aws::AwsKeys;
 use tenure_edge::config::{ConfigError, Section, as_string};
 
-use super::seal::{KeySource, source};
+use super::seal::{KeySource, as_key_source};
 
 /// `seal "awskms"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,15 +27,17 @@ pub(super) fn read(
     let key_id = section.parse("kms_key_id", as_string)?;
     let endpoint = section.parse("endpoint", as_string)?;
     let access_key = section.parse("access_key", as_string)?;
-    let secret_key = section.parse("secret_key", source)?;
-    let session_token = section.parse("session_token", source)?;
+    let secret_key = section.parse("secret_key", as_key_source)?;
+    let session_token = section.parse("session_token", as_key_source)?;
     let variables = ["VAULT_AWSKMS_SEAL_KEY_ID", "BAO_AWSKMS_SEAL_KEY_ID"];
     let from_environment = || {
         variables
             .into_iter()
             .find_map(|name| std::env::var(name).ok())
     };
-    let key_id = key_id.map(|set| set.value).or_else(from_environment);
+    let key_id = key_id
+        .map(|setting| setting.value)
+        .or_else(from_environment);
     let key_id = key_id.filter(|id| !id.is_empty());
     let key_id = key_id.ok_or_else(|| {
         section.error(
@@ -43,7 +45,7 @@ pub(super) fn read(
             "is required unless VAULT_AWSKMS_SEAL_KEY_ID is set",
         )
     })?;
-    let endpoint = endpoint.map(|set| set.value);
+    let endpoint = endpoint.map(|setting| setting.value);
     let is_address = |url: &String| url.starts_with("https://") || url.starts_with("http://");
     if !endpoint.as_ref().is_none_or(is_address) {
         return Err(section.error("endpoint", "must begin with https:// or http://"));
@@ -68,7 +70,11 @@ pub(super) fn read(
                     secret.origin
                 ));
             }
-            Some((id.value, secret.value, session_token.map(|set| set.value)))
+            Some((
+                id.value,
+                secret.value,
+                session_token.map(|setting| setting.value),
+            ))
         }
         _ => {
             let problem = "must be set together with access_key";
@@ -77,7 +83,7 @@ pub(super) fn read(
     };
     section.finish(warnings)?;
     Ok(AwsKmsSeal {
-        region: region.map(|set| set.value),
+        region: region.map(|setting| setting.value),
         key_id,
         endpoint,
         keys,

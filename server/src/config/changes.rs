@@ -41,21 +41,24 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     let schedules = old.snapshot_schedules != *snapshot_schedules;
     changed.record("snapshot_auto", schedules);
     compare_storage(&mut changed, &old.storage, storage);
-    let contains = |among: &[Listener], one: &Listener| {
-        among
+    let contains = |candidates: &[Listener], listener: &Listener| {
+        candidates
             .iter()
-            .any(|other| other.edge.address == one.edge.address)
+            .any(|other| other.edge.address == listener.edge.address)
     };
-    let removed = old.listeners.iter().filter(|one| !contains(listeners, one));
+    let removed = old
+        .listeners
+        .iter()
+        .filter(|listener| !contains(listeners, listener));
     let added = listeners
         .iter()
-        .filter(|one| !contains(&old.listeners, one));
-    for one in removed.chain(added) {
-        let key = match one.edge.address {
+        .filter(|listener| !contains(&old.listeners, listener));
+    for listener in removed.chain(added) {
+        let key = match listener.edge.address {
             ListenAddress::Tcp(_) => "address",
             ListenAddress::Unix(_) => "address, socket_mode, socket_user or socket_group",
         };
-        changed.record(one.edge.address.key(key), true);
+        changed.record(listener.edge.address.key(key), true);
     }
     for (old, new) in matching_listeners(&old.listeners, listeners) {
         compare_listener(&mut changed, old, new);
@@ -120,10 +123,10 @@ fn compare_listener(changed: &mut ChangedKeys, old: &Listener, new: &Listener) {
         proxies,
     } = edge;
     let listener_key = |key: &str| address.key(key);
-    let is_plain = |tls: &ListenerTls| *tls == ListenerTls::Disabled;
+    let is_tls_disabled = |tls: &ListenerTls| *tls == ListenerTls::Disabled;
     changed.record(
         listener_key("tls_disable"),
-        is_plain(&old.edge.tls) != is_plain(tls),
+        is_tls_disabled(&old.edge.tls) != is_tls_disabled(tls),
     );
     let health = old.edge.health_address != *health_address;
     changed.record(listener_key("health_address"), health);

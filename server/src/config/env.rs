@@ -13,8 +13,8 @@ use super::read::Draft;
 use super::registration::object_name;
 
 pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
-    let api = |text: &str| ApiUrl::parse(&expand_address_templates(text)?);
-    let cluster = |text: &str| {
+    let parse_api_addr = |text: &str| ApiUrl::parse(&expand_address_templates(text)?);
+    let parse_cluster_addr = |text: &str| {
         HostPort::parse(
             &expand_address_templates(text)?,
             Some(defaults::CLUSTER_PORT),
@@ -26,22 +26,26 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             continue;
         };
         let origin = Origin::Environment(variable);
-        let set = match *name {
-            "API_ADDR" => set(&mut draft.api_addr, api(text), &origin),
-            "CLUSTER_ADDR" => set(&mut draft.cluster_addr, cluster(text), &origin),
-            "LOG_LEVEL" => set(&mut draft.log_level, LogLevel::parse(text), &origin),
-            "LOG_FORMAT" => set(&mut draft.log_format, LogFormat::parse(text), &origin),
-            "RAFT_NODE_ID" => set(&mut draft.node_id_env, NodeName::parse(text), &origin),
-            "RAFT_PATH" => set(&mut draft.path_env, path(text), &origin),
+        let result = match *name {
+            "API_ADDR" => apply_override(&mut draft.api_addr, parse_api_addr(text), &origin),
+            "CLUSTER_ADDR" => {
+                apply_override(&mut draft.cluster_addr, parse_cluster_addr(text), &origin)
+            }
+            "LOG_LEVEL" => apply_override(&mut draft.log_level, LogLevel::parse(text), &origin),
+            "LOG_FORMAT" => apply_override(&mut draft.log_format, LogFormat::parse(text), &origin),
+            "RAFT_NODE_ID" => {
+                apply_override(&mut draft.node_id_env, NodeName::parse(text), &origin)
+            }
+            "RAFT_PATH" => apply_override(&mut draft.path_env, path(text), &origin),
             "K8S_NAMESPACE" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
-                set(&mut stanza.namespace, object_name(text), &origin)
+                apply_override(&mut stanza.namespace, object_name(text), &origin)
             }),
             "K8S_POD_NAME" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
-                set(&mut stanza.pod_name, object_name(text), &origin)
+                apply_override(&mut stanza.pod_name, object_name(text), &origin)
             }),
             _ => Err("this variable is documented but not implemented".to_owned()),
         };
-        set.map_err(|problem| ConfigError::Key {
+        result.map_err(|problem| ConfigError::Key {
             origin,
             key: (*key).to_owned(),
             problem,
@@ -50,7 +54,7 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
     Ok(())
 }
 
-fn set<T>(
+fn apply_override<T>(
     slot: &mut Option<Configured<T>>,
     value: Result<T, String>,
     origin: &Origin,

@@ -56,12 +56,12 @@ pub(super) fn read(
 ) -> Result<Draft, ConfigError> {
     let (mut section, edge) = match kind {
         "tcp" => {
-            let mut section = section.with(&keys::LISTENER);
+            let mut section = section.with_table(&keys::LISTENER);
             let edge = ListenerDraft::read_tcp(&mut section)?;
             (section, edge)
         }
         "unix" => {
-            let mut section = section.with(&keys::SOCKET);
+            let mut section = section.with_table(&keys::SOCKET);
             let edge = ListenerDraft::read_unix(&mut section)?;
             (section, edge)
         }
@@ -75,7 +75,7 @@ pub(super) fn read(
     section.finish(warnings)?;
     Ok(Draft {
         edge,
-        cluster_address: cluster_address.map(|set| set.value),
+        cluster_address: cluster_address.map(|setting| setting.value),
         unauthenticated_access,
     })
 }
@@ -87,17 +87,17 @@ fn read_unauthenticated_access(
     warnings: &mut Vec<String>,
 ) -> Result<UnauthenticatedAccess, ConfigError> {
     let mut is_allowed = |key: &str| -> Result<bool, ConfigError> {
-        let Some(set) = section.parse(key, as_bool)? else {
+        let Some(setting) = section.parse(key, as_bool)? else {
             return Ok(false);
         };
-        if !set.value {
+        if !setting.value {
             warnings.push(format!(
                 "{}: {key} is false, so anyone who can reach this listener can start such \
                  an operation without a token",
-                set.origin
+                setting.origin
             ));
         }
-        Ok(!set.value)
+        Ok(!setting.value)
     };
     Ok(UnauthenticatedAccess {
         rekey: is_allowed("disable_unauthed_rekey_endpoints")?,

@@ -80,17 +80,17 @@ impl Draft {
         let request_duration = self
             .default_max_request_duration
             .as_ref()
-            .map(|set| set.value);
+            .map(|setting| setting.value);
         let listeners: Vec<Listener> = self
             .listeners
             .drain(..)
             .map(|draft| draft.build(request_duration))
             .collect();
         // The first TCP listener determines the addresses that this node advertises.
-        let mut over_tcp = listeners
+        let mut tcp_listeners = listeners
             .iter()
-            .filter(|one| one.edge.address.tcp().is_some());
-        let Some(first) = over_tcp.next().or(listeners.first()) else {
+            .filter(|listener| listener.edge.address.tcp().is_some());
+        let Some(first) = tcp_listeners.next().or(listeners.first()) else {
             return Err(ConfigError::Missing {
                 key: "listener",
                 problem: "at least one listener \"tcp\" { … } stanza is required",
@@ -106,7 +106,7 @@ impl Draft {
         let cluster_listen = cluster_listen(first)?;
         let api_addr = self.api_addr(first)?;
         let cluster_addr = match self.cluster_addr.take() {
-            Some(set) => set.value,
+            Some(setting) => setting.value,
             None => HostPort::new(api_addr.host_port().host(), cluster_listen.port())
                 .map_err(|problem| derived_value_error("cluster_addr", problem))?,
         };
@@ -118,8 +118,8 @@ impl Draft {
                 problem: "a storage \"raft\" { path = … } stanza is required",
             });
         };
-        let path = self.path_env.take().map(|set| set.value);
-        let node_id = self.node_id_env.take().map(|set| set.value);
+        let path = self.path_env.take().map(|setting| setting.value);
+        let node_id = self.node_id_env.take().map(|setting| setting.value);
         let storage = storage.build(path, node_id, env)?;
         let service_registration =
             (self.registration).and_then(|stanza| stanza.build(&mut self.warnings));
@@ -129,16 +129,18 @@ impl Draft {
             api_addr,
             cluster_addr,
             cluster_listen,
-            cluster_name: self.cluster_name.map(|set| set.value),
+            cluster_name: self.cluster_name.map(|setting| setting.value),
             default_lease_ttl,
             max_lease_ttl,
             seal: self.seal,
             log: LogConfig {
-                level: self.log_level.map_or(LogLevel::Info, |set| set.value),
-                format: self.log_format.map_or(standard, |set| set.value),
+                level: self
+                    .log_level
+                    .map_or(LogLevel::Info, |setting| setting.value),
+                format: self.log_format.map_or(standard, |setting| setting.value),
             },
             telemetry: TelemetryConfig {
-                prometheus_address: self.prometheus_address.map(|set| set.value),
+                prometheus_address: self.prometheus_address.map(|setting| setting.value),
             },
             audit,
             service_registration,
@@ -167,18 +169,22 @@ impl Draft {
             let warning = "service_registration: ignored in dev mode";
             self.warnings.push(warning.to_owned());
         }
-        let set = |set: Option<Configured<String>>| set.map(|set| set.value);
+        let setting = |setting: Option<Configured<String>>| setting.map(|setting| setting.value);
         Ok(Config {
             default_lease_ttl,
             max_lease_ttl,
             audit: self.audit()?,
-            cluster_name: set(self.cluster_name).or(dev.cluster_name),
+            cluster_name: setting(self.cluster_name).or(dev.cluster_name),
             log: LogConfig {
-                level: self.log_level.map_or(dev.log.level, |set| set.value),
-                format: self.log_format.map_or(dev.log.format, |set| set.value),
+                level: self
+                    .log_level
+                    .map_or(dev.log.level, |setting| setting.value),
+                format: self
+                    .log_format
+                    .map_or(dev.log.format, |setting| setting.value),
             },
             telemetry: TelemetryConfig {
-                prometheus_address: self.prometheus_address.map(|set| set.value),
+                prometheus_address: self.prometheus_address.map(|setting| setting.value),
             },
             snapshot_schedules: snapshots::check(self.snapshot_schedules)?,
             warnings: [dev.warnings, self.warnings].concat(),
@@ -188,7 +194,9 @@ impl Draft {
 
     /// Builds the audit configuration, checking for conflicts between devices from all files.
     fn audit(&mut self) -> Result<AuditConfig, ConfigError> {
-        let is_set = |set: &Option<Configured<bool>>| set.as_ref().is_some_and(|set| set.value);
+        let is_set = |setting: &Option<Configured<bool>>| {
+            setting.as_ref().is_some_and(|setting| setting.value)
+        };
         let audit = AuditConfig {
             devices: std::mem::take(&mut self.audits),
             api_creation: is_set(&self.api_audit_creation),
@@ -200,7 +208,7 @@ impl Draft {
             key: "audit",
             problem,
         };
-        if names.windows(2).any(|two| two[0] == two[1]) {
+        if names.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(invalid("two devices have the same name"));
         }
         let files = audit
@@ -209,7 +217,7 @@ impl Draft {
             .filter_map(|device| device.file.as_ref());
         let mut files: Vec<_> = files.collect();
         files.sort();
-        if files.windows(2).any(|two| two[0] == two[1]) {
+        if files.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(invalid("two devices write to the same file"));
         }
         let has_prefix = |device: &AuditDevice| !device.prefix.is_empty();
@@ -239,8 +247,8 @@ impl Draft {
     }
 
     fn api_addr(&mut self, first: &Listener) -> Result<ApiUrl, ConfigError> {
-        if let Some(set) = self.api_addr.take() {
-            return Ok(set.value);
+        if let Some(setting) = self.api_addr.take() {
+            return Ok(setting.value);
         }
         let Some(address) = first.edge.address.tcp() else {
             return Err(ConfigError::Missing {
@@ -280,11 +288,11 @@ impl Draft {
         let max = self
             .max_lease_ttl
             .as_ref()
-            .map_or(defaults::MAX_LEASE_TTL, |set| set.value);
+            .map_or(defaults::MAX_LEASE_TTL, |setting| setting.value);
         let default = match &self.default_lease_ttl {
             // If only the maximum is lowered, the default follows it.
             None => return Ok((defaults::DEFAULT_LEASE_TTL.min(max), max)),
-            Some(set) => set,
+            Some(setting) => setting,
         };
         if default.value > max {
             return Err(ConfigError::Key {
@@ -332,7 +340,7 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
             item.key.text = "storage".to_owned();
         }
     }
-    let mut top = Section::top(file, document, &keys::TOP);
+    let mut top = Section::top_level(file, document, &keys::TOP);
     let mut draft = Draft::default();
     for (kind, section) in top.stanzas("listener", true)? {
         let listener = listener::read(&kind, section, &mut draft.warnings)?;
@@ -356,7 +364,7 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
         }
         draft.registration = registration::read(&kind, section, &mut draft.warnings)?;
     }
-    for (name, section) in top.named("snapshot_auto")? {
+    for (name, section) in top.named_stanzas("snapshot_auto")? {
         let schedule = snapshots::read(name, section, &mut draft.warnings)?;
         draft.snapshot_schedules.push(schedule);
     }
@@ -391,7 +399,7 @@ fn read_telemetry(
     section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Configured<SocketAddr>>, ConfigError> {
-    let mut section = section.with(&keys::TELEMETRY);
+    let mut section = section.with_table(&keys::TELEMETRY);
     let address = section.parse("prometheus_address", |v| {
         let text = as_address(v)?;
         // Metrics are served without TLS, so a bare port binds to loopback.
@@ -402,13 +410,13 @@ fn read_telemetry(
         };
         listen_address(&text)
     })?;
-    if let Some(set) = &address
-        && !set.value.ip().is_loopback()
+    if let Some(setting) = &address
+        && !setting.value.ip().is_loopback()
     {
         warnings.push(format!(
             "{}: telemetry: prometheus_address: {} is reachable from other machines, and \
              serves metrics in plain text",
-            set.origin, set.value
+            setting.origin, setting.value
         ));
     }
     section.finish(warnings)?;

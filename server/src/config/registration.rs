@@ -35,7 +35,7 @@ pub(super) fn read(
         ));
         return Ok(None);
     }
-    let mut section = section.with(&keys::SERVICE_REGISTRATION);
+    let mut section = section.with_table(&keys::SERVICE_REGISTRATION);
     let namespace = section.parse("namespace", |value| object_name(&as_string(value)?))?;
     let pod_name = section.parse("pod_name", |value| object_name(&as_string(value)?))?;
     section.finish(warnings)?;

@@ -110,9 +110,9 @@ impl KeySource {
                 Err(_) => Err(format!("environment variable {name} is not set")),
             },
             Self::File(path) => {
-                let failed =
+                let read_error =
                     |error: std::io::Error| format!("failed to read {}: {error}", path.display());
-                let file = std::fs::metadata(path).map_err(failed)?;
+                let file = std::fs::metadata(path).map_err(read_error)?;
                 if file.permissions().mode() & 0o077 != 0 {
                     tracing::warn!(path = %path.display(), "the key file is accessible to users other than its owner");
                 }
@@ -122,7 +122,7 @@ impl KeySource {
                         path.display()
                     ));
                 }
-                std::fs::read(path).map(Zeroizing::new).map_err(failed)
+                std::fs::read(path).map(Zeroizing::new).map_err(read_error)
             }
         }
     }
@@ -159,7 +159,7 @@ impl KeySource {
     }
 }
 
-pub(super) fn source(value: &Value) -> Result<KeySource, String> {
+pub(super) fn as_key_source(value: &Value) -> Result<KeySource, String> {
     as_string(value).map(KeySource::parse)
 }
 
@@ -168,7 +168,7 @@ pub(super) fn read(
     sections: impl IntoIterator<Item = (String, Section)>,
     warnings: &mut Vec<String>,
 ) -> Result<SealStanzas, ConfigError> {
-    let (mut stanzas, mut no_new_seal) = (SealStanzas::default(), None);
+    let (mut stanzas, mut missing_new_seal_error) = (SealStanzas::default(), None);
     for (kind, section) in sections {
         let table = match kind.as_str() {
             "shamir" => &keys::SEAL_SHAMIR,
@@ -181,13 +181,13 @@ pub(super) fn read(
                 return Err(section.error("type", problem));
             }
         };
-        let mut section = section.with(table);
+        let mut section = section.with_table(table);
         let is_disabled = section.flag("disabled")?;
         // `seal "shamir"` is the same as having no seal stanza.
         if kind == "shamir" {
             if is_disabled {
                 let problem = "needs the stanza of the new seal in the same file";
-                no_new_seal = Some(section.error("disabled", problem));
+                missing_new_seal_error = Some(section.error("disabled", problem));
             }
             section.finish(warnings)?;
             continue;
@@ -211,7 +211,7 @@ pub(super) fn read(
             _ => SealStanza::AwsKms(aws_seal::read(section, warnings)?),
         });
     }
-    match no_new_seal {
+    match missing_new_seal_error {
         Some(error) if stanzas.enabled.is_none() => Err(error),
         _ => Ok(stanzas),
     }
@@ -222,9 +222,9 @@ fn read_static(
     warnings: &mut Vec<String>,
 ) -> Result<StaticSeal, ConfigError> {
     let current_key_id = section.parse("current_key_id", as_string)?;
-    let current_key = section.parse("current_key", source)?;
+    let current_key = section.parse("current_key", as_key_source)?;
     let previous_id = section.parse("previous_key_id", as_string)?;
-    let previous = section.parse("previous_key", source)?;
+    let previous = section.parse("previous_key", as_key_source)?;
     let current_key_id =
         current_key_id.ok_or_else(|| section.error("current_key_id", "is required"))?;
     let current_key = current_key.ok_or_else(|| section.error("current_key", "is required"))?;
@@ -257,7 +257,7 @@ fn read_static(
 
 /// Parses a value that becomes part of a request path, rejecting anything that could change the
 /// path's meaning.
-fn segment(value: &Value) -> Result<String, String> {
+fn as_path_segments(value: &Value) -> Result<String, String> {
     let text = as_string(value)?;
     let text = text.trim_matches('/');
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
@@ -274,9 +274,9 @@ fn read_transit(
 ) -> Result<TransitSeal, ConfigError> {
     let path = |v: &Value| as_string(v).map(PathBuf::from);
     let address = section.parse("address", |v| ApiUrl::parse(&as_string(v)?))?;
-    let token = section.parse("token", source)?;
-    let key_name = section.parse("key_name", segment)?;
-    let mount_path = section.parse("mount_path", segment)?;
+    let token = section.parse("token", as_key_source)?;
+    let key_name = section.parse("key_name", as_path_segments)?;
+    let mount_path = section.parse("mount_path", as_path_segments)?;
     let namespace = section.parse("namespace", as_string)?;
     let disable_renewal = section.parse("disable_renewal", as_bool)?;
     let ca = section.parse("tls_ca_cert", path)?;
@@ -286,15 +286,15 @@ fn read_transit(
     let address = address.ok_or_else(|| section.error("address", "is required"))?;
     let key_name = key_name.ok_or_else(|| section.error("key_name", "is required"))?;
     let token = match token {
-        Some(set) => {
-            if matches!(set.value, KeySource::Inline(_)) {
+        Some(setting) => {
+            if matches!(setting.value, KeySource::Inline(_)) {
                 warnings.push(format!(
                     "{}: token: the token is inline in the configuration; store it in a \
                      file and use file://…",
-                    set.origin
+                    setting.origin
                 ));
             }
-            set.value
+            setting.value
         }
         None => ["VAULT_TOKEN", "BAO_TOKEN"]
             .into_iter()
@@ -326,11 +326,11 @@ fn read_transit(
         address: address.value,
         token,
         key_name: key_name.value,
-        mount_path: mount_path.map_or_else(|| "transit".to_owned(), |set| set.value),
-        namespace: namespace.map(|set| set.value),
-        disable_renewal: disable_renewal.is_some_and(|set| set.value),
-        tls_ca_cert: ca.map(|set| set.value),
+        mount_path: mount_path.map_or_else(|| "transit".to_owned(), |setting| setting.value),
+        namespace: namespace.map(|setting| setting.value),
+        disable_renewal: disable_renewal.is_some_and(|setting| setting.value),
+        tls_ca_cert: ca.map(|setting| setting.value),
         tls_client,
-        tls_server_name: server_name.map(|set| set.value),
+        tls_server_name: server_name.map(|setting| setting.value),
     })
 }

@@ -9,7 +9,7 @@ use super::{
         SNAPSHOT_FILE_PREFIX, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOT_RETAIN, SNAPSHOT_SCHEDULES_MAX,
     },
     keys,
-    seal::{KeySource, source},
+    seal::{KeySource, as_key_source},
 };
 
 /// `snapshot_auto "name"`.
@@ -22,7 +22,7 @@ pub struct SnapshotSchedule {
     /// `retain`, which is at least 1.
     pub retain: u64,
     /// The start of every snapshot file name: `file_prefix`, a hyphen and the stanza's name.
-    pub stem: String,
+    pub file_name_prefix: String,
     /// The destination.
     pub storage: SnapshotStorage,
 }
@@ -66,7 +66,7 @@ pub(super) fn read(
     section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<SnapshotSchedule, ConfigError> {
-    let mut section = section.with(&keys::SNAPSHOT_AUTO);
+    let mut section = section.with_table(&keys::SNAPSHOT_AUTO);
     let name = plain_name(name).map_err(|problem| section.error("name", problem))?;
     let interval = value(section.duration("interval")?);
     let interval = interval.ok_or_else(|| section.error("interval", "is required"))?;
@@ -81,7 +81,7 @@ pub(super) fn read(
     };
     section.finish(warnings)?;
     Ok(SnapshotSchedule {
-        stem: format!("{file_prefix}-{name}"),
+        file_name_prefix: format!("{file_prefix}-{name}"),
         name,
         interval,
         retain,
@@ -101,9 +101,12 @@ pub(super) fn check(
     if schedules.len() > SNAPSHOT_SCHEDULES_MAX {
         return Err(invalid("at most 8 schedules are allowed"));
     }
-    for (index, one) in schedules.iter().enumerate() {
+    for (index, schedule) in schedules.iter().enumerate() {
         let clashes = |other: &SnapshotSchedule| {
-            other.name == one.name || other.stem.eq_ignore_ascii_case(&one.stem)
+            other.name == schedule.name
+                || other
+                    .file_name_prefix
+                    .eq_ignore_ascii_case(&schedule.file_name_prefix)
         };
         if schedules.iter().take(index).any(clashes) {
             return Err(invalid(
@@ -156,8 +159,8 @@ fn read_s3(section: &mut Section, path: &str) -> Result<S3Storage, ConfigError> 
         }
     };
     let id = value(section.parse("aws_access_key_id", as_string)?);
-    let secret = value(section.parse("aws_secret_access_key", source)?);
-    let token = value(section.parse("aws_session_token", source)?);
+    let secret = value(section.parse("aws_secret_access_key", as_key_source)?);
+    let token = value(section.parse("aws_session_token", as_key_source)?);
     let keys = match (id, secret, token) {
         (None, None, None) => None,
         (Some(id), Some(secret), token) => Some((id, secret, token)),
@@ -179,8 +182,8 @@ fn read_s3(section: &mut Section, path: &str) -> Result<S3Storage, ConfigError> 
     })
 }
 
-fn value<T>(set: Option<Configured<T>>) -> Option<T> {
-    set.map(|set| set.value)
+fn value<T>(setting: Option<Configured<T>>) -> Option<T> {
+    setting.map(|setting| setting.value)
 }
 
 /// Returns whether a segment of an object key survives both a URL and an XML listing unchanged.

@@ -12,7 +12,7 @@ use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 use super::{defaults, keys};
 
 /// The warning for `storage "inmem"`.
-const INMEM: &str =
+const INMEM_WARNING: &str =
     "storage \"inmem\": data is stored in a temporary directory and deleted when the server exits";
 
 /// The `storage "raft"` stanza, or `storage "inmem"`.
@@ -150,8 +150,8 @@ pub(super) fn read(
     match kind {
         "raft" => read_raft(section, warnings),
         "inmem" => {
-            section.with(&keys::INMEM).finish(warnings)?;
-            warnings.push(INMEM.to_owned());
+            section.with_table(&keys::INMEM).finish(warnings)?;
+            warnings.push(INMEM_WARNING.to_owned());
             Ok(StorageDraft::in_memory())
         }
         _ => {
@@ -163,7 +163,7 @@ pub(super) fn read(
 }
 
 fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraft, ConfigError> {
-    let mut section = section.with(&keys::RAFT);
+    let mut section = section.with_table(&keys::RAFT);
     let path = section.parse("path", |v| as_string(v).map(PathBuf::from))?;
     let node_id = section.parse("node_id", |v| NodeName::parse(&as_string(v)?))?;
     let bytes = section.number("snapshot_threshold_bytes")?;
@@ -183,8 +183,8 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
     section.finish(warnings)?;
     Ok(StorageDraft {
         temporary: false,
-        path: path.map(|set| set.value),
-        node_id: node_id.map(|set| set.value),
+        path: path.map(|setting| setting.value),
+        node_id: node_id.map(|setting| setting.value),
         retry_join,
         join_token_required,
         timing,
@@ -194,7 +194,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
 }
 
 fn read_timing(section: Section, warnings: &mut Vec<String>) -> Result<RaftTiming, ConfigError> {
-    let mut section = section.with(&keys::PERFORMANCE);
+    let mut section = section.with_table(&keys::PERFORMANCE);
     let heartbeat_ms = section.number("heartbeat_ms")?;
     let election_min_ms = section.number("election_min_ms")?;
     let election_max_ms = section.number("election_max_ms")?;
@@ -218,15 +218,15 @@ fn read_timing(section: Section, warnings: &mut Vec<String>) -> Result<RaftTimin
 }
 
 fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<RetryJoin, ConfigError> {
-    let mut section = section.with(&keys::RETRY_JOIN);
+    let mut section = section.with_table(&keys::RETRY_JOIN);
     let peer = section.parse("leader_peer_addr", |v| {
         HostPort::parse(&as_address(v)?, Some(defaults::CLUSTER_PORT))
     })?;
     let api = section.parse("leader_api_addr", |v| ApiUrl::parse(&as_address(v)?))?;
     let token = section.parse("join_token_file", |v| as_string(v).map(PathBuf::from))?;
-    let api_addr = api.map(|set| set.value);
+    let api_addr = api.map(|setting| setting.value);
     let peer_addr = match (peer, &api_addr) {
-        (Some(set), _) => set.value,
+        (Some(setting), _) => setting.value,
         (None, Some(api)) => {
             let host_port = api.host_port();
             let port = host_port
@@ -251,7 +251,7 @@ fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<Retry
     Ok(RetryJoin {
         peer_addr,
         api_addr,
-        join_token_file: token.map(|set| set.value),
+        join_token_file: token.map(|setting| setting.value),
     })
 }
 

@@ -20,13 +20,16 @@ pub async fn execute(
     deadline: Instant,
 ) -> Result<ExternalResult, Error> {
     Ok(match call {
-        ExternalCall::Compute { work, input } => {
-            ExternalResult::Computed(compute_blocking(*work, input.clone(), ()).await?)
+        ExternalCall::Compute { computation, input } => {
+            ExternalResult::Computed(compute_blocking(*computation, input.clone(), ()).await?)
         }
-        ExternalCall::ComputeParts { work, inputs } => {
+        ExternalCall::ComputeParts {
+            computation,
+            inputs,
+        } => {
             let mut outputs = Vec::with_capacity(inputs.len());
             for input in inputs {
-                outputs.push(compute_blocking(*work, input.clone(), ()).await?);
+                outputs.push(compute_blocking(*computation, input.clone(), ()).await?);
             }
             ExternalResult::ComputedParts(outputs)
         }
@@ -47,13 +50,13 @@ pub async fn execute(
 
 /// Runs a computation on the blocking thread pool. `guard` is dropped when it finishes.
 pub(crate) async fn compute_blocking(
-    work: Computation,
+    computation: Computation,
     input: Zeroizing<Vec<u8>>,
-    held: impl Send + 'static,
+    guard: impl Send + 'static,
 ) -> Result<Output, Error> {
     let computed = spawn_blocking(move || {
-        let _held = held;
-        (work.run)(&input)
+        let _guard = guard;
+        (computation.run)(&input)
     });
     computed
         .await

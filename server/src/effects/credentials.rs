@@ -51,7 +51,7 @@ type Outages = BTreeMap<ConnectionKey, Outage>;
 
 /// The backoff state of an unreachable external system.
 struct Outage {
-    at: Instant,
+    failed_at: Instant,
     problem: String,
     /// The earliest time for the next attempt.
     retry_at: Instant,
@@ -89,14 +89,14 @@ impl CredentialManager {
         let mut outages = connections
             .iter()
             .filter_map(|connection| outages.get(connection));
-        let found = outages.find(|outages| outages.at >= since);
+        let found = outages.find(|outages| outages.failed_at >= since);
         found.map(|outages| outages.problem.clone())
     }
 
     /// Records an outage. The connection backs off exponentially, so that its revocation task slot
     /// is free for other connections.
     fn record_outage(&self, connection: ConnectionKey, problem: String) {
-        let (mut outages, at) = (self.outages(), Instant::now());
+        let (mut outages, failed_at) = (self.outages(), Instant::now());
         let max_backoff = Duration::from_millis(DATABASE_RETRY_MS_MAX);
         let previous = outages
             .get(&connection)
@@ -105,9 +105,9 @@ impl CredentialManager {
         outages.insert(
             connection,
             Outage {
-                at,
+                failed_at,
                 problem,
-                retry_at: at + backoff,
+                retry_at: failed_at + backoff,
                 backoff,
             },
         );
@@ -135,11 +135,11 @@ pub type TxnPlanner<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Tx
 ///
 /// # Errors
 /// The state cannot be read or written in time.
-pub async fn commit(state: &State, rule: TxnPlanner<'_>) -> Result<bool, Error> {
+pub async fn commit(state: &State, planner: TxnPlanner<'_>) -> Result<bool, Error> {
     let ttl = state.ttl.load_full();
     let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
         let context = pinned.context(view, keys, &ttl, &(), None);
-        let mut txn = rule(context, &mut SystemRandom)?;
+        let mut txn = planner(context, &mut SystemRandom)?;
         quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });

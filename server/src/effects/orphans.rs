@@ -36,12 +36,12 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
     tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         let search = OrphanSearch { state, credentials };
-        let (mut done, mut backoff_ms) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
+        let (mut searched, mut backoff_ms) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
         loop {
-            match search.search_all(&mut done).await {
+            match search.search_all(&mut searched).await {
                 Ok(SearchOutcome::Complete) => return,
                 // An operator may resume expiration at any time, so poll without backoff.
-                Ok(SearchOutcome::Held) => backoff_ms = ORPHANS_RETRY_MS_MIN,
+                Ok(SearchOutcome::ExpirationPaused) => backoff_ms = ORPHANS_RETRY_MS_MIN,
                 Ok(SearchOutcome::Partial) => {
                     backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX)
                 }
@@ -64,7 +64,7 @@ enum SearchOutcome {
     /// The search failed on some connections.
     Partial,
     /// Expiration is still paused after the restore, so nothing is dropped yet.
-    Held,
+    ExpirationPaused,
 }
 
 struct OrphanSearch {
@@ -73,14 +73,17 @@ struct OrphanSearch {
 }
 
 impl OrphanSearch {
-    async fn search_all(&self, done: &mut BTreeSet<ConnectionKey>) -> Result<SearchOutcome, Error> {
+    async fn search_all(
+        &self,
+        searched: &mut BTreeSet<ConnectionKey>,
+    ) -> Result<SearchOutcome, Error> {
         let start = self.read_state(|context| {
             // There is nothing to do unless a snapshot has been restored.
             if context.view.peek_row::<RestoreMarks>(&())?.is_none() {
                 return Ok(ControlFlow::Break(SearchOutcome::Complete));
             }
             if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
-                return Ok(ControlFlow::Break(SearchOutcome::Held));
+                return Ok(ControlFlow::Break(SearchOutcome::ExpirationPaused));
             }
             Ok(ControlFlow::Continue(mounts_with_passwords(context)?))
         });
@@ -93,13 +96,13 @@ impl OrphanSearch {
             let mut after = None;
             loop {
                 let page = self.read_state(|context| Ok(connections(context, mount, after)?));
-                let (servers, next) = page.await?;
+                let (servers, next_page) = page.await?;
                 for server in servers {
-                    if done.contains(&server.connection) {
+                    if searched.contains(&server.connection) {
                         continue;
                     }
                     match self.drop_orphans(&server).await {
-                        Ok(()) => drop(done.insert(server.connection)),
+                        Ok(()) => drop(searched.insert(server.connection)),
                         Err(problem) => {
                             tracing::warn!(
                                 problem,
@@ -109,10 +112,10 @@ impl OrphanSearch {
                         }
                     }
                 }
-                if next.is_none() {
+                if next_page.is_none() {
                     break;
                 }
-                after = next;
+                after = next_page;
             }
         }
         Ok(outcome)
@@ -145,10 +148,10 @@ impl OrphanSearch {
                             // Users with the same source have their objects reassigned to the same
                             // owner. The path that issued this user is unknown, so give it a source
                             // of its own.
-                            source: name.clone(),
+                            issuing_path: name.clone(),
                             is_retry: false,
                             name,
-                            texts: Vec::new(),
+                            templates: Vec::new(),
                         });
                     }
                 }
@@ -162,21 +165,26 @@ impl OrphanSearch {
                     users_dropped = dropped,
                     "dropped database users without a lease"
                 );
-                let late = (results.len() < users.len())
+                let timed_out = (results.len() < users.len())
                     .then(|| "timed out before all users were dropped".to_owned());
-                problem = results.into_iter().flatten().next().or(late).or(problem);
+                problem = results
+                    .into_iter()
+                    .flatten()
+                    .next()
+                    .or(timed_out)
+                    .or(problem);
             }
         }
     }
 
     async fn read_state<T>(
         &self,
-        rule: impl FnOnce(Context<'_>) -> Result<T, Error>,
+        read: impl FnOnce(Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let pinned = self.state.pin(true, Instant::now() + STEP_TIMEOUT).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
-        rule(pinned.context(&view, &keys, &ttl, &(), None))
+        read(pinned.context(&view, &keys, &ttl, &(), None))
     }
 }

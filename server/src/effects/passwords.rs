@@ -15,7 +15,7 @@ use tenure_backends::{
     DuePasswords, begin_rotation,
     database::{DatabaseCall, DatabaseOperation, DatabaseOutcome},
     due_passwords, finish_rotation,
-    follow_up::{PasswordOwner, Rotation, RotationOutcome},
+    follow_up::{Rotation, RotationOutcome, RotationTarget},
     mounts_with_passwords,
 };
 use tenure_core::{
@@ -57,12 +57,12 @@ pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: Can
         let mut rotator = PasswordRotator {
             deps: RotationDeps { state, credentials },
             tasks: JoinSet::new(),
-            busy: BTreeSet::new(),
+            busy_connections: BTreeSet::new(),
             backoffs: RotationBackoffs::default(),
         };
         loop {
             let started = Instant::now();
-            if let Err(error) = rotator.start_due().await {
+            if let Err(error) = rotator.start_due_rotations().await {
                 tracing::debug!(
                     reason = error.reason,
                     "scan for due password rotations failed; retrying"
@@ -84,17 +84,17 @@ struct PasswordRotator {
     /// One task per busy connection. Each returns its connection and its results, and is aborted
     /// when the rotator is dropped.
     tasks: JoinSet<(ConnectionKey, Vec<RotationAttempt>)>,
-    busy: BTreeSet<ConnectionKey>,
+    busy_connections: BTreeSet<ConnectionKey>,
     backoffs: RotationBackoffs,
 }
 
 /// A password that was due, and whether it was rotated.
-type RotationAttempt = (PasswordOwner, bool);
+type RotationAttempt = (RotationTarget, bool);
 
 /// The retry time and current backoff of each password whose rotation failed. Backing off leaves
 /// the task slots free for other passwords.
 #[derive(Default)]
-struct RotationBackoffs(BTreeMap<PasswordOwner, (Instant, Duration)>);
+struct RotationBackoffs(BTreeMap<RotationTarget, (Instant, Duration)>);
 
 impl RotationBackoffs {
     fn record(&mut self, attempts: Vec<RotationAttempt>, now: Instant) {
@@ -109,35 +109,37 @@ impl RotationBackoffs {
         // Forget entries that expired long ago. A password that is still due would have been
         // retried and recorded again, so its role was deleted or rotated by a request.
         self.0
-            .retain(|_, (until, _)| now < *until + 10 * BACKOFF_MAX);
+            .retain(|_, (retry_at, _)| now < *retry_at + 10 * BACKOFF_MAX);
     }
 
-    fn can_retry(&self, target: &PasswordOwner, now: Instant) -> bool {
-        self.0.get(target).is_none_or(|(until, _)| *until <= now)
+    fn can_retry(&self, target: &RotationTarget, now: Instant) -> bool {
+        self.0
+            .get(target)
+            .is_none_or(|(retry_at, _)| *retry_at <= now)
     }
 }
 
 impl PasswordRotator {
     /// Starts a task for each connection that has passwords due.
-    async fn start_due(&mut self) -> Result<(), Error> {
+    async fn start_due_rotations(&mut self) -> Result<(), Error> {
         while let Some(joined) = self.tasks.try_join_next() {
             match joined {
                 Ok((connection, attempts)) => {
-                    self.busy.remove(&connection);
+                    self.busy_connections.remove(&connection);
                     self.backoffs.record(attempts, Instant::now());
                 }
                 // The failed task's connection is unknown, so stop them all.
                 Err(_) => {
                     self.tasks.shutdown().await;
-                    self.busy.clear();
+                    self.busy_connections.clear();
                 }
             }
         }
         // After a restore, another cluster may be using these passwords. Do not rotate them until
         // an operator resumes expiration.
         let mounts = self.deps.read_state(|context| {
-            let is_held = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
-            match is_held {
+            let is_expiration_paused = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
+            match is_expiration_paused {
                 true => Ok(Vec::new()),
                 false => Ok(mounts_with_passwords(context)?),
             }
@@ -148,22 +150,24 @@ impl PasswordRotator {
                 let page = self
                     .deps
                     .read_state(|context| Ok(due_passwords(context, mount, after)?));
-                let (due, next) = page.await?;
+                let (due, next_page) = page.await?;
                 for mut due in due {
                     let (connection, now) = (due.server.connection, Instant::now());
-                    due.owners
+                    due.targets
                         .retain(|target| self.backoffs.can_retry(target, now));
-                    if due.owners.is_empty() {
+                    if due.targets.is_empty() {
                         continue;
                     }
-                    if self.busy.len() < PASSWORD_CONNECTIONS_MAX && self.busy.insert(connection) {
+                    if self.busy_connections.len() < PASSWORD_CONNECTIONS_MAX
+                        && self.busy_connections.insert(connection)
+                    {
                         self.tasks.spawn(self.deps.clone().rotate_all(due));
                     }
                 }
-                if next.is_none() {
+                if next_page.is_none() {
                     break;
                 }
-                after = next;
+                after = next_page;
             }
         }
         Ok(())
@@ -188,11 +192,11 @@ impl RotationDeps {
         let connection = due.server.connection;
         let call = DatabaseCall {
             server: due.server,
-            work: DatabaseOperation::LogIn,
+            operation: DatabaseOperation::LogIn,
         };
         let drivers = &self.credentials.drivers;
         let mut attempts: Vec<RotationAttempt> = due
-            .owners
+            .targets
             .into_iter()
             .map(|target| (target, false))
             .collect();
@@ -216,18 +220,18 @@ impl RotationDeps {
         (connection, attempts)
     }
 
-    async fn rotate_due(&self, target: &PasswordOwner) -> Result<(), Error> {
+    async fn rotate_due(&self, target: &RotationTarget) -> Result<(), Error> {
         // The planner runs again after a commit conflict, so only the rotation from its last run
         // counts.
         let planned = Mutex::new(None);
-        let take = || {
+        let take_planned = || {
             planned
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .take()
         };
         let begin: TxnPlanner<'_> = &|context, random| {
-            drop(take());
+            drop(take_planned());
             let Some((txn, rotation)) = begin_rotation(context, target, random)? else {
                 return Ok(Txn::default());
             };
@@ -235,7 +239,7 @@ impl RotationDeps {
             Ok(txn)
         };
         commit(&self.state, begin).await?;
-        match take() {
+        match take_planned() {
             Some(rotation) => rotate(&self.state, &self.credentials, &rotation).await,
             None => Ok(()),
         }
@@ -260,16 +264,16 @@ pub async fn rotate(
     // If this node stops being active, the next active node can resume the rotation.
     let is_in_time = || node.is_active() && node.cluster_time_ms() <= start_deadline_ms;
     // The attempt, including the verification logins, must finish before another attempt may start.
-    let attempt_end =
+    let attempt_deadline =
         (rotation.started_at.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - FINAL_COMMIT_MS);
-    let attempt_end =
-        Instant::now() + Duration::from_millis(attempt_end.saturating_sub(node.cluster_time_ms()));
+    let attempt_deadline = Instant::now()
+        + Duration::from_millis(attempt_deadline.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-    let statements = rotation.call.work.statements();
-    let (result, applied) = driver
+    let statements = rotation.call.operation.statements();
+    let (result, creation_outcome) = driver
         .set_password(server, statements, &is_in_time, deadline)
         .await;
-    let outcome = match (&rotation.probes, applied) {
+    let outcome = match (&rotation.probes, creation_outcome) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::NotApplied,
         (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
         (None, CreationOutcome::Finished) if result == DatabaseOutcome::Done => {
@@ -277,16 +281,16 @@ pub async fn rotate(
         }
         (None, CreationOutcome::Finished) => RotationOutcome::NotApplied,
         (Some(probes), CreationOutcome::Finished) => {
-            let next = driver.accepts_password(&probes.next, attempt_end).await;
-            let old = driver.accepts_password(&probes.old, attempt_end).await;
-            let is_set =
-                result == DatabaseOutcome::Done && rotation.call.work != DatabaseOperation::LogIn;
-            verified_outcome(is_set, old, next)
+            let accepts_new = driver.accepts_password(&probes.new, attempt_deadline).await;
+            let accepts_old = driver.accepts_password(&probes.old, attempt_deadline).await;
+            let was_set = result == DatabaseOutcome::Done
+                && rotation.call.operation != DatabaseOperation::LogIn;
+            verified_outcome(was_set, accepts_old, accepts_new)
         }
     };
     let is_recorded = AtomicBool::new(false);
     let finish: TxnPlanner<'_> = &|context, random| {
-        let attempt = (&rotation.owner, rotation.started_at);
+        let attempt = (&rotation.target, rotation.started_at);
         let recorded = finish_rotation(context, attempt, outcome, random)?;
         let is_changed = outcome == RotationOutcome::Changed && recorded.is_some();
         is_recorded.store(recorded.is_some(), Ordering::Relaxed);
@@ -320,7 +324,7 @@ pub async fn rotate(
     };
     match result {
         _ if outcome == RotationOutcome::Changed => Ok(()),
-        DatabaseOutcome::Done if rotation.call.work == DatabaseOperation::LogIn => Ok(()),
+        DatabaseOutcome::Done if rotation.call.operation == DatabaseOperation::LogIn => Ok(()),
         DatabaseOutcome::Done => rejected("failed to log in with the new password"),
         DatabaseOutcome::Refused(problem) => rejected(&problem),
         DatabaseOutcome::Unreachable(problem) => {
@@ -337,12 +341,16 @@ pub async fn rotate(
 /// Determines which password is in effect, from whether the database accepts the old and the new
 /// one, and whether this attempt set the new one. A database that requires no password accepts
 /// both.
-fn verified_outcome(is_set: bool, old: Option<bool>, next: Option<bool>) -> RotationOutcome {
-    match (old, next) {
-        (_, Some(true)) if is_set => RotationOutcome::Changed,
+fn verified_outcome(
+    was_set: bool,
+    accepts_old: Option<bool>,
+    accepts_new: Option<bool>,
+) -> RotationOutcome {
+    match (accepts_old, accepts_new) {
+        (_, Some(true)) if was_set => RotationOutcome::Changed,
         // The new password was set but could not be verified: a connection pooler may use its own
         // password list, and a replica may lag.
-        _ if is_set => RotationOutcome::Unverified,
+        _ if was_set => RotationOutcome::Unverified,
         (Some(false), Some(true)) => RotationOutcome::Changed,
         (Some(true), Some(false)) => RotationOutcome::Unchanged,
         _ => RotationOutcome::Unknown,
@@ -360,7 +368,7 @@ mod tests {
     fn failed_rotation_backs_off_exponentially() {
         let random: &mut dyn Random = &mut crate::random::SystemRandom;
         let mount = MountId::issue(random);
-        let target = |name: &str| PasswordOwner {
+        let target = |name: &str| RotationTarget {
             mount,
             is_root: false,
             name: name.to_owned(),
@@ -382,7 +390,7 @@ mod tests {
     #[test]
     fn no_password_is_discarded_until_the_other_is_verified() {
         let (yes, no) = (Some(true), Some(false));
-        for (is_set, old, next, expected) in [
+        for (was_set, accepts_old, accepts_new, expected) in [
             (true, no, yes, RotationOutcome::Changed),
             (true, yes, no, RotationOutcome::Unverified),
             (true, no, None, RotationOutcome::Unverified),
@@ -394,9 +402,9 @@ mod tests {
             (false, yes, None, RotationOutcome::Unknown),
         ] {
             assert_eq!(
-                verified_outcome(is_set, old, next),
+                verified_outcome(was_set, accepts_old, accepts_new),
                 expected,
-                "{is_set} {old:?} {next:?}"
+                "{was_set} {accepts_old:?} {accepts_new:?}"
             );
         }
     }

@@ -57,7 +57,7 @@ impl Drivers {
             Ok(driver) => driver,
             Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
-        match &call.work {
+        match &call.operation {
             DatabaseOperation::LogIn => driver.log_in(server, deadline).await,
             DatabaseOperation::TestConnection => driver.test_connection(server, deadline).await,
             DatabaseOperation::CheckAdmin => driver.check_admin(server, deadline).await,
@@ -96,7 +96,7 @@ impl Drivers {
             }
             CreateCredential::Database(call) => call,
         };
-        let (result, created) = match (self.database(&call.server), call.work.statements()) {
+        let (result, created) = match (self.database(&call.server), call.operation.statements()) {
             (Ok(driver), Some(user)) => {
                 let creation = driver.create_user(&call.server, user, marker, is_in_time, deadline);
                 creation.await

@@ -13,9 +13,9 @@ const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount
 pub async fn read() -> Option<ServiceAccount> {
     let dir = Path::new(SERVICE_ACCOUNT_DIR);
     let token = read_to_string(dir.join("token")).await.ok()?;
-    let authorities = read_to_string(dir.join("ca.crt")).await;
+    let ca_certificates = read_to_string(dir.join("ca.crt")).await;
     Some(ServiceAccount {
         token: token.trim().to_owned().into(),
-        ca_certificates: authorities.unwrap_or_default(),
+        ca_certificates: ca_certificates.unwrap_or_default(),
     })
 }

@@ -24,19 +24,19 @@ pub(super) struct IdleWait {
 /// either expiration is suspended after a restore (`is_expiration_held`), or the whole job is in
 /// the retry queue.
 pub(super) fn idle_wait(
-    due: &DueCursor,
+    cursor: &DueCursor,
     retry_queue: &RetryQueue,
-    held: bool,
+    is_expiration_held: bool,
     view: &View<'_>,
     now: UnixMillis,
 ) -> Result<IdleWait, ReadError> {
-    if !expiry::JOB.can_run(held, retry_queue) {
+    if !expiry::JOB.can_run(is_expiration_held, retry_queue) {
         return Ok(IdleWait {
             until: UnixMillis::new(0),
             timeout: SLEEP_MAX,
         });
     }
-    Ok(sleep_until(token::next_due(view, due)?, now))
+    Ok(sleep_until(token::next_due(view, cursor)?, now))
 }
 
 /// Returns a wait that lasts until the next row is due, but between 1 ms and `SLEEP_MAX`.
@@ -83,15 +83,22 @@ mod tests {
         store.commit(txn.into_ops());
         let view = View::new(&store, &barrier);
         let cursor = DueCursor::default();
-        let sleeps = |queue: &RetryQueue, held| {
-            let sleep = idle_wait(&cursor, queue, held, &view, UnixMillis::new(1_000)).unwrap();
+        let wait_for = |queue: &RetryQueue, is_expiration_held| {
+            let sleep = idle_wait(
+                &cursor,
+                queue,
+                is_expiration_held,
+                &view,
+                UnixMillis::new(1_000),
+            )
+            .unwrap();
             (sleep.until.get(), sleep.timeout)
         };
         let mut queue = RetryQueue::default();
-        assert_eq!(sleeps(&queue, false), (900, Duration::from_millis(1)));
-        assert_eq!(sleeps(&queue, true), (0, SLEEP_MAX));
+        assert_eq!(wait_for(&queue, false), (900, Duration::from_millis(1)));
+        assert_eq!(wait_for(&queue, true), (0, SLEEP_MAX));
         // The failing row is unknown, so the whole job is deferred.
         queue.defer(expiry::JOB.name, None, None);
-        assert_eq!(sleeps(&queue, false), (0, SLEEP_MAX));
+        assert_eq!(wait_for(&queue, false), (0, SLEEP_MAX));
     }
 }

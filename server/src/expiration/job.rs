@@ -53,42 +53,45 @@ pub(super) trait Job: Send {
 pub(super) struct JobKind {
     /// The job's unique name, which appears in health problems.
     pub(super) name: &'static str,
-    runs: Runs,
+    condition: RunCondition,
     /// Creates the job's initial state.
     pub(super) create: fn() -> Box<dyn Job>,
 }
 
 impl JobKind {
-    pub(super) const fn new<J: Job + Default + 'static>(name: &'static str, runs: Runs) -> Self {
+    pub(super) const fn new<J: Job + Default + 'static>(
+        name: &'static str,
+        condition: RunCondition,
+    ) -> Self {
         Self {
             name,
-            runs,
+            condition,
             create: || Box::new(J::default()),
         }
     }
 
     /// Returns whether the job can run: its condition is met, and it is not deferred as a whole.
-    pub(super) fn can_run(self, held: bool, retry_queue: &RetryQueue) -> bool {
-        let runs = match self.runs {
-            Runs::Always => true,
-            Runs::UnlessHeld => !held,
-            Runs::WhileHeld => held,
+    pub(super) fn can_run(self, is_expiration_held: bool, retry_queue: &RetryQueue) -> bool {
+        let is_enabled = match self.condition {
+            RunCondition::Always => true,
+            RunCondition::UnlessExpirationHeld => !is_expiration_held,
+            RunCondition::WhileExpirationHeld => is_expiration_held,
         };
-        runs && !retry_queue.contains_job(self.name)
+        is_enabled && !retry_queue.contains_job(self.name)
     }
 }
 
 /// Whether a job runs while expiration is held after a restore.
 #[derive(Clone, Copy)]
-pub(super) enum Runs {
+pub(super) enum RunCondition {
     /// The job runs in either case. Revocation cleanup must continue: a revocation is final, and
     /// only its cleanup revokes credentials in external systems.
     Always,
     /// The job stops while expiration is held, because it deletes by expiry time and a record may
     /// have been renewed since the snapshot.
-    UnlessHeld,
+    UnlessExpirationHeld,
     /// The job runs only while expiration is held, to take over part of a stopped job's work.
-    WhileHeld,
+    WhileExpirationHeld,
 }
 
 /// A planned step: a bounded transaction, and the progress to record once it is committed.

@@ -121,15 +121,15 @@ impl Manager {
     async fn step(&mut self) -> Result<StepOutcome, Error> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         self.retry_deferred();
-        let pinned = self.pin(deadline).await?;
+        let pinned = self.pin_state(deadline).await?;
         // After a restore, expiration is held (suspended) until an operator resumes it.
-        let held = expiration_hold(&pinned.state)?.is_some();
-        self.reporter.report_hold(held);
+        let is_expiration_held = expiration_hold(&pinned.state)?.is_some();
+        self.reporter.report_hold(is_expiration_held);
         // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
         let keys = self.shared.deps.state.keys.get();
         let keys = keys.ok_or_else(Error::sealed)?;
         for kind in self.scheduler.order() {
-            if !kind.can_run(held, &self.shared.retry_queue) {
+            if !kind.can_run(is_expiration_held, &self.shared.retry_queue) {
                 continue;
             }
             let is_paced = self.jobs.get(kind).is_paced();
@@ -157,13 +157,13 @@ impl Manager {
         }
         let view = View::new(&pinned.state, &keys.barrier);
         let (due, retry_queue) = (&self.shared.time_index.due, &self.shared.retry_queue);
-        let idle = idle_wait(due, retry_queue, held, &view, pinned.now)?;
+        let idle = idle_wait(due, retry_queue, is_expiration_held, &view, pinned.now)?;
         Ok(StepOutcome::Idle(idle))
     }
 
     /// Takes a consistent view of the state, and rewinds the time index cursors to the earliest
     /// newly written expiry time.
-    async fn pin(&mut self, deadline: Instant) -> Result<Pinned, Error> {
+    async fn pin_state(&mut self, deadline: Instant) -> Result<Pinned, Error> {
         let deps = &self.shared.deps;
         // Take the wakeup before pinning the state, and rewind the cursors even if this step fails.
         let wakeup = deps.wakeup.take();

@@ -11,9 +11,9 @@ use crate::{limits::CLEANUP_STUCK_MS, problems::Problems, telemetry::ExpirationM
 const STUCK_AFTER: Duration = Duration::from_millis(CLEANUP_STUCK_MS);
 
 /// Names of the health problems.
-const STUCK: &str = "expiration_stuck";
-const SET_ASIDE: &str = "expiration_set_aside";
-const HELD: &str = "expiration_held";
+const CLEANUP_STUCK: &str = "expiration_stuck";
+const CLEANUP_DEFERRED: &str = "expiration_set_aside";
+const EXPIRATION_HELD: &str = "expiration_held";
 
 pub(super) struct Reporter {
     problems: Arc<Problems>,
@@ -34,9 +34,9 @@ impl Reporter {
     /// Reports whether expiration is suspended after a restore.
     pub(super) fn report_hold(&self, held: bool) {
         match held {
-            false => self.problems.clear(HELD),
+            false => self.problems.clear(EXPIRATION_HELD),
             true => self.problems.set(
-                HELD,
+                EXPIRATION_HELD,
                 "Expiration is held after a restore. Expired tokens and leases are \
                  rejected, but are not deleted until an operator resumes expiration.",
             ),
@@ -45,7 +45,7 @@ impl Reporter {
 
     pub(super) fn record_progress(&mut self) {
         self.last_progress = Instant::now();
-        self.problems.clear(STUCK);
+        self.problems.clear(CLEANUP_STUCK);
     }
 
     pub(super) fn report_if_stuck(&self, reason: &'static str) {
@@ -56,7 +56,7 @@ impl Reporter {
                  Expired and revoked records remain invalid, but still use storage.",
                 since.as_secs()
             );
-            self.problems.set(STUCK, message);
+            self.problems.set(CLEANUP_STUCK, message);
         }
     }
 
@@ -64,7 +64,7 @@ impl Reporter {
     pub(super) fn report_deferred(&self, count: usize, reason: &'static str, job: &'static str) {
         self.metrics.set_retry_queue_len(count);
         self.problems.set(
-            SET_ASIDE,
+            CLEANUP_DEFERRED,
             format!(
                 "Failed to clean up {count} expired or revoked items ({reason}, {job}). \
                  They remain invalid, and cleanup will be retried. See the log for details."
@@ -74,7 +74,7 @@ impl Reporter {
 
     pub(super) fn clear_deferred(&self) {
         self.metrics.set_retry_queue_len(0);
-        self.problems.clear(SET_ASIDE);
+        self.problems.clear(CLEANUP_DEFERRED);
     }
 }
 
@@ -82,7 +82,7 @@ impl Drop for Reporter {
     /// Clears this node's problems and retry gauge, because the next active node takes over.
     fn drop(&mut self) {
         self.metrics.set_retry_queue_len(0);
-        for problem in [STUCK, SET_ASIDE, HELD] {
+        for problem in [CLEANUP_STUCK, CLEANUP_DEFERRED, EXPIRATION_HELD] {
             self.problems.clear(problem);
         }
     }

@@ -57,8 +57,8 @@ impl RetryQueue {
         };
         self.items.insert(item);
         self.due_from = match (self.due_from, at) {
-            (Some(known), Some(at)) => Some(known.min(at)),
-            (known, at) => known.or(at),
+            (Some(earliest), Some(at)) => Some(earliest.min(at)),
+            (earliest, at) => earliest.or(at),
         };
         let now = Instant::now();
         if self.retry.is_none_or(|(at, _)| at <= now) {

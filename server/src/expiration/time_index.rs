@@ -16,47 +16,48 @@ pub(super) struct TimeIndexCursors {
     /// Positioned after the last row scanned for idempotency records while expiration is suspended
     /// after a restore. It is separate from `due`, because the token and lease rows that this scan
     /// skips still have to be processed.
-    pub(super) responses: DueCursor,
+    pub(super) idempotency_scan: DueCursor,
     /// Where the last trim (range deletion) ended.
     pub(super) trimmed: DueCursor,
     /// The number of rows deleted individually since the last trim.
-    deleted: usize,
+    deleted_since_trim: usize,
     /// The latest expiry time among the deleted rows.
-    deleted_to: Option<UnixMillis>,
+    latest_deleted_expiry: Option<UnixMillis>,
 }
 
 impl TimeIndexCursors {
     /// Moves the read cursors back, if necessary, to before all rows that expire at `at`.
     pub(super) fn rewind(&mut self, at: UnixMillis) {
         self.due.rewind(at);
-        self.responses.rewind(at);
+        self.idempotency_scan.rewind(at);
     }
 
     /// Records that these due rows were processed.
     pub(super) fn record_expired(&mut self, rows: &[Due]) {
         if let Some(last) = rows.last() {
             self.due = DueCursor::after(last);
-            self.deleted_to = self.deleted_to.max(Some(last.at));
+            self.latest_deleted_expiry = self.latest_deleted_expiry.max(Some(last.at));
         }
-        self.deleted += rows.len();
+        self.deleted_since_trim += rows.len();
     }
 
     /// Records that these due rows were scanned for idempotency records.
-    pub(super) fn record_responses_scanned(&mut self, rows: &[Due]) {
+    pub(super) fn record_idempotency_scan(&mut self, rows: &[Due]) {
         if let Some(last) = rows.last() {
-            self.responses = DueCursor::after(last);
+            self.idempotency_scan = DueCursor::after(last);
         }
     }
 
     /// Returns the time up to which the index should be trimmed, if a trim is due.
     pub(super) fn trim_to(&self) -> Option<UnixMillis> {
-        self.deleted_to.filter(|_| self.deleted >= TRIM_AFTER_ROWS)
+        self.latest_deleted_expiry
+            .filter(|_| self.deleted_since_trim >= TRIM_AFTER_ROWS)
     }
 
     /// Records that the index was trimmed up to `end`.
     pub(super) fn record_trimmed(&mut self, end: UnixMillis) {
         self.trimmed = DueCursor::at(end);
-        self.deleted = 0;
+        self.deleted_since_trim = 0;
     }
 }
 
@@ -76,8 +77,8 @@ mod tests {
     #[test]
     fn response_scan_does_not_advance_expiry_cursor() {
         let mut cursors = TimeIndexCursors::default();
-        cursors.record_responses_scanned(&[due(50)]);
-        assert_eq!(cursors.responses, DueCursor::after(&due(50)));
+        cursors.record_idempotency_scan(&[due(50)]);
+        assert_eq!(cursors.idempotency_scan, DueCursor::after(&due(50)));
         assert_eq!(cursors.due, DueCursor::default());
     }
 

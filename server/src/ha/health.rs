@@ -88,23 +88,23 @@ impl DiskMonitor {
     }
 
     async fn is_healthy(&self) -> bool {
-        let cache = Duration::from_millis(DISK_PROBE_CACHE_MS);
+        let cache_ttl = Duration::from_millis(DISK_PROBE_CACHE_MS);
         let probe_timeout = Duration::from_millis(DISK_PROBE_MS_MAX);
         let mut state = self.state.subscribe();
         let mut start_probe = false;
         let now = Instant::now();
-        let mut fresh = None;
+        let mut cached_result = None;
         self.state.send_modify(|state| {
-            fresh = state
+            cached_result = state
                 .last
-                .filter(|(started, _)| started.elapsed() < cache)
+                .filter(|(started, _)| started.elapsed() < cache_ttl)
                 .map(|(_, healthy)| healthy);
-            if fresh.is_none() && state.running_since.is_none() {
+            if cached_result.is_none() && state.running_since.is_none() {
                 state.running_since = Some(now);
                 start_probe = true;
             }
         });
-        if let Some(healthy) = fresh {
+        if let Some(healthy) = cached_result {
             return healthy;
         }
         if start_probe && self.trigger.try_send(()).is_err() {
@@ -182,8 +182,8 @@ impl HealthService {
     /// client would reconnect at once and evict another.
     fn admit_watch<T>(&self, request: &Request<T>) -> Option<WatchSlot> {
         let connection = request.extensions().get::<ConnInfo>();
-        if let Some(own) = connection.and_then(ConnInfo::try_acquire_health_watch) {
-            return Some(Either::Left(own));
+        if let Some(connection_slot) = connection.and_then(ConnInfo::try_acquire_health_watch) {
+            return Some(Either::Left(connection_slot));
         }
         let network = ClientNetwork::from_address(request.remote_addr().map(|client| client.ip()));
         let shared = self.watches.acquire(network, SlotClass::Common);
@@ -201,13 +201,13 @@ impl HealthService {
             // Mark the state as seen before reading it, so that no change is missed before the
             // wait.
             self.state.mark_unchanged();
-            let now = match self.status(&service).await {
-                Some(healthy) => serving(healthy),
+            let current_status = match self.status(&service).await {
+                Some(healthy) => serving_status(healthy),
                 None => ServingStatus::ServiceUnknown,
             };
-            if last_sent != Some(now) {
-                last_sent = Some(now);
-                if out.send(Ok(response(now))).await.is_err() {
+            if last_sent != Some(current_status) {
+                last_sent = Some(current_status);
+                if out.send(Ok(response(current_status))).await.is_err() {
                     return;
                 }
             }
@@ -231,7 +231,7 @@ impl HealthService {
     }
 }
 
-fn serving(healthy: bool) -> ServingStatus {
+fn serving_status(healthy: bool) -> ServingStatus {
     if healthy {
         ServingStatus::Serving
     } else {
@@ -252,7 +252,7 @@ impl Health for HealthService {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
         match self.status(&request.get_ref().service).await {
-            Some(healthy) => Ok(Response::new(response(serving(healthy)))),
+            Some(healthy) => Ok(Response::new(response(serving_status(healthy)))),
             None => {
                 let message = "unknown health service name";
                 Err(error_status(

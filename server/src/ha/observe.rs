@@ -37,21 +37,21 @@ const MEMBER_LOST_DATA: &str = "member_lost_data";
 pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
     let node = &instance.state.node;
     let mut ticks = interval(MONITOR_INTERVAL);
-    let mut quorum_seen = Instant::now();
+    let mut quorum_last_seen = Instant::now();
     let mut audit_watchdog = AuditWatchdog::default();
     loop {
         ticks.tick().await;
         let unsealed = !instance.state.keys.is_sealed();
         let active = unsealed && node.is_active();
         let quorum = node.quorum();
-        let is_audited = instance.audit.report_problems(&instance.problems);
-        audit_watchdog.check(is_audited || !active, node);
-        readiness.update(is_audited);
+        let audit_is_healthy = instance.audit.report_problems(&instance.problems);
+        audit_watchdog.check(audit_is_healthy || !active, node);
+        readiness.update(audit_is_healthy);
         // A newly unsealed node gets time to find its leader.
         if quorum == Quorum::Held || !unsealed {
-            quorum_seen = Instant::now();
+            quorum_last_seen = Instant::now();
         }
-        let is_lost = quorum == Quorum::Lost && quorum_seen.elapsed() >= QUORUM_SILENCE_MAX;
+        let is_lost = quorum == Quorum::Lost && quorum_last_seen.elapsed() >= QUORUM_SILENCE_MAX;
         report_quorum(&instance.problems, quorum, is_lost);
         report_disk_space(&instance.problems, node.disk());
         report_replication(&instance.problems, node);
@@ -71,7 +71,7 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
 /// Detects a leader without a working audit device, which would reject the whole cluster's writes.
 #[derive(Default)]
 struct AuditWatchdog {
-    since: Option<Instant>,
+    failing_since: Option<Instant>,
     last_transfer: Option<Instant>,
 }
 
@@ -79,21 +79,21 @@ impl AuditWatchdog {
     /// Transfers leadership if auditing has been failing for too long.
     fn check(&mut self, is_healthy: bool, node: &Node) {
         if is_healthy {
-            self.since = None;
+            self.failing_since = None;
             return;
         }
-        let since = *self.since.get_or_insert_with(Instant::now);
+        let failing_since = *self.failing_since.get_or_insert_with(Instant::now);
         let min_interval = Duration::from_millis(AUDIT_TRANSFER_INTERVAL_MS);
         let is_too_soon = self
             .last_transfer
             .is_some_and(|at| at.elapsed() < min_interval);
-        if is_too_soon || since.elapsed() < Duration::from_millis(AUDIT_BLOCKED_LEADER_MS) {
+        if is_too_soon || failing_since.elapsed() < Duration::from_millis(AUDIT_BLOCKED_LEADER_MS) {
             return;
         }
         self.last_transfer = Some(Instant::now());
         let node = node.clone();
         tokio::spawn(async move {
-            match node.hand_over(None).await {
+            match node.transfer_leadership(None).await {
                 Ok(_) => tracing::warn!(
                     "transferred leadership because no audit device works on this node"
                 ),
@@ -157,7 +157,7 @@ fn report_replication(problems: &Problems, node: &Node) {
 fn report_disk_space(problems: &Problems, disk: Option<DiskSpace>) {
     // An unresponsive disk is reported by the liveness check.
     let Some(disk) = disk else { return };
-    if is_low(disk) {
+    if is_disk_low(disk) {
         let mib = disk.free >> 20;
         let text = format!(
             "the data directory's disk is nearly full: {mib} MiB free. This node stops when \
@@ -171,26 +171,27 @@ fn report_disk_space(problems: &Problems, disk: Option<DiskSpace>) {
 
 /// Applies the lower of two thresholds. A fraction alone would warn months early on a large disk,
 /// and a byte count alone would always warn on a small one.
-fn is_low(disk: DiskSpace) -> bool {
+fn is_disk_low(disk: DiskSpace) -> bool {
     disk.free < DISK_LOW_BYTES.min(disk.total / DISK_LOW_FRACTION)
 }
 
 /// Updates the store's gauges.
 fn update_gauges(instance: &Instance, status: &NodeStatus) {
-    let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+    let to_i64 = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     let gauges = &instance.metrics.store;
-    gauges.term.set(number(status.term));
-    gauges.leader_id.set(number(status.leader.unwrap_or(0)));
-    gauges.applied_index.set(number(status.applied_index));
-    gauges.revision.set(number(status.revision));
+    gauges.term.set(to_i64(status.term));
+    gauges.leader_id.set(to_i64(status.leader.unwrap_or(0)));
+    gauges.applied_index.set(to_i64(status.applied_index));
+    gauges.revision.set(to_i64(status.revision));
     gauges.clock_skew_ms.set(status.clock_skew_ms);
-    gauges.log_bytes.set(number(status.log_bytes));
+    gauges.log_bytes.set(to_i64(status.log_bytes));
     gauges.proposed.set(status.proposed);
     gauges.set_rows_read(status.rows_read);
-    let held = instance.state.node.view().ok();
-    let held = held.map(|view| expiration_hold(&StateView(view)));
-    let held = held.is_some_and(|held| matches!(held, Ok(Some(_))));
-    gauges.expiration_held.set(i64::from(held));
+    let expiration_held = instance.state.node.view().ok();
+    let expiration_held = expiration_held.map(|view| expiration_hold(&StateView(view)));
+    let expiration_held =
+        expiration_held.is_some_and(|expiration_held| matches!(expiration_held, Ok(Some(_))));
+    gauges.expiration_held.set(i64::from(expiration_held));
     let voters = status.members.iter().filter(|member| member.voter).count();
     gauges.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
 }
@@ -213,7 +214,7 @@ mod tests {
                 free: free * GIB - u64::from(free == 1),
                 total: total * GIB,
             };
-            assert_eq!(is_low(disk), low, "{free} of {total} GiB");
+            assert_eq!(is_disk_low(disk), low, "{free} of {total} GiB");
         }
     }
 }

@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// cancelled.
 pub fn start(state: State, deactivated: CancellationToken) {
     tokio::spawn(deactivated.run_until_cancelled_owned(async move {
-        while let Err(error) = add(&state).await {
+        while let Err(error) = record_version(&state).await {
             tracing::debug!(
                 reason = error.reason,
                 "failed to record this version in the version history; retrying"
@@ -31,7 +31,7 @@ pub fn start(state: State, deactivated: CancellationToken) {
     }));
 }
 
-async fn add(state: &State) -> Result<(), Error> {
+async fn record_version(state: &State) -> Result<(), Error> {
     let deadline = Instant::now() + ATTEMPT_TIMEOUT;
     let added = state.commit(deadline, |pinned, view, _| {
         plan(view, env!("CARGO_PKG_VERSION"), pinned.now)
@@ -42,16 +42,16 @@ async fn add(state: &State) -> Result<(), Error> {
 
 fn plan(view: &View<'_>, version: &str, now: UnixMillis) -> Result<Option<Txn>, Error> {
     let row = view.get::<RunVersions>(&())?;
-    let mut runs = row.map(|row| row.value).unwrap_or_default();
-    if runs.iter().any(|run| run.version == version) {
+    let mut history = row.map(|row| row.value).unwrap_or_default();
+    if history.iter().any(|entry| entry.version == version) {
         return Ok(None);
     }
-    runs.push(RunVersion {
+    history.push(RunVersion {
         version: version.to_owned(),
         first_active: now,
     });
     let mut txn = Txn::default();
-    txn.insert::<RunVersions>(view.barrier(), &(), &runs, &mut SystemRandom)?;
+    txn.insert::<RunVersions>(view.barrier(), &(), &history, &mut SystemRandom)?;
     Ok(Some(txn))
 }
 
@@ -81,10 +81,10 @@ mod tests {
             }
         }
         let stored = View::new(&store, &barrier).get::<RunVersions>(&());
-        let runs = stored.unwrap().unwrap().value.into_iter();
-        let runs: Vec<_> = runs
-            .map(|run| (run.version, run.first_active.get()))
+        let history = stored.unwrap().unwrap().value.into_iter();
+        let history: Vec<_> = history
+            .map(|entry| (entry.version, entry.first_active.get()))
             .collect();
-        assert_eq!(runs, [("1.0.0".to_owned(), 0), ("1.1.0".to_owned(), 2)]);
+        assert_eq!(history, [("1.0.0".to_owned(), 0), ("1.1.0".to_owned(), 2)]);
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     error::Error,
     limits::REVOCATION_BACKLOG_MS,
     problems::Problems,
-    state::{Counted, State, StateView},
+    state::{CountedKind, State, StateView},
     telemetry::gauge_value,
 };
 
@@ -52,7 +52,7 @@ impl BacklogCheck {
     /// Updates the gauge and the problem. Blocks.
     pub(super) fn check(&mut self, state: &State, counts: Option<Counts>, problems: &Problems) {
         if let Some(counts) = counts {
-            self.irrevocable = counts.get(Counted::Irrevocable);
+            self.irrevocable = counts.get(CountedKind::Irrevocable);
         }
         // Standbys track the mark too, so that a failover does not hide a backlog.
         let Ok(revision) = state.node.view().map(|view| view.revision()) else {
@@ -63,7 +63,7 @@ impl BacklogCheck {
             self.age.set(0);
             return problems.clear(BACKLOG);
         }
-        let external = match counts.map(|counts| counts.get(Counted::PendingRevocation)) {
+        let external = match counts.map(|counts| counts.get(CountedKind::PendingRevocation)) {
             Some(0) => Ok(Duration::ZERO),
             _ => external_age(state),
         };

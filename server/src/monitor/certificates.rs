@@ -58,7 +58,7 @@ impl CertificateCheck {
             }
             let expiring = chain.iter().filter(|validity| is_expiring(validity, now));
             if let Some(expiry) = expiring.map(|validity| validity.not_after).min() {
-                let when = describe(expiry, now);
+                let when = describe_expiry(expiry, now);
                 warnings.push(format!("A TLS certificate of listener {address} {when}."));
             }
         }
@@ -79,7 +79,7 @@ fn is_expiring(validity: &CertificateValidity, now: Duration) -> bool {
     validity.not_after.saturating_sub(now) <= warning
 }
 
-fn describe(expiry: Duration, now: Duration) -> String {
+fn describe_expiry(expiry: Duration, now: Duration) -> String {
     match expiry.checked_sub(now).map(|left| left.as_secs() / 60) {
         None => "has expired".to_owned(),
         Some(minutes @ ..120) => format!("expires in {minutes} min"),

@@ -36,12 +36,12 @@ pub async fn run(
     // These are separate loops, so that a hung disk does not stop the checks that do not read from
     // it.
     tokio::join!(
-        check_memory(&instance, certificates),
-        check_state(&instance, changes),
+        run_in_memory_checks(&instance, certificates),
+        run_storage_checks(&instance, changes),
     );
 }
 
-async fn check_memory(instance: &Instance, listeners: Vec<(String, TlsReload)>) {
+async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsReload)>) {
     let (metrics, problems) = (&instance.metrics.edge, &instance.problems);
     let certificates = CertificateCheck::new(metrics, listeners);
     let mut voters = VoterCheck::new(metrics);
@@ -62,7 +62,7 @@ async fn check_memory(instance: &Instance, listeners: Vec<(String, TlsReload)>) 
     }
 }
 
-async fn check_state(instance: &Arc<Instance>, changes: Arc<RecordChanges>) {
+async fn run_storage_checks(instance: &Arc<Instance>, changes: Arc<RecordChanges>) {
     let metrics = &instance.metrics.edge;
     let mut records = RecordCounter::new(metrics, changes);
     let mut checks = (BacklogCheck::new(metrics), QuotaGauges::new(metrics));

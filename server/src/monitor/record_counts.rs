@@ -17,21 +17,21 @@ use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::{
     limits::{RECORD_COUNT_PAGE_ROWS, RECORD_COUNT_RETRY_MS},
-    state::{Counted, RecordChanges, store_error},
+    state::{CountedKind, RecordChanges, store_error},
     telemetry::OptionalGauge,
 };
 
 /// The number of records of each kind.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Counts([u64; Counted::ALL.len()]);
+pub(super) struct Counts([u64; CountedKind::ALL.len()]);
 
 impl Counts {
-    pub(super) fn get(&self, kind: Counted) -> u64 {
+    pub(super) fn get(&self, kind: CountedKind) -> u64 {
         self.0.get(kind as usize).copied().unwrap_or_default()
     }
 
     fn add(&mut self, key: &[u8], difference: i64) {
-        let kind = Counted::from_key(key);
+        let kind = CountedKind::from_key(key);
         if let Some(count) = kind.and_then(|kind| self.0.get_mut(kind as usize)) {
             *count = count.saturating_add_signed(difference);
         }
@@ -43,7 +43,7 @@ pub(super) struct RecordCounter {
     /// The state that was counted last, and its counts.
     counted: Option<(View, Counts)>,
     retry_at: Instant,
-    gauges: [OptionalGauge; Counted::ALL.len()],
+    gauges: [OptionalGauge; CountedKind::ALL.len()],
     keys_read: Counter,
 }
 
@@ -120,7 +120,7 @@ impl RecordCounter {
     }
 
     fn export(&self, counts: Option<Counts>) {
-        for (gauge, kind) in self.gauges.iter().zip(Counted::ALL) {
+        for (gauge, kind) in self.gauges.iter().zip(CountedKind::ALL) {
             gauge.set(counts.map(|counts| counts.get(kind)));
         }
     }
@@ -149,7 +149,7 @@ impl RecordCounter {
     /// Counts all keys, a page at a time so that a shutdown need not wait.
     async fn count_all(&mut self, view: &View) -> Option<Counts> {
         let mut counts = Counts::default();
-        for (mut start, end) in Counted::ranges() {
+        for (mut start, end) in CountedKind::ranges() {
             loop {
                 let (view, end) = (view.clone(), end.clone());
                 let page = move || view.scan_keys(&start, &end, RECORD_COUNT_PAGE_ROWS);

@@ -18,7 +18,7 @@ use crate::{
     random::SystemRandom,
 };
 
-fn path(field: &str, text: &str) -> Result<Path, Error> {
+fn parse_path(field: &str, text: &str) -> Result<Path, Error> {
     let path = Path::parse(text.strip_suffix('/').unwrap_or(text));
     path.map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
@@ -54,7 +54,7 @@ impl Call for v1::EnableAuditDeviceRequest {
 
     fn action(&self) -> Result<ManageAudit, Error> {
         let device = self.device.as_ref();
-        path("path", device.map_or("", |device| &device.path)).map(ManageAudit::Enable)
+        parse_path("path", device.map_or("", |device| &device.path)).map(ManageAudit::Enable)
     }
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
@@ -89,12 +89,12 @@ impl Call for v1::DisableAuditDeviceRequest {
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
-        path("path", &self.path).map(ManageAudit::Disable)
+        parse_path("path", &self.path).map(ManageAudit::Disable)
     }
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let path = path("path", &self.path)?;
+            let path = parse_path("path", &self.path)?;
             context.instance.audit.disable(path.as_str()).await?;
             Ok(None)
         }))
@@ -106,7 +106,7 @@ impl Call for v1::HashAuditInputRequest {
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
-        path("path", &self.path).map(ManageAudit::Hash)
+        parse_path("path", &self.path).map(ManageAudit::Hash)
     }
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
@@ -120,7 +120,7 @@ impl Call for v1::HashAuditInputRequest {
                 .keys
                 .get()
                 .ok_or_else(Error::sealed)?;
-            let path = path("path", &self.path)?;
+            let path = parse_path("path", &self.path)?;
             let barrier = Arc::clone(&keys.barrier);
             let hash = (context.instance.audit).hash(&barrier, path.as_str(), &self.input)?;
             Ok(Some(v1::HashAuditInputResponse { hash }))
@@ -134,7 +134,7 @@ impl Call for v1::WriteAuditedHeaderRequest {
 
     fn action(&self) -> Result<ManageAudit, Error> {
         let header = self.header.as_ref();
-        path("name", header.map_or("", |header| &header.name)).map(ManageAudit::WriteHeader)
+        parse_path("name", header.map_or("", |header| &header.name)).map(ManageAudit::WriteHeader)
     }
 
     fn plan(
@@ -143,7 +143,7 @@ impl Call for v1::WriteAuditedHeaderRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let header = self.header.clone().unwrap_or_default();
-        let name = path("name", &header.name)?;
+        let name = parse_path("name", &header.name)?;
         let plan = write_header(permit, &name, header.hmac, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
@@ -159,7 +159,7 @@ impl Call for v1::ReadAuditedHeadersRequest {
     fn action(&self) -> Result<ManageAudit, Error> {
         match self.name.as_str() {
             "" => Ok(ManageAudit::ListHeaders),
-            name => path("name", name).map(ManageAudit::ReadHeader),
+            name => parse_path("name", name).map(ManageAudit::ReadHeader),
         }
     }
 
@@ -189,7 +189,7 @@ impl Call for v1::DeleteAuditedHeaderRequest {
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
-        path("name", &self.name).map(ManageAudit::DeleteHeader)
+        parse_path("name", &self.name).map(ManageAudit::DeleteHeader)
     }
 
     fn plan(
@@ -197,7 +197,7 @@ impl Call for v1::DeleteAuditedHeaderRequest {
         permit: &Permit<'_, ManageAudit>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let plan = delete_header(permit, &path("name", &self.name)?, &mut SystemRandom)?;
+        let plan = delete_header(permit, &parse_path("name", &self.name)?, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
             response: v1::DeleteAuditedHeaderResponse {},

@@ -19,7 +19,7 @@ impl Call for v1::LoginRequest {
     type Action = UseSecrets;
 
     fn action(&self) -> Result<UseSecrets, Error> {
-        action(&path(self), Verb::Write)
+        action(&login_path(self), Verb::Write)
     }
 
     fn data(&self) -> Option<&[u8]> {
@@ -31,7 +31,7 @@ impl Call for v1::LoginRequest {
         &self,
         scope: &UnauthenticatedScope<'_>,
     ) -> Option<Result<Planned<Self::Answer>, Error>> {
-        let path = path(self);
+        let path = login_path(self);
         let target = Target::find_unauthenticated(scope.context, &path, Verb::Write, &self.data);
         let planned = match target {
             Some(target) => log_in(scope, &target, &path),
@@ -106,7 +106,7 @@ impl Call for v1::UnlockUserRequest {
     }
 }
 
-fn path(call: &v1::LoginRequest) -> String {
+fn login_path(call: &v1::LoginRequest) -> String {
     format!("auth/{}", call.path)
 }
 

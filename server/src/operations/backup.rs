@@ -54,13 +54,13 @@ impl Call for v1::ResumeExpirationRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         // A restore pauses lease expiration until an operator resumes it. The "hold" is the stored
         // record of that pause, and its value is the time at which the pause began.
-        let held = scope.context.view.get::<ExpirationHolds>(&())?;
-        let held = held.ok_or_else(|| {
+        let pause = scope.context.view.get::<ExpirationHolds>(&())?;
+        let pause = pause.ok_or_else(|| {
             let message = "there is nothing to resume: lease expiration is not paused";
             Error::new(Code::FailedPrecondition, "NOT_HELD", message)
         })?;
         let mut planned = Planned::read_only(v1::ResumeExpirationResponse {
-            held_since: Some(timestamp(held.value)),
+            held_since: Some(timestamp(pause.value)),
         });
         planned.txn.delete::<ExpirationHolds>(&());
         Ok(planned)

@@ -11,7 +11,7 @@ use tenure_core::{
 };
 use tenure_edge::{config::ApiUrl, listen::Applied};
 use tenure_proto::v1;
-use tenure_raft::node::{HandOverError, JoinCredential, JoinError, RemoveError};
+use tenure_raft::node::{JoinCredential, JoinError, RemoveError, TransferLeadershipError};
 use tonic::Code;
 use zeroize::Zeroizing;
 
@@ -91,13 +91,13 @@ impl Call for v1::ListVersionsRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let row = permit.context().view.get::<RunVersions>(&())?;
-        let runs = row.map(|row| row.value).unwrap_or_default();
+        let version_history = row.map(|row| row.value).unwrap_or_default();
         // Versions are never removed, so the page token is simply an offset.
-        let count = |token: &[u8]| std::str::from_utf8(token).ok()?.parse().ok();
-        let start: usize = page_start(&self.page_token, count)?.unwrap_or(0);
+        let parse_offset = |token: &[u8]| std::str::from_utf8(token).ok()?.parse().ok();
+        let start: usize = page_start(&self.page_token, parse_offset)?.unwrap_or(0);
         let end = start.saturating_add(page_rows(self.page_size));
-        let next = (end < runs.len()).then(|| end.to_string());
-        let versions = runs.into_iter().take(end).skip(start);
+        let next = (end < version_history.len()).then(|| end.to_string());
+        let versions = version_history.into_iter().take(end).skip(start);
         let versions = versions.map(|run| v1::RunVersion {
             version: run.version,
             first_active: Some(timestamp(run.first_active)),
@@ -153,7 +153,7 @@ impl Call for v1::GetClusterStatusRequest {
                 .node
                 .status()
                 .ok_or_else(Error::not_initialized)?;
-            let held = expiration_hold(&StateView(context.instance.state.node.view()?))?;
+            let paused_since = expiration_hold(&StateView(context.instance.state.node.view()?))?;
             let skew = status.clock_skew_ms;
             let members = status.members.into_iter().map(|entry| v1::Member {
                 node_id: entry.id,
@@ -191,7 +191,7 @@ impl Call for v1::GetClusterStatusRequest {
                 cluster_version: status.cluster_version,
                 committed_index: status.committed_index,
                 cluster_time: Some(timestamp(UnixMillis::new(status.cluster_time_ms))),
-                expiration_held_since: held.map(timestamp),
+                expiration_held_since: paused_since.map(timestamp),
                 without_quorum: !context.requester.is_quorum_confirmed,
             }))
         }))
@@ -311,14 +311,18 @@ impl Call for v1::StepDownRequest {
             }
             // A separate task finishes the transfer even if the caller disconnects.
             let node = context.instance.state.node.clone();
-            let transfer = tokio::spawn(async move { node.hand_over(None).await });
-            let transfer = transfer.await.unwrap_or(Err(HandOverError::Failed));
+            let transfer = tokio::spawn(async move { node.transfer_leadership(None).await });
+            let transfer = transfer
+                .await
+                .unwrap_or(Err(TransferLeadershipError::Failed));
             let (code, reason) = match &transfer {
                 Ok(_) => return Ok(None),
-                Err(HandOverError::NotLeader) => return Err(Error::no_active_node()),
-                Err(HandOverError::NoTarget) => (Code::FailedPrecondition, "NO_TARGET"),
-                Err(HandOverError::Busy) => (Code::FailedPrecondition, "HAND_OVER_UNDER_WAY"),
-                Err(HandOverError::Failed) => (Code::Unavailable, "HAND_OVER_FAILED"),
+                Err(TransferLeadershipError::NotLeader) => return Err(Error::no_active_node()),
+                Err(TransferLeadershipError::NoTarget) => (Code::FailedPrecondition, "NO_TARGET"),
+                Err(TransferLeadershipError::Busy) => {
+                    (Code::FailedPrecondition, "HAND_OVER_UNDER_WAY")
+                }
+                Err(TransferLeadershipError::Failed) => (Code::Unavailable, "HAND_OVER_FAILED"),
             };
             let message = transfer
                 .err()

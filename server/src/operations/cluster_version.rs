@@ -31,7 +31,7 @@ impl Call for v1::RaiseClusterVersionRequest {
                 Ok(raised) => Ok(Some(v1::RaiseClusterVersionResponse {
                     previous_version: raised.previous,
                     cluster_version: raised.current,
-                    warnings: raised.unconfirmed.iter().map(unconfirmed).collect(),
+                    warnings: raised.unconfirmed.iter().map(unconfirmed_warning).collect(),
                 })),
                 Err(RaiseError::Submit(error)) => Err(error.into()),
                 Err(error @ RaiseError::MembersNotReady(_)) => Err(Error::new(
@@ -44,7 +44,7 @@ impl Call for v1::RaiseClusterVersionRequest {
     }
 }
 
-fn unconfirmed(name: impl AsRef<str>) -> String {
+fn unconfirmed_warning(name: impl AsRef<str>) -> String {
     format!(
         "{} has not confirmed the cluster version yet; it applies the version when it catches up",
         name.as_ref()

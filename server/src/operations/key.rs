@@ -119,7 +119,8 @@ impl Call for v1::GetRekeyBackupRequest {
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
-        target(self.target).map(|shares| Administer::Rekey(shares, QuorumStep::ShowBackup))
+        parse_share_kind(self.target)
+            .map(|shares| Administer::Rekey(shares, QuorumStep::ShowBackup))
     }
 
     fn plan(
@@ -127,7 +128,7 @@ impl Call for v1::GetRekeyBackupRequest {
         permit: &Permit<'_, Administer>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let backup = shares_backup(permit, target(self.target)?)?;
+        let backup = shares_backup(permit, parse_share_kind(self.target)?)?;
         let shares = backup.shares.into_iter().map(|share| v1::EncryptedShare {
             pgp_fingerprint: share.fingerprint,
             message: share.message,
@@ -144,7 +145,8 @@ impl Call for v1::DeleteRekeyBackupRequest {
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
-        target(self.target).map(|shares| Administer::Rekey(shares, QuorumStep::DeleteBackup))
+        parse_share_kind(self.target)
+            .map(|shares| Administer::Rekey(shares, QuorumStep::DeleteBackup))
     }
 
     fn plan(
@@ -153,13 +155,13 @@ impl Call for v1::DeleteRekeyBackupRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         Ok(Planned {
-            txn: delete_shares_backup(permit, target(self.target)?)?,
+            txn: delete_shares_backup(permit, parse_share_kind(self.target)?)?,
             response: v1::DeleteRekeyBackupResponse {},
         })
     }
 }
 
-fn target(number: i32) -> Result<ShareKind, Error> {
+fn parse_share_kind(number: i32) -> Result<ShareKind, Error> {
     match v1::RekeyTarget::try_from(number) {
         Ok(v1::RekeyTarget::Unspecified | v1::RekeyTarget::Root) => Ok(ShareKind::Root),
         Ok(v1::RekeyTarget::Recovery) => Ok(ShareKind::Recovery),
@@ -167,7 +169,7 @@ fn target(number: i32) -> Result<ShareKind, Error> {
     }
 }
 
-fn count(field: &str, number: u32) -> Result<u8, Error> {
+fn parse_share_count(field: &str, number: u32) -> Result<u8, Error> {
     u8::try_from(number)
         .map_err(|_| Error::invalid_argument(format!("{field}: must be at most 255")))
 }
@@ -192,7 +194,7 @@ fn rekey_status(status: RekeyStatus) -> Option<v1::RekeyStatus> {
     })
 }
 
-fn proof_status(status: VerificationStatus) -> Option<v1::RekeyVerificationStatus> {
+fn verification_status(status: VerificationStatus) -> Option<v1::RekeyVerificationStatus> {
     Some(v1::RekeyVerificationStatus {
         started: status.started,
         nonce: status.nonce,
@@ -260,50 +262,50 @@ macro_rules! key_share_call {
 
 key_share_call!(
     StartRekeyRequest -> StartRekeyResponse, Rekey, Some(ShareCharge::Attempt),
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::Start),
-    |call, attempts, by| {
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::Start),
+    |call, attempts, requester| {
         let plan = RekeyPlan {
-            shares: count("shares", call.shares)?,
-            threshold: count("threshold", call.threshold)?,
+            shares: parse_share_count("shares", call.shares)?,
+            threshold: parse_share_count("threshold", call.threshold)?,
             verify: call.require_verification,
             pgp_keys: call.pgp_keys.clone(),
             backup: call.backup,
         };
-        let status = attempts.start_rekey(target(call.target)?, plan, by).await?;
+        let status = attempts.start_rekey(parse_share_kind(call.target)?, plan, requester).await?;
         Ok(v1::StartRekeyResponse { status: rekey_status(status) })
     }
 );
 
 key_share_call!(
     GetRekeyRequest -> GetRekeyResponse, Rekey, None,
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::Show),
-    |call, attempts, by| {
-        let status = attempts.rekey_status(target(call.target)?, by).await?;
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::Show),
+    |call, attempts, requester| {
+        let status = attempts.rekey_status(parse_share_kind(call.target)?, requester).await?;
         Ok(v1::GetRekeyResponse { status: rekey_status(status) })
     }
 );
 
 key_share_call!(
     UpdateRekeyRequest -> UpdateRekeyResponse, Rekey, Some(ShareCharge::Share(&call.share)),
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::Update),
-    |call, attempts, by| {
-        let of = target(call.target)?;
-        let made = attempts.update_rekey(of, share(&call.share), &call.nonce, by).await?;
-        let shares = made.shares.iter().flatten().map(|share| share.expose().clone());
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::Update),
+    |call, attempts, requester| {
+        let kind = parse_share_kind(call.target)?;
+        let update = attempts.update_rekey(kind, share(&call.share), &call.nonce, requester).await?;
+        let shares = update.shares.iter().flatten().map(|share| share.expose().clone());
         Ok(v1::UpdateRekeyResponse {
-            complete: made.shares.is_some(),
+            complete: update.shares.is_some(),
             shares: shares.collect(),
-            in_doubt: made.in_doubt,
-            status: rekey_status(made.status),
+            in_doubt: update.in_doubt,
+            status: rekey_status(update.status),
         })
     }
 );
 
 key_share_call!(
     CancelRekeyRequest -> CancelRekeyResponse, Rekey, None,
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::Cancel),
-    |call, attempts, by| {
-        attempts.cancel_rekey(target(call.target)?, &call.nonce, by)?;
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::Cancel),
+    |call, attempts, requester| {
+        attempts.cancel_rekey(parse_share_kind(call.target)?, &call.nonce, requester)?;
         Ok(v1::CancelRekeyResponse {})
     }
 );
@@ -311,30 +313,30 @@ key_share_call!(
 key_share_call!(
     GetRekeyVerificationRequest -> GetRekeyVerificationResponse, Rekey,
     None,
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::ShowVerification),
-    |call, attempts, by| {
-        let status = proof_status(attempts.rekey_verification(target(call.target)?, by));
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::ShowVerification),
+    |call, attempts, requester| {
+        let status = verification_status(attempts.rekey_verification(parse_share_kind(call.target)?, requester));
         Ok(v1::GetRekeyVerificationResponse { status })
     }
 );
 
 key_share_call!(
     VerifyRekeyRequest -> VerifyRekeyResponse, Rekey, Some(ShareCharge::Share(&call.share)),
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::Verify),
-    |call, attempts, _by| {
-        let of = target(call.target)?;
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::Verify),
+    |call, attempts, _requester| {
+        let kind = parse_share_kind(call.target)?;
         let (status, complete) =
-            attempts.verify_rekey(of, share(&call.share), &call.nonce).await?;
-        Ok(v1::VerifyRekeyResponse { status: proof_status(status), complete })
+            attempts.verify_rekey(kind, share(&call.share), &call.nonce).await?;
+        Ok(v1::VerifyRekeyResponse { status: verification_status(status), complete })
     }
 );
 
 key_share_call!(
     ResetRekeyVerificationRequest -> ResetRekeyVerificationResponse, Rekey, None,
-    |call| Administer::Rekey(target(call.target)?, QuorumStep::ResetVerification),
-    |call, attempts, by| {
-        let status = attempts.restart_rekey_verification(target(call.target)?, &call.nonce, by)?;
-        Ok(v1::ResetRekeyVerificationResponse { status: proof_status(status) })
+    |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::ResetVerification),
+    |call, attempts, requester| {
+        let status = attempts.restart_rekey_verification(parse_share_kind(call.target)?, &call.nonce, requester)?;
+        Ok(v1::ResetRekeyVerificationResponse { status: verification_status(status) })
     }
 );
 
@@ -342,10 +344,10 @@ key_share_call!(
     StartGenerateRootRequest -> StartGenerateRootResponse, GenerateRoot,
     Some(ShareCharge::Attempt),
     |_call| Administer::GenerateRoot(QuorumStep::Start),
-    |call, attempts, by| {
+    |call, attempts, requester| {
         let otp = Secret::new(call.otp.clone());
         let key = call.pgp_key.clone();
-        let (status, otp) = attempts.start_generate_root(otp, key, by).await?;
+        let (status, otp) = attempts.start_generate_root(otp, key, requester).await?;
         Ok(v1::StartGenerateRootResponse {
             status: root_status(status),
             otp: otp.map_or_else(String::new, |otp| otp.expose().clone()),
@@ -356,8 +358,8 @@ key_share_call!(
 key_share_call!(
     GetGenerateRootRequest -> GetGenerateRootResponse, GenerateRoot, None,
     |_call| Administer::GenerateRoot(QuorumStep::Show),
-    |_call, attempts, by| {
-        let status = attempts.generate_root_status(by).await?;
+    |_call, attempts, requester| {
+        let status = attempts.generate_root_status(requester).await?;
         Ok(v1::GetGenerateRootResponse { status: root_status(status) })
     }
 );
@@ -366,12 +368,12 @@ key_share_call!(
     UpdateGenerateRootRequest -> UpdateGenerateRootResponse, GenerateRoot,
     Some(ShareCharge::Share(&call.share)),
     |call| Administer::GenerateRoot(QuorumStep::Update),
-    |call, attempts, by| {
-        let made = attempts.update_generate_root(share(&call.share), &call.nonce, by).await?;
+    |call, attempts, requester| {
+        let update = attempts.update_generate_root(share(&call.share), &call.nonce, requester).await?;
         Ok(v1::UpdateGenerateRootResponse {
-            complete: made.encoded.is_some(),
-            encoded_token: made.encoded.map_or_else(String::new, |token| token.expose().clone()),
-            status: root_status(made.status),
+            complete: update.encoded.is_some(),
+            encoded_token: update.encoded.map_or_else(String::new, |token| token.expose().clone()),
+            status: root_status(update.status),
         })
     }
 );
@@ -380,8 +382,8 @@ key_share_call!(
     CancelGenerateRootRequest -> CancelGenerateRootResponse, GenerateRoot,
     None,
     |_call| Administer::GenerateRoot(QuorumStep::Cancel),
-    |call, attempts, by| {
-        attempts.cancel_generate_root(&call.nonce, by)?;
+    |call, attempts, requester| {
+        attempts.cancel_generate_root(&call.nonce, requester)?;
         Ok(v1::CancelGenerateRootResponse {})
     }
 );

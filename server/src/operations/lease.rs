@@ -28,7 +28,7 @@ impl Call for v1::GrantLeaseRequest {
     type Action = GrantLease;
 
     fn action(&self) -> Result<GrantLease, Error> {
-        path("path", &self.path).map(GrantLease)
+        parse_path("path", &self.path).map(GrantLease)
     }
 
     fn plan(
@@ -75,7 +75,7 @@ impl Call for v1::LookupLeaseRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = lease::lookup(permit)?;
         Ok(Planned::read_only(v1::LookupLeaseResponse {
-            lease: Some(info(found)),
+            lease: Some(lease_to_proto(found)),
         }))
     }
 }
@@ -95,7 +95,7 @@ impl Call for v1::ReadLeasePayloadRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = lease::payload(permit)?;
         Ok(Planned::read_only(v1::ReadLeasePayloadResponse {
-            lease: Some(info(found)),
+            lease: Some(lease_to_proto(found)),
         }))
     }
 }
@@ -162,7 +162,7 @@ impl Call for v1::RevokePrefixRequest {
     type Action = RevokePrefix;
 
     fn action(&self) -> Result<RevokePrefix, Error> {
-        let prefix = path("prefix", &self.prefix)?;
+        let prefix = parse_path("prefix", &self.prefix)?;
         Ok(match self.force {
             true => RevokePrefix::Forced(prefix),
             false => RevokePrefix::Allowed(prefix),
@@ -210,11 +210,11 @@ fn wait_for_revocation<'n>(
     let view = scope.context.view;
     let prefix = view.barrier().name_chain(path);
     if credential::any_under_prefix(view, &prefix)? {
-        let of = RevocationTarget::Prefix(prefix, owner);
+        let target = RevocationTarget::Prefix(prefix, owner);
         scope
             .external_results
             .follow_up(FollowUp::Revoke(AwaitedRevocation {
-                credentials: of,
+                credentials: target,
                 force,
             }));
     }
@@ -226,7 +226,7 @@ pub(super) fn lease_id(text: &str) -> Result<LeaseId, Error> {
     LeaseId::parse(text).map_err(|error| Error::invalid_argument(invalid(error)))
 }
 
-fn path(field: &str, text: &str) -> Result<Path, Error> {
+fn parse_path(field: &str, text: &str) -> Result<Path, Error> {
     Path::parse(text).map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
@@ -234,7 +234,7 @@ fn path(field: &str, text: &str) -> Result<Path, Error> {
 pub(super) fn prefix(text: &str) -> Result<Option<Path>, Error> {
     match text {
         "" => Ok(None),
-        text => path("prefix", text).map(Some),
+        text => parse_path("prefix", text).map(Some),
     }
 }
 
@@ -243,7 +243,7 @@ pub(super) fn accessor(accessor: Option<Accessor>) -> String {
     accessor.map_or_else(String::new, |accessor| accessor.as_str().to_owned())
 }
 
-fn info(info: LeaseInfo) -> v1::LeaseInfo {
+fn lease_to_proto(info: LeaseInfo) -> v1::LeaseInfo {
     v1::LeaseInfo {
         lease_id: info.id.text(),
         payload: info.payload.map(|payload| payload.expose().clone()),

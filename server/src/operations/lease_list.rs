@@ -186,11 +186,16 @@ fn list_page(
         return list_irrevocable(permit, request);
     }
     let after = page_start(&request.page_token, NameChain::from_slice)?;
-    let whose = match request.readable {
+    let list_scope = match request.readable {
         true => LeaseListScope::Readable,
         false => LeaseListScope::Managed,
     };
-    let page = list(permit, whose, after.as_ref(), page_rows(request.page_size))?;
+    let page = list(
+        permit,
+        list_scope,
+        after.as_ref(),
+        page_rows(request.page_size),
+    )?;
     Ok(Planned::read_only(v1::ListLeasesResponse {
         leases: page.leases.into_iter().map(summary).collect(),
         next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),
@@ -211,7 +216,7 @@ fn list_irrevocable(
     });
     Ok(Planned::read_only(v1::ListLeasesResponse {
         leases: leases.collect(),
-        next_page_token: irrevocable_token(page.next.as_ref()),
+        next_page_token: irrevocable_page_token(page.next.as_ref()),
         revision: permit.context().view.revision(),
         warnings: Vec::new(),
     }))
@@ -234,13 +239,13 @@ fn count_irrevocable(
     });
     Ok(Planned::read_only(v1::CountLeasesResponse {
         count: page.leases.len() as u64,
-        next_page_token: irrevocable_token(page.next.as_ref()),
+        next_page_token: irrevocable_page_token(page.next.as_ref()),
         groups: groups.collect(),
         warnings: Vec::new(),
     }))
 }
 
-fn irrevocable_token(next: Option<&QueuedCredential>) -> String {
+fn irrevocable_page_token(next: Option<&QueuedCredential>) -> String {
     let key = next.map(|next| {
         let mut key = Vec::new();
         CredentialQueue::write_key(next, &mut key);

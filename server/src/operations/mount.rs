@@ -37,7 +37,7 @@ impl Call for v1::MountRequest {
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
-        path("path", &self.path).map(ManageMounts::Mount)
+        parse_path("path", &self.path).map(ManageMounts::Mount)
     }
 
     fn plan(
@@ -45,10 +45,10 @@ impl Call for v1::MountRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let path = path("path", &self.path)?;
+        let path = parse_path("path", &self.path)?;
         let config = self.config.unwrap_or_default();
         let kind = MountKind::for_path(&path);
-        let (backend, options) = backend(kind, self)?;
+        let (backend, options) = resolve_backend(kind, self)?;
         let new = NewMount {
             path,
             kind,
@@ -77,7 +77,7 @@ impl Call for v1::MountRequest {
         Ok(Planned {
             txn: plan.txn,
             response: v1::MountResponse {
-                mount: Some(info(plan.response)),
+                mount: Some(mount_to_proto(plan.response)),
             },
         })
     }
@@ -92,7 +92,7 @@ impl Call for v1::UnmountRequest {
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
-        path("path", &self.path).map(ManageMounts::Unmount)
+        parse_path("path", &self.path).map(ManageMounts::Unmount)
     }
 
     fn plan(
@@ -100,15 +100,17 @@ impl Call for v1::UnmountRequest {
         permit: &Permit<'_, ManageMounts>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let path = path("path", &self.path)?;
+        let path = parse_path("path", &self.path)?;
         let plan = mount::unmount(permit, &path, &mut SystemRandom)?;
         if let Some(mount) = mount::waits_for_credentials(scope.context, &path)? {
-            let of = RevocationTarget::Mount(mount);
-            let end = AwaitedRevocation {
-                credentials: of,
+            let target = RevocationTarget::Mount(mount);
+            let revocation = AwaitedRevocation {
+                credentials: target,
                 force: false,
             };
-            scope.external_results.follow_up(FollowUp::Revoke(end));
+            scope
+                .external_results
+                .follow_up(FollowUp::Revoke(revocation));
         }
         let warnings = match plan.response {
             true => Vec::new(),
@@ -126,7 +128,7 @@ impl Call for v1::TuneMountRequest {
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
-        path("path", &self.path).map(ManageMounts::Tune)
+        parse_path("path", &self.path).map(ManageMounts::Tune)
     }
 
     fn plan(
@@ -134,7 +136,7 @@ impl Call for v1::TuneMountRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let path = path("path", &self.path)?;
+        let path = parse_path("path", &self.path)?;
         let change = MountChange {
             description: self.description.clone(),
             default_ttl: ttl_update("default_lease_ttl", &self.default_lease_ttl)?,
@@ -151,15 +153,15 @@ impl Call for v1::TuneMountRequest {
                 local: self.local,
                 external_entropy_access: self.external_entropy_access,
                 listing_visibility: self.listing_visibility.clone(),
-                passthrough_request_headers: texts(&self.passthrough_request_headers),
-                allowed_response_headers: texts(&self.allowed_response_headers),
+                passthrough_request_headers: string_list(&self.passthrough_request_headers),
+                allowed_response_headers: string_list(&self.allowed_response_headers),
             },
         };
         let plan = mount::tune(permit, &path, change, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
             response: v1::TuneMountResponse {
-                mount: Some(info(plan.response)),
+                mount: Some(mount_to_proto(plan.response)),
             },
         })
     }
@@ -178,12 +180,12 @@ impl Call for v1::RemountRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let (from, to) = (path("from", &self.from)?, path("to", &self.to)?);
+        let (from, to) = (parse_path("from", &self.from)?, parse_path("to", &self.to)?);
         let plan = mount::remount(permit, &from, to, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
             response: v1::RemountResponse {
-                mount: Some(info(plan.response)),
+                mount: Some(mount_to_proto(plan.response)),
             },
         })
     }
@@ -210,7 +212,7 @@ impl Call for v1::ListMountsRequest {
         // This evaluates the policies once per mount, which can take a while.
         let mounts = run_blocking(|| mount::list(permit))?;
         Ok(Planned::read_only(v1::ListMountsResponse {
-            mounts: mounts.into_iter().map(info).collect(),
+            mounts: mounts.into_iter().map(mount_to_proto).collect(),
         }))
     }
 }
@@ -223,15 +225,17 @@ impl Call for v1::GetMountRequest {
         if !self.uuid.is_empty() {
             let id = MountId::parse(&self.uuid);
             let id = id.ok_or_else(|| Error::invalid_argument("uuid: invalid mount UUID"))?;
-            return Ok(ManageMounts::ReadMove(id));
+            return Ok(ManageMounts::ReadRemountStatus(id));
         }
         match v1::MountLook::try_from(self.look) {
             // This may be a secret's path, which can be longer than a mount path.
             Ok(v1::MountLook::Unspecified) => {
-                logical(&self.path).map(|path| ManageMounts::Show(path, None))
+                parse_logical_path(&self.path).map(|path| ManageMounts::LookupByPath(path, None))
             }
-            Ok(v1::MountLook::Mount) => path("path", &self.path).map(ManageMounts::Read),
-            Ok(v1::MountLook::Tuning) => path("path", &self.path).map(ManageMounts::ReadTuning),
+            Ok(v1::MountLook::Mount) => parse_path("path", &self.path).map(ManageMounts::Read),
+            Ok(v1::MountLook::Tuning) => {
+                parse_path("path", &self.path).map(ManageMounts::ReadTuning)
+            }
             Err(_) => Err(Error::invalid_argument("look: unknown value")),
         }
     }
@@ -245,7 +249,7 @@ impl Call for v1::GetMountRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let mount = Some(info(mount::read(permit)?));
+        let mount = Some(mount_to_proto(mount::read(permit)?));
         Ok(Planned::read_only(v1::GetMountResponse { mount }))
     }
 }
@@ -255,7 +259,7 @@ impl Call for v1::GetPathHelpRequest {
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
-        logical(&self.path).map(|path| ManageMounts::Show(path, None))
+        parse_logical_path(&self.path).map(|path| ManageMounts::LookupByPath(path, None))
     }
 
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {
@@ -267,12 +271,12 @@ impl Call for v1::GetPathHelpRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let path = logical(&self.path)?;
+        let path = parse_logical_path(&self.path)?;
         let route = mount::route(permit.context(), &path)?;
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
         let text = match route.subpath.as_slice() {
             [] => Some(backend.help_text()),
-            below => backend.path_help_text(&below.join("/")),
+            segments => backend.path_help_text(&segments.join("/")),
         };
         let text = text.ok_or_else(|| backend.no_such_path.clone())?;
         Ok(Planned::read_only(v1::GetPathHelpResponse { text }))
@@ -285,23 +289,24 @@ fn authorize_read<'a>(
     scope: &Scope<'a>,
 ) -> Result<Permit<'a, ManageMounts>, Error> {
     let action = match action {
-        ManageMounts::Show(path, _) => mount::lookup_action(scope.context, &path)?,
+        ManageMounts::LookupByPath(path, _) => mount::lookup_action(scope.context, &path)?,
         action => action,
     };
     Ok(authorize(scope.context, scope.caller, action)?)
 }
 
 /// Strips the optional trailing slash of a mount path.
-fn trimmed(text: &str) -> &str {
+fn strip_trailing_slash(text: &str) -> &str {
     text.strip_suffix('/').unwrap_or(text)
 }
 
-fn path(field: &str, text: &str) -> Result<Path, Error> {
-    Path::parse(trimmed(text)).map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
+fn parse_path(field: &str, text: &str) -> Result<Path, Error> {
+    Path::parse(strip_trailing_slash(text))
+        .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
-fn logical(text: &str) -> Result<Path, Error> {
-    let path = Path::parse_logical(trimmed(text));
+fn parse_logical_path(text: &str) -> Result<Path, Error> {
+    let path = Path::parse_logical(strip_trailing_slash(text));
     path.map_err(|error| Error::invalid_argument(format!("path: {error}")))
 }
 
@@ -322,7 +327,7 @@ fn audit_keys(requested: &Option<v1::AuditKeys>) -> Option<Vec<String>> {
     requested.as_ref().map(|requested| requested.keys.clone())
 }
 
-fn texts(requested: &Option<v1::Texts>) -> Option<Vec<String>> {
+fn string_list(requested: &Option<v1::Texts>) -> Option<Vec<String>> {
     requested.as_ref().map(|requested| requested.values.clone())
 }
 
@@ -338,7 +343,7 @@ fn lockout_change(requested: &v1::UserLockoutConfig) -> Result<LockoutChange, Er
     })
 }
 
-fn lockout(lockout: UserLockout) -> v1::UserLockoutConfig {
+fn lockout_to_proto(lockout: UserLockout) -> v1::UserLockoutConfig {
     v1::UserLockoutConfig {
         lockout_threshold: lockout.threshold.map(NonZeroU32::get),
         lockout_duration: lockout.duration.map(duration),
@@ -349,7 +354,7 @@ fn lockout(lockout: UserLockout) -> v1::UserLockoutConfig {
 
 /// Returns the requested backend and its options. A version suffix on the type, as in `kv-v2`,
 /// becomes the `version` option.
-fn backend(
+fn resolve_backend(
     kind: MountKind,
     requested: &v1::MountRequest,
 ) -> Result<(String, BTreeMap<String, String>), Error> {
@@ -371,7 +376,7 @@ fn backend(
     Ok((name.to_owned(), options))
 }
 
-fn info(info: MountInfo) -> v1::MountInfo {
+fn mount_to_proto(info: MountInfo) -> v1::MountInfo {
     let (mount, effective) = (info.mount, info.effective);
     let token_type = match mount.kind() {
         MountKind::Auth => token_type(mount.token_type).into(),
@@ -404,7 +409,7 @@ fn info(info: MountInfo) -> v1::MountInfo {
         moved_from: mount
             .moved_from
             .map_or_else(String::new, |path| format!("{}/", path.as_str())),
-        user_lockout_config: mount.user_lockout.map(lockout),
+        user_lockout_config: mount.user_lockout.map(lockout_to_proto),
         audit_non_hmac_request_keys: mount.audit.request,
         audit_non_hmac_response_keys: mount.audit.response,
         seal_wrap: attributes.seal_wrap,

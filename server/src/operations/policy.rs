@@ -20,7 +20,7 @@ use crate::{
     random::SystemRandom,
 };
 
-fn name(text: &str) -> Result<PolicyName, Error> {
+fn parse_name(text: &str) -> Result<PolicyName, Error> {
     PolicyName::parse(text).map_err(|error| Error::invalid_argument(format!("name: {error}")))
 }
 
@@ -29,7 +29,7 @@ impl Call for v1::WritePolicyRequest {
     type Action = WritePolicy;
 
     fn action(&self) -> Result<WritePolicy, Error> {
-        Ok(WritePolicy(name(&self.name)?, self.policy.clone()))
+        Ok(WritePolicy(parse_name(&self.name)?, self.policy.clone()))
     }
 
     fn plan(
@@ -52,7 +52,7 @@ impl Call for v1::ReadPolicyRequest {
     type Action = ReadPolicy;
 
     fn action(&self) -> Result<ReadPolicy, Error> {
-        name(&self.name).map(ReadPolicy)
+        parse_name(&self.name).map(ReadPolicy)
     }
 
     fn plan(
@@ -98,7 +98,7 @@ impl Call for v1::DeletePolicyRequest {
     type Action = DeletePolicy;
 
     fn action(&self) -> Result<DeletePolicy, Error> {
-        Ok(DeletePolicy(name(&self.name)?))
+        Ok(DeletePolicy(parse_name(&self.name)?))
     }
 
     fn plan(
@@ -138,7 +138,7 @@ impl Call for v1::GetCapabilitiesRequest {
         let paths = paths.map(|(path, result)| v1::PathCapabilities {
             path: path.clone(),
             capabilities: result.capabilities.into_iter().map(str::to_owned).collect(),
-            rule: result.rule.map(rule),
+            rule: result.rule.map(rule_to_proto),
         });
         Ok(Planned::read_only(v1::GetCapabilitiesResponse {
             paths: paths.collect(),
@@ -146,7 +146,7 @@ impl Call for v1::GetCapabilitiesRequest {
     }
 }
 
-fn rule(rule: DecidingRule) -> v1::DecidingRule {
+fn rule_to_proto(rule: DecidingRule) -> v1::DecidingRule {
     let policies = rule.policies.iter().map(|name| name.as_str().to_owned());
     v1::DecidingRule {
         path: rule.path.unwrap_or_default(),

@@ -19,7 +19,7 @@ use crate::{
     random::SystemRandom,
 };
 
-fn name(text: &str) -> Result<Path, Error> {
+fn parse_name(text: &str) -> Result<Path, Error> {
     Path::parse(text).map_err(|error| Error::invalid_argument(format!("name: {error}")))
 }
 
@@ -39,7 +39,7 @@ impl Call for v1::WriteRateLimitRequest {
     fn action(&self) -> Result<WriteRateLimit, Error> {
         let limit = self.limit.clone().unwrap_or_default();
         Ok(WriteRateLimit {
-            name: name(&limit.name)?,
+            name: parse_name(&limit.name)?,
             path: limit.path,
             rate: limit.rate,
             interval: ttl("interval", limit.interval.as_ref())?,
@@ -60,7 +60,7 @@ impl Call for v1::WriteRateLimitRequest {
     }
 }
 
-fn limit(record: RateLimitRecord) -> v1::RateLimit {
+fn rate_limit_to_proto(record: RateLimitRecord) -> v1::RateLimit {
     v1::RateLimit {
         name: record.name.as_str().to_owned(),
         path: record.path.as_str().to_owned(),
@@ -75,7 +75,7 @@ impl Call for v1::ReadRateLimitRequest {
     type Action = ReadRateLimit;
 
     fn action(&self) -> Result<ReadRateLimit, Error> {
-        Ok(ReadRateLimit(name(&self.name)?))
+        Ok(ReadRateLimit(parse_name(&self.name)?))
     }
 
     fn plan(
@@ -85,7 +85,7 @@ impl Call for v1::ReadRateLimitRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = quota::read_rate_limit(permit)?;
         Ok(Planned::read_only(v1::ReadRateLimitResponse {
-            limit: Some(limit(found)),
+            limit: Some(rate_limit_to_proto(found)),
         }))
     }
 }
@@ -107,7 +107,7 @@ impl Call for v1::ListRateLimitsRequest {
         let rows = page_rows(self.page_size);
         let page = quota::list_rate_limits(permit, start.as_ref(), rows)?;
         Ok(Planned::read_only(v1::ListRateLimitsResponse {
-            limits: page.limits.into_iter().map(limit).collect(),
+            limits: page.limits.into_iter().map(rate_limit_to_proto).collect(),
             next_page_token: next_page_token(page.next.as_ref()),
         }))
     }
@@ -120,7 +120,7 @@ impl Call for v1::DeleteRateLimitRequest {
     type Action = DeleteRateLimit;
 
     fn action(&self) -> Result<DeleteRateLimit, Error> {
-        Ok(DeleteRateLimit(name(&self.name)?))
+        Ok(DeleteRateLimit(parse_name(&self.name)?))
     }
 
     fn plan(
@@ -196,7 +196,7 @@ impl Call for v1::WriteLeaseCountRequest {
     fn action(&self) -> Result<WriteLeaseCount, Error> {
         let quota = self.quota.clone().unwrap_or_default();
         Ok(WriteLeaseCount {
-            name: name(&quota.name)?,
+            name: parse_name(&quota.name)?,
             path: quota.path,
             max: quota.max_leases,
         })
@@ -217,7 +217,7 @@ impl Call for v1::WriteLeaseCountRequest {
     }
 }
 
-fn lease_count(found: LeaseCount) -> v1::LeaseCountQuota {
+fn lease_count_to_proto(found: LeaseCount) -> v1::LeaseCountQuota {
     v1::LeaseCountQuota {
         name: found.quota.name.as_str().to_owned(),
         path: found.quota.path.as_str().to_owned(),
@@ -232,7 +232,7 @@ impl Call for v1::ReadLeaseCountRequest {
     type Action = ReadLeaseCount;
 
     fn action(&self) -> Result<ReadLeaseCount, Error> {
-        Ok(ReadLeaseCount(name(&self.name)?))
+        Ok(ReadLeaseCount(parse_name(&self.name)?))
     }
 
     fn plan(
@@ -242,7 +242,7 @@ impl Call for v1::ReadLeaseCountRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = quota::read_lease_count(permit)?;
         Ok(Planned::read_only(v1::ReadLeaseCountResponse {
-            quota: Some(lease_count(found)),
+            quota: Some(lease_count_to_proto(found)),
         }))
     }
 }
@@ -264,7 +264,7 @@ impl Call for v1::ListLeaseCountsRequest {
         let rows = page_rows(self.page_size);
         let page = quota::list_lease_counts(permit, start.as_ref(), rows)?;
         Ok(Planned::read_only(v1::ListLeaseCountsResponse {
-            quotas: page.quotas.into_iter().map(lease_count).collect(),
+            quotas: page.quotas.into_iter().map(lease_count_to_proto).collect(),
             next_page_token: next_page_token(page.next.as_ref()),
         }))
     }
@@ -277,7 +277,7 @@ impl Call for v1::DeleteLeaseCountRequest {
     type Action = DeleteLeaseCount;
 
     fn action(&self) -> Result<DeleteLeaseCount, Error> {
-        Ok(DeleteLeaseCount(name(&self.name)?))
+        Ok(DeleteLeaseCount(parse_name(&self.name)?))
     }
 
     fn plan(

@@ -90,20 +90,20 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         // This call needs no token, so submissions and resets are rate-limited and only a few may
         // wait at once. A call that changes nothing is not counted. Shares that this node
         // recognizes as valid are limited separately, so that invalid shares cannot delay them.
-        let is_holder = !reset && instance.sealer.knows_share(&share);
+        let is_known_share = !reset && instance.sealer.knows_share(&share);
         if instance.sealer.accepts_shares(migrate) {
-            instance.share_rate.spend(&remote, is_holder)?;
+            instance.share_rate.spend(&remote, is_known_share)?;
         }
-        let turn = instance
+        let permit = instance
             .sealer
-            .try_acquire_unseal_permit(is_holder)
+            .try_acquire_unseal_permit(is_known_share)
             .ok_or_else(|| {
                 let message = "too many concurrent unseal requests on this node; retry later";
                 Error::new(Code::ResourceExhausted, "BUSY", message)
             })?;
         let sealer = Arc::clone(&instance.sealer);
         let task = tokio::spawn(async move {
-            let _turn = turn;
+            let _permit = permit;
             if reset {
                 sealer.reset(source_address).await
             } else {
@@ -144,7 +144,7 @@ impl Call for v1::SealRequest {
 fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealStatus {
     let problems = instance.problems.all();
     v1::SealStatus {
-        problems: problems.into_iter().map(problem).collect(),
+        problems: problems.into_iter().map(problem_to_proto).collect(),
         recovery_seal: status.provider.is_some(),
         r#type: status.provider.unwrap_or_else(|| "shamir".to_owned()),
         migration: status.migration,
@@ -178,7 +178,7 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
     }
 }
 
-fn problem(problem: Problem) -> v1::Problem {
+fn problem_to_proto(problem: Problem) -> v1::Problem {
     v1::Problem {
         kind: problem.kind.to_owned(),
         text: problem.text,

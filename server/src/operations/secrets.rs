@@ -194,7 +194,7 @@ impl Call for v1::WriteRequest {
             parameters: &target,
             ..context
         };
-        let allowed = allowed(context, caller, target.repeated_actions())?;
+        let allowed = allowed(context, caller, target.candidate_actions())?;
         match allowed.contains(&true) {
             true => Ok(()),
             // Authorize again to get the specific denial.
@@ -240,7 +240,7 @@ pub(super) fn log_in(
     };
     if let Some(Login {
         alias,
-        token_params: terms,
+        token_params,
         renewal,
     }) = login
     {
@@ -250,7 +250,7 @@ pub(super) fn log_in(
             mount,
             path,
             &alias,
-            terms,
+            token_params,
             renewal,
             &mut SystemRandom,
         );

@@ -194,14 +194,11 @@ impl AuthorizedCall for Renewals<'_> {
         {
             return Err(denied);
         }
-        let answer = CallResponse::new(v1::KeepAliveResponse {
+        let response = CallResponse::new(v1::KeepAliveResponse {
             results,
             tokens: Vec::new(),
         });
-        Ok(Planned {
-            txn,
-            response: answer,
-        })
+        Ok(Planned { txn, response })
     }
 }
 

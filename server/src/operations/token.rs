@@ -55,8 +55,8 @@ impl Call for v1::CreateTokenRequest {
 }
 
 /// Returns the creation path, which determines the permission needed.
-fn create_path(wire: &v1::CreateTokenRequest) -> Result<CreatePath, Error> {
-    match (wire.role.as_str(), wire.orphan) {
+fn create_path(request: &v1::CreateTokenRequest) -> Result<CreatePath, Error> {
+    match (request.role.as_str(), request.orphan) {
         ("", false) => Ok(CreatePath::Child),
         ("", true) => Ok(CreatePath::Orphan),
         (role, false) => role_name("role", role).map(CreatePath::Role),
@@ -67,35 +67,35 @@ fn create_path(wire: &v1::CreateTokenRequest) -> Result<CreatePath, Error> {
     }
 }
 
-fn create_request(wire: &v1::CreateTokenRequest) -> Result<CreateRequest, Error> {
-    let id = wire.id.as_deref().map(TokenId::custom).transpose();
-    let num_uses = match wire.num_uses {
+fn create_request(request: &v1::CreateTokenRequest) -> Result<CreateRequest, Error> {
+    let id = request.id.as_deref().map(TokenId::custom).transpose();
+    let num_uses = match request.num_uses {
         None => None,
         Some(uses) => Some(NonZeroU32::new(uses).ok_or_else(|| {
             Error::invalid_argument("num_uses: must be at least 1; omit it for unlimited uses")
         })?),
     };
-    let meta = wire.meta.iter().map(|(k, v)| (k.clone(), v.clone()));
+    let meta = request.meta.iter().map(|(k, v)| (k.clone(), v.clone()));
     Ok(CreateRequest {
         id: id.map_err(|error| Error::invalid_argument(format!("id: {error}")))?,
-        policies: PolicySet::parse(wire.policies.iter().map(String::as_str))
+        policies: PolicySet::parse(request.policies.iter().map(String::as_str))
             .map_err(|error| Error::invalid_argument(format!("policies: {error}")))?,
-        no_default_policy: wire.no_default_policy,
-        no_parent: wire.no_parent,
+        no_default_policy: request.no_default_policy,
+        no_parent: request.no_parent,
         meta: Meta::new(meta).map_err(|error| Error::invalid_argument(format!("meta: {error}")))?,
-        display_name: wire.display_name.clone(),
+        display_name: request.display_name.clone(),
         num_uses,
-        renewable: wire.renewable.unwrap_or(true),
-        ttl: ttl("ttl", wire.ttl.as_ref())?,
-        explicit_max_ttl: ttl("explicit_max_ttl", wire.explicit_max_ttl.as_ref())?,
-        period: ttl("period", wire.period.as_ref())?,
-        token_type: match v1::TokenType::try_from(wire.r#type) {
+        renewable: request.renewable.unwrap_or(true),
+        ttl: ttl("ttl", request.ttl.as_ref())?,
+        explicit_max_ttl: ttl("explicit_max_ttl", request.explicit_max_ttl.as_ref())?,
+        period: ttl("period", request.period.as_ref())?,
+        token_type: match v1::TokenType::try_from(request.r#type) {
             Ok(v1::TokenType::Unspecified) => None,
             Ok(v1::TokenType::Service) => Some(token::TokenType::Service),
             Ok(v1::TokenType::Batch) => Some(token::TokenType::Batch),
             Err(_) => return Err(Error::invalid_argument("type: unknown value")),
         },
-        bound_cidrs: cidrs("bound_cidrs", &wire.bound_cidrs)?,
+        bound_cidrs: cidrs("bound_cidrs", &request.bound_cidrs)?,
     })
 }
 

@@ -31,11 +31,11 @@ impl Call for v1::ListAccessorsRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if !self.ancestor.is_empty() {
-            return Ok(Planned::read_only(tree(self, permit)?));
+            return Ok(Planned::read_only(list_subtree(self, permit)?));
         }
         let after = page_start(&self.page_token, AccessorHash::from_slice)?;
         let limit = page_rows(self.page_size);
-        let page = token::list(permit, &filter(self)?, after.as_ref(), limit)?;
+        let page = token::list(permit, &token_filter(self)?, after.as_ref(), limit)?;
         Ok(Planned::read_only(v1::ListAccessorsResponse {
             tokens: page.tokens.into_iter().map(summary).collect(),
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
@@ -56,7 +56,7 @@ impl Call for v1::ListAccessorsRequest {
 }
 
 /// Returns a page of the tokens in one subtree.
-fn tree(
+fn list_subtree(
     call: &v1::ListAccessorsRequest,
     permit: &Permit<'_, ListTokens>,
 ) -> Result<v1::ListAccessorsResponse, Error> {
@@ -64,7 +64,7 @@ fn tree(
         .ok_or_else(|| Error::invalid_argument("ancestor: invalid accessor"))?;
     let after = page_start(&call.page_token, TreePosition::from_slice)?;
     let limit = page_rows(call.page_size);
-    let page = token::tree(permit, &root, &filter(call)?, after, limit)?;
+    let page = token::tree(permit, &root, &token_filter(call)?, after, limit)?;
     let next = page.next.map(|next| next.to_bytes());
     Ok(v1::ListAccessorsResponse {
         tokens: page.tokens.into_iter().map(summary).collect(),
@@ -72,7 +72,7 @@ fn tree(
     })
 }
 
-fn filter(call: &v1::ListAccessorsRequest) -> Result<TokenFilter, Error> {
+fn token_filter(call: &v1::ListAccessorsRequest) -> Result<TokenFilter, Error> {
     let role = match call.role.as_str() {
         "" => None,
         role => Some(role_name("role", role)?),

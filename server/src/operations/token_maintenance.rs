@@ -76,7 +76,7 @@ macro_rules! tidy {
                 permit: &Permit<'_, TidyAction>,
                 _scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                let pending = token::pending(permit);
+                let pending = token::pending_cleanup_count(permit);
                 let warning = format!(
                     "{}: there is nothing to tidy; {pending} revocations are being cleaned \
                      up automatically",

@@ -38,7 +38,7 @@ impl Call for v1::WriteTokenRoleRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let name = role_name("name", &self.name)?;
-        let plan = token::write_role(permit, name, change(self)?, &mut SystemRandom)?;
+        let plan = token::write_role(permit, name, role_change(self)?, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
             response: v1::WriteTokenRoleResponse {},
@@ -123,7 +123,7 @@ pub(super) fn cidrs(field: &str, texts: &[String]) -> Result<Cidrs, Error> {
         .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
-fn change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
+fn role_change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
     let time = |field: &str, time: &Option<prost_types::Duration>| {
         let requested = time
             .as_ref()
@@ -136,27 +136,33 @@ fn change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
         Some("") => Some(None),
         Some(suffix) => Some(Some(role_name("path_suffix", suffix)?)),
     };
-    let nets = call.bound_cidrs.as_ref();
+    let bound_cidrs = call.bound_cidrs.as_ref();
     Ok(RoleChange {
-        allowed: names("allowed_policies", &call.allowed_policies)?,
-        disallowed: names("disallowed_policies", &call.disallowed_policies)?,
-        allowed_globs: names("allowed_policies_glob", &call.allowed_policies_glob)?,
-        disallowed_globs: names("disallowed_policies_glob", &call.disallowed_policies_glob)?,
+        allowed: parse_policy_names("allowed_policies", &call.allowed_policies)?,
+        disallowed: parse_policy_names("disallowed_policies", &call.disallowed_policies)?,
+        allowed_globs: parse_policy_names("allowed_policies_glob", &call.allowed_policies_glob)?,
+        disallowed_globs: parse_policy_names(
+            "disallowed_policies_glob",
+            &call.disallowed_policies_glob,
+        )?,
         orphan: call.orphan,
         renewable: call.renewable,
         path_suffix: suffix,
         period: time("period", &call.period)?,
         explicit_max_ttl: time("explicit_max_ttl", &call.explicit_max_ttl)?,
         num_uses: call.num_uses.map(NonZeroU32::new),
-        bound_cidrs: nets
-            .map(|nets| cidrs("bound_cidrs", &nets.values))
+        bound_cidrs: bound_cidrs
+            .map(|bound_cidrs| cidrs("bound_cidrs", &bound_cidrs.values))
             .transpose()?,
         token_type: role_token_type(call.token_type)?,
         no_default_policy: call.no_default_policy,
     })
 }
 
-fn names(field: &str, texts: &Option<v1::Texts>) -> Result<Option<Vec<PolicyName>>, Error> {
+fn parse_policy_names(
+    field: &str,
+    texts: &Option<v1::Texts>,
+) -> Result<Option<Vec<PolicyName>>, Error> {
     let Some(texts) = texts else {
         return Ok(None);
     };

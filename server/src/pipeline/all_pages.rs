@@ -279,8 +279,8 @@ mod tests {
                     limit,
                 };
                 let call = Names { count, from: 0 };
-                let listed = listed(&call, &window, &|_| Ok(()), scope);
-                listed.map(|listed| listed.response.keys)
+                let listing = plan_list(&call, &window, &|_| Ok(()), scope);
+                listing.map(|listing| listing.response.keys)
             };
             let (count, limit) = (LIST_ROWS_MAX as u64 + 20_000, 70_000);
             let mut seen: Vec<String> = Vec::new();
@@ -328,11 +328,11 @@ mod tests {
             };
             let mut seen = Vec::new();
             for (rows, has_more) in [(4, true), (4, true), (2, false)] {
-                let listed = listed(&call, &window, &filter, scope).ok().unwrap();
-                assert_eq!(listed.response.keys.len(), rows);
-                assert_eq!(!listed.response.next_page_token.is_empty(), has_more);
-                window.after = listed.response.keys.last().cloned();
-                seen.extend(listed.response.keys);
+                let listing = plan_list(&call, &window, &filter, scope).ok().unwrap();
+                assert_eq!(listing.response.keys.len(), rows);
+                assert_eq!(!listing.response.next_page_token.is_empty(), has_more);
+                window.after = listing.response.keys.last().cloned();
+                seen.extend(listing.response.keys);
             }
             let expected = (0..10).map(|n| format!("n{:07}", n * 1_000 + 500));
             assert!(seen.into_iter().eq(expected));
@@ -345,7 +345,7 @@ mod tests {
         with_scope(|scope| {
             let pages = u32::try_from(LIST_BYTES_MAX >> 20).unwrap();
             let all = ListWindow::default();
-            let list = |count: u32| listed(&Pages { count }, &all, &|_| Ok(()), scope);
+            let list = |count: u32| plan_list(&Pages { count }, &all, &|_| Ok(()), scope);
             let whole = list(pages - 1).ok().unwrap();
             assert_eq!(whole.response.len() >> 20, LIST_BYTES_MAX / (1 << 20) - 1);
             // A count of 0 produces one oversized first page.
@@ -357,7 +357,7 @@ mod tests {
     }
 
     /// Authorizes and plans a list.
-    fn listed<C: Call>(
+    fn plan_list<C: Call>(
         call: &C,
         window: &ListWindow,
         filter: &NameFilter<'_, C>,

@@ -101,7 +101,7 @@ impl Context {
     ) -> Result<Self, Error> {
         let token = match token {
             [] => None,
-            bytes => Some(parse(
+            bytes => Some(parse_token(
                 std::str::from_utf8(bytes).map_err(|_| Error::invalid_token())?,
             )?),
         };
@@ -190,7 +190,7 @@ fn token_from_metadata(metadata: &MetadataMap) -> Result<Option<TokenId>, Error>
         let value = value.map_err(|_| Error::invalid_token())?;
         // Clients without a token send an empty header.
         if !value.is_empty() {
-            return parse(value.trim()).map(Some);
+            return parse_token(value.trim()).map(Some);
         }
     }
     let Some(value) = text("authorization") else {
@@ -199,12 +199,12 @@ fn token_from_metadata(metadata: &MetadataMap) -> Result<Option<TokenId>, Error>
     let value = value.map_err(|_| Error::invalid_token())?;
     match value.split_once(' ') {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-            parse(token.trim()).map(Some)
+            parse_token(token.trim()).map(Some)
         }
         _ => Ok(None),
     }
 }
 
-fn parse(text: &str) -> Result<TokenId, Error> {
+fn parse_token(text: &str) -> Result<TokenId, Error> {
     TokenId::parse(text).map_err(|_| Error::invalid_token())
 }

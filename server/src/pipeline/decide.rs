@@ -72,7 +72,7 @@ impl Pipeline {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(&view, keys, &ttl_config, &parameters, context.address())
         };
-        let settle_quotas = |mut planned: Planned<CallResponse>| -> Result<_, Error> {
+        let update_lease_quotas = |mut planned: Planned<CallResponse>| -> Result<_, Error> {
             quota::update_lease_counts(&view, &mut planned.txn, &mut SystemRandom)?;
             Ok(planned)
         };
@@ -83,8 +83,8 @@ impl Pipeline {
                 }
                 planned => Decision::Respond(planned.map(|planned| planned.response)),
             };
-        let is_audited = self.audit.is_enabled();
-        if is_audited {
+        let audit_is_enabled = self.audit.is_enabled();
+        if audit_is_enabled {
             let path = call.path();
             context.audit.set_path(path, token_context, &keys.barrier);
         }
@@ -94,7 +94,7 @@ impl Pipeline {
             external_results,
         };
         if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
-            if is_audited {
+            if audit_is_enabled {
                 context.audit.set_unauthenticated(Operation::Update);
             }
             // An unauthenticated read cannot be wrapped. Otherwise the holder of a wrapping token
@@ -107,14 +107,14 @@ impl Pipeline {
             };
             let planned =
                 planned.and_then(|planned| self.wrap(call, context, token_context, planned));
-            let planned = planned.and_then(settle_quotas);
+            let planned = planned.and_then(update_lease_quotas);
             return Ok(to_decision(view, planned));
         }
         let caller = match token::identify(token_context, context.token()?) {
             Ok(caller) => caller,
             Err(error) => return Ok(Decision::Respond(Err(error.into()))),
         };
-        if is_audited {
+        if audit_is_enabled {
             context.audit.set_caller(&caller);
         }
         let scope = Scope {
@@ -124,7 +124,9 @@ impl Pipeline {
             external_results,
         };
         if !caller.is_use_limited() {
-            let planned = self.plan(call, scope, context).and_then(settle_quotas);
+            let planned = self
+                .plan(call, scope, context)
+                .and_then(update_lease_quotas);
             return Ok(to_decision(view, planned));
         }
         if !self.state.node.is_active() {

@@ -91,18 +91,24 @@ impl ExternalWork {
     ) -> Result<(), Error> {
         // Authorized callers may use the reserved slots, so that unauthenticated logins cannot
         // delay them.
-        let claim = match results.is_login_attempt() {
+        let slot_class = match results.is_login_attempt() {
             true => SlotClass::Common,
             false => SlotClass::Unrestricted,
         };
         let result = match &call {
-            ExternalCall::Compute { work, input } => {
+            ExternalCall::Compute {
+                computation: work,
+                input,
+            } => {
                 let inputs = vec![input.clone()];
-                let outputs = self.compute(&self.slow, *work, inputs, claim, context);
+                let outputs = self.compute(&self.slow, *work, inputs, slot_class, context);
                 ExternalResult::Computed(outputs.await?.pop().flatten())
             }
-            ExternalCall::ComputeParts { work, inputs } => {
-                let outputs = self.compute(&self.short, *work, inputs.clone(), claim, context);
+            ExternalCall::ComputeParts {
+                computation: work,
+                inputs,
+            } => {
+                let outputs = self.compute(&self.short, *work, inputs.clone(), slot_class, context);
                 ExternalResult::ComputedParts(outputs.await?)
             }
             call => {
@@ -119,27 +125,29 @@ impl ExternalWork {
         pool: &Pool,
         work: Computation,
         inputs: Vec<Zeroizing<Vec<u8>>>,
-        claim: SlotClass,
+        slot_class: SlotClass,
         context: &Context,
     ) -> Result<Vec<Output>, Error> {
         let client = ClientNetwork::from_address(context.address());
         // A client that sends many calls at once evicts its own calls, not those of others.
-        let waiting = Arc::new(Waiter::new(self.started));
-        let holder = Arc::clone(&waiting) as Arc<dyn Preemptible>;
-        let slot = pool.waiting.acquire_preemptible(client, claim, holder);
+        let waiter = Arc::new(Waiter::new(self.started));
+        let preemptible = Arc::clone(&waiter) as Arc<dyn Preemptible>;
+        let slot = pool
+            .waiting
+            .acquire_preemptible(client, slot_class, preemptible);
         let slot = Arc::new(slot.map_err(|_| overloaded())?);
         let mut outputs = Vec::with_capacity(inputs.len());
         for input in inputs {
             let worker = timeout_at(context.deadline, Arc::clone(&pool.workers).acquire_owned());
             let worker = tokio::select! {
                 worker = worker => worker.map_err(|_| Error::deadline(Applied::No))?,
-                () = waiting.evicted.cancelled() => return Err(overloaded()),
+                () = waiter.evicted.cancelled() => return Err(overloaded()),
             };
             let worker = worker.map_err(|_| Error::stopping())?;
             // The computation continues if the caller disconnects, so it must keep the slot and the
             // worker.
-            let held = (Arc::clone(&slot), worker);
-            outputs.push(compute_blocking(work, input, held).await?);
+            let guards = (Arc::clone(&slot), worker);
+            outputs.push(compute_blocking(work, input, guards).await?);
         }
         Ok(outputs)
     }

@@ -57,7 +57,8 @@ impl Pipeline {
         match follow_up {
             FollowUp::Issue(issue) => {
                 let (caller, result_receiver) = oneshot::channel();
-                let (planned, late) = match issue.create.generates_secret_externally() {
+                let (planned, deferred_response) = match issue.create.generates_secret_externally()
+                {
                     true => (None, Some(self.defer_response(call, context, response))),
                     false => (Some(response), None),
                 };
@@ -65,7 +66,7 @@ impl Pipeline {
                     state: state.clone(),
                     credentials: Arc::clone(credentials),
                     issue: *issue,
-                    late,
+                    deferred_response,
                 };
                 tokio::spawn(task.run(caller));
                 let completed = match timeout_at(context.deadline, result_receiver).await {
@@ -98,14 +99,14 @@ impl Pipeline {
             }
             FollowUp::Periodic(mount) => {
                 let (state, credentials) = (state.clone(), Arc::clone(credentials));
-                let work =
+                let periodic_task =
                     tokio::spawn(
                         async move { periodic::run_now(&state, &credentials, mount).await },
                     );
                 let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
-                let until = context.deadline.checked_sub(margin);
+                let wait_deadline = context.deadline.checked_sub(margin);
                 // The transaction has committed, whatever the result of this task.
-                let _ = timeout_at(until.unwrap_or(context.deadline), work).await;
+                let _ = timeout_at(wait_deadline.unwrap_or(context.deadline), periodic_task).await;
                 Ok(response)
             }
             FollowUp::Revoke(revocation) => {
@@ -122,7 +123,7 @@ struct IssueTask {
     credentials: Arc<CredentialManager>,
     issue: PendingCredential,
     /// The response, if it can only be completed once the credential exists.
-    late: Option<DeferredResponse>,
+    deferred_response: Option<DeferredResponse>,
 }
 
 /// The result of issuing a credential. It carries the response only if the response was deferred
@@ -136,18 +137,18 @@ impl IssueTask {
         let node = &self.state.node;
         // The creation must begin by this deadline. After it, the next active node may treat the
         // attempt as abandoned.
-        let is_in_time = || node.is_active() && node.cluster_time_ms() <= begin_deadline_ms;
+        let may_still_begin = || node.is_active() && node.cluster_time_ms() <= begin_deadline_ms;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
         let (drivers, marker) = (
             &self.credentials.drivers,
             (&self.issue.lease, node.cluster_id()),
         );
-        let creation = drivers.create(&self.issue.create, marker, &is_in_time, deadline);
+        let creation = drivers.create(&self.issue.create, marker, &may_still_begin, deadline);
         let (result, created) = creation.await;
         // With a request ID, a caller that has disconnected can still fetch the response.
-        let is_wanted = !caller.is_closed() || self.issue.request.is_some();
+        let can_be_delivered = !caller.is_closed() || self.issue.request.is_some();
         let outcome = match result {
-            CreationResult::Done(generated) if is_wanted => self.confirm(generated).await,
+            CreationResult::Done(generated) if can_be_delivered => self.confirm(generated).await,
             CreationResult::Done(_) => {
                 self.abandon(created).await;
                 Err(Error::deadline(Applied::No))
@@ -177,25 +178,25 @@ impl IssueTask {
 
     /// Extends the lease to its full TTL, and saves the response under the request ID.
     async fn confirm(&self, generated: Option<Zeroizing<Vec<u8>>>) -> IssueOutcome {
-        let (issue, is_valid) = (&self.issue, AtomicBool::new(false));
+        let (issue, is_confirmed) = (&self.issue, AtomicBool::new(false));
         let completed = Mutex::new(None);
         let confirm: TxnPlanner<'_> = &|context, random| {
             let plan = credential::confirm(context, &issue.lease, random)?;
             let mut txn = plan.txn;
-            is_valid.store(plan.response, Relaxed);
-            let late = match (&self.late, &generated) {
-                (Some(late), Some(generated)) if plan.response => {
-                    Some(late.finish(context, generated, &mut txn)?)
+            is_confirmed.store(plan.response, Relaxed);
+            let deferred_response = match (&self.deferred_response, &generated) {
+                (Some(deferred_response), Some(generated)) if plan.response => {
+                    Some(deferred_response.finish(context, generated, &mut txn)?)
                 }
                 _ => None,
             };
             completed
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .clone_from(&late);
+                .clone_from(&deferred_response);
             match &issue.request {
                 Some(request) if plan.response => {
-                    let response = late.unwrap_or_else(|| request.response.clone());
+                    let response = deferred_response.unwrap_or_else(|| request.response.clone());
                     request.finish(context.view, &mut txn, response, context.now, random)?;
                 }
                 Some(request) => request.abandon(context.view, &mut txn)?,
@@ -205,7 +206,7 @@ impl IssueTask {
         };
         let committed = commit(&self.state, confirm).await;
         committed.map_err(Error::after_commit)?;
-        match is_valid.load(Relaxed) {
+        match is_confirmed.load(Relaxed) {
             true => Ok(completed
                 .into_inner()
                 .unwrap_or_else(PoisonError::into_inner)),
@@ -243,10 +244,10 @@ async fn wait_for_revocation(
     revocation: &AwaitedRevocation,
     deadline: Instant,
 ) -> Result<(), Error> {
-    let since = Instant::now();
-    let max_wait = since + Duration::from_millis(CREDENTIAL_REVOCATION_WAIT_MS_MAX);
+    let wait_start = Instant::now();
+    let max_wait = wait_start + Duration::from_millis(CREDENTIAL_REVOCATION_WAIT_MS_MAX);
     let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
-    let until = max_wait.min(deadline.checked_sub(margin).unwrap_or(since));
+    let wait_deadline = max_wait.min(deadline.checked_sub(margin).unwrap_or(wait_start));
     let (mut progress, mut started_at) = (credentials.progress(), None);
     loop {
         let (now, Some(pending)) =
@@ -270,11 +271,12 @@ async fn wait_for_revocation(
             .last_failure
             .filter(|(_, at)| Some(*at) >= started_at);
         let problem = rejection.map(|(problem, _)| problem);
-        let problem = problem.or_else(|| credentials.outage_since(&pending.connections, since));
-        let is_late = Instant::now() >= until;
+        let problem =
+            problem.or_else(|| credentials.outage_since(&pending.connections, wait_start));
+        let is_past_deadline = Instant::now() >= wait_deadline;
         if revocation.force
             && let RevocationTarget::Prefix(prefix, _) = &revocation.credentials
-            && (problem.is_some() || is_late)
+            && (problem.is_some() || is_past_deadline)
         {
             tracing::warn!(
                 "force-revoking leases: their credentials may remain in the external system"
@@ -285,11 +287,11 @@ async fn wait_for_revocation(
                 continue;
             }
         }
-        let cause = match (problem, is_late) {
+        let cause = match (problem, is_past_deadline) {
             (Some(problem), _) => problem,
             (None, true) => "timed out waiting".to_owned(),
             (None, false) => {
-                let next = (Instant::now() + POLL_INTERVAL).min(until);
+                let next = (Instant::now() + POLL_INTERVAL).min(wait_deadline);
                 let _ = timeout_at(next, progress.changed()).await;
                 continue;
             }

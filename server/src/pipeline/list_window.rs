@@ -41,7 +41,7 @@ impl ListWindow {
             rows.retain(|row| name(row) > *after);
         }
         rows.sort_by_cached_key(&name);
-        rows.dedup_by(|one, before| name(one) == name(before));
+        rows.dedup_by(|one, previous| name(one) == name(previous));
         let limit = self.limit.unwrap_or(usize::MAX);
         let has_more = rows.len() > limit;
         rows.truncate(limit);

@@ -22,7 +22,7 @@ pub(super) fn plan<C: Call>(
 ) -> Result<Planned<C::Answer>, Error> {
     let acl = permit.caller().entry().acl(permit.context())?;
     let rules = acl.list_rules(&permit.action().required_access().path);
-    let rows = rules.as_ref().and_then(|rules| rules.page_rows());
+    let max_rows = rules.as_ref().and_then(|rules| rules.page_rows());
     let filter = |response: &mut C::Answer| match &rules {
         Some(rules)
             if rules.filters_names()
@@ -33,14 +33,14 @@ pub(super) fn plan<C: Call>(
         _ => Ok(()),
     };
     if options.all_pages || !options.window.is_all() {
-        let window = limit_window(options, rows)?;
+        let window = limit_window(options, max_rows)?;
         return all_pages::plan(call, &window, &filter, permit, scope);
     }
-    let mut planned = match rows {
+    let mut planned = match max_rows {
         None => call.plan(permit, scope)?,
-        Some(rows) => {
+        Some(max_rows) => {
             let page = call
-                .with_page_size(rows.get())
+                .with_page_size(max_rows.get())
                 .ok_or_else(unenforceable_constraint)?;
             page.plan(permit, scope)?
         }
@@ -51,21 +51,21 @@ pub(super) fn plan<C: Call>(
 
 /// Applies a policy's page size to the requested window. A missing limit defaults to it. A larger
 /// limit is denied for an unpaginated list, and lowered for a single page.
-fn limit_window(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow, Error> {
+fn limit_window(options: &ListOptions, max_rows: Option<NonZeroU32>) -> Result<ListWindow, Error> {
     let mut window = options.window.clone();
-    let Some(rows) = rows.map(|rows| rows.get() as usize) else {
+    let Some(max_rows) = max_rows.map(|max_rows| max_rows.get() as usize) else {
         return Ok(window);
     };
-    if options.all_pages && window.limit.is_some_and(|limit| limit > rows) {
+    if options.all_pages && window.limit.is_some_and(|limit| limit > max_rows) {
         let message =
-            format!("permission denied: a policy limits this list to {rows} names per request");
+            format!("permission denied: a policy limits this list to {max_rows} names per request");
         return Err(Error::new(
             Code::PermissionDenied,
             "PERMISSION_DENIED",
             message,
         ));
     }
-    window.limit = Some(window.limit.map_or(rows, |limit| limit.min(rows)));
+    window.limit = Some(window.limit.map_or(max_rows, |limit| limit.min(max_rows)));
     Ok(window)
 }
 
@@ -82,13 +82,16 @@ mod tests {
 
     #[test]
     fn window_is_limited_by_policy() {
-        let bounded = |all_pages, limit, rows| {
+        let bounded = |all_pages, limit, max_rows| {
             let window = ListWindow {
                 after: Some("a".into()),
                 limit,
             };
-            let window =
-                limit_window(&ListOptions { all_pages, window }, NonZeroU32::new(rows)).ok()?;
+            let window = limit_window(
+                &ListOptions { all_pages, window },
+                NonZeroU32::new(max_rows),
+            )
+            .ok()?;
             assert_eq!(window.after.as_deref(), Some("a"));
             Some(window.limit)
         };

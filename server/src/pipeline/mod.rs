@@ -227,21 +227,21 @@ impl Pipeline {
         // A successful commit proves that a write was planned on the current state. Any response
         // without a commit, including an error, must instead be computed on a state that a quorum
         // has confirmed.
-        let mut confirm = access != Access::Write;
-        let mut calls = self.external_work.new_results();
+        let mut needs_quorum_read = access != Access::Write;
+        let mut external_results = self.external_work.new_results();
         let mut backoff = Backoff::default();
         // The loop ends by the deadline, because `pin` checks it.
         loop {
             let pinned = match call.kind().allows_stale_state {
                 true => self.state.pin_allowing_stale(context.deadline).await?,
-                false => self.state.pin(confirm, context.deadline).await?,
+                false => self.state.pin(needs_quorum_read, context.deadline).await?,
             };
             // Fetch the keys after pinning, so that they include every key term in the pinned
             // state.
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
 
             // Authenticate, route, authorize and plan.
-            let decision = self.decide(call, context, (&pinned, &keys), &mut calls)?;
+            let decision = self.decide(call, context, (&pinned, &keys), &mut external_results)?;
             let authorized_by = AuthorizedBy::Token {
                 is_quorum_confirmed: pinned.is_quorum_confirmed,
             };
@@ -252,7 +252,7 @@ impl Pipeline {
             }
 
             // Audit the request, before it has any side effect.
-            let has_follow_up = calls.has_follow_up();
+            let has_follow_up = external_results.has_follow_up();
             self.audit_step(call, context, &decision, has_follow_up)
                 .await?;
 
@@ -262,7 +262,7 @@ impl Pipeline {
                 Decision::Forward => return Ok(Execution::Forward),
                 Decision::CallExternal(pending) => {
                     let work = &self.external_work;
-                    work.execute(&self.state, pending, &mut calls, context)
+                    work.execute(&self.state, pending, &mut external_results, context)
                         .await?;
                     continue;
                 }
@@ -273,9 +273,9 @@ impl Pipeline {
                     sleep(PENDING_POLL_INTERVAL).await;
                     continue;
                 }
-                Decision::Respond(response) if confirm => response,
+                Decision::Respond(response) if needs_quorum_read => response,
                 Decision::Respond(_) => {
-                    confirm = true;
+                    needs_quorum_read = true;
                     continue;
                 }
                 Decision::Commit(reads, txn, response) => {
@@ -292,10 +292,10 @@ impl Pipeline {
                     }
                 }
             };
-            self.count_login(&calls, &response);
+            self.count_login(&external_results, &response);
 
             // Make the external call that follows the commit, and run the node-local effect.
-            let follow_up = calls.take_follow_up();
+            let follow_up = external_results.take_follow_up();
             return match self
                 .finish(call, context, follow_up, authorized_by, response?)
                 .await

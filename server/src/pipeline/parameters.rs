@@ -65,28 +65,32 @@ fn message_parameters(call: &dyn AnyCall) -> Option<Parameters<'static>> {
     }
     let kind = POOL.as_ref()?.get_message_by_name(name)?;
     let message = DynamicMessage::decode(kind, call.encode().as_slice()).ok()?;
-    add_all(&message, &mut parameters);
+    add_fields(&message, &mut parameters);
     Some(parameters)
 }
 
-fn add_all(message: &DynamicMessage, parameters: &mut Parameters<'static>) {
+fn add_fields(message: &DynamicMessage, parameters: &mut Parameters<'static>) {
     let kind = message.descriptor();
     for (field, value) in message.fields() {
         if let Some(name) = policy_name(kind.name(), field.name()) {
-            add(name, &field, value, parameters);
+            add_field(name, &field, value, parameters);
         }
     }
 }
 
-fn add(
+fn add_field(
     name: Cow<'static, str>,
     field: &FieldDescriptor,
     value: &Wire,
     parameters: &mut Parameters<'static>,
 ) {
     let Wire::Message(inner) = value else {
-        let reading = normalization(field);
-        return parameters.push_normalized(name, to_policy_value(&field.kind(), value), reading);
+        let field_normalization = normalization(field);
+        return parameters.push_normalized(
+            name,
+            to_policy_value(&field.kind(), value),
+            field_normalization,
+        );
     };
     let kind = inner.descriptor();
     if kind.full_name() == "google.protobuf.Duration" {
@@ -99,7 +103,7 @@ fn add(
         let seconds = Value::Number(Number::integer(seconds.into()));
         return parameters.push_normalized(name, seconds, Normalization::Duration);
     }
-    if let Some(list) = only_list(&kind) {
+    if let Some(list) = sole_list_field(&kind) {
         // A wrapper for an optional list, where empty differs from absent.
         let items = to_policy_value(&list.kind(), &inner.get_field(&list));
         return parameters.push_normalized(name, items, normalization(field));
@@ -110,18 +114,18 @@ fn add(
     if matches!(kind.name(), "MountConfig" | "UserLockoutConfig") {
         // Clients send this as one object. Rules can refer to the object, and can deny the fields
         // inside it.
-        let mut inside = Parameters::default();
-        add_all(inner, &mut inside);
-        if !inside.is_empty() {
+        let mut nested = Parameters::default();
+        add_fields(inner, &mut nested);
+        if !nested.is_empty() {
             parameters.push(name, Value::Map(Default::default()));
-            parameters.extend_nested(inside);
+            parameters.extend_nested(nested);
         }
         return;
     }
-    add_all(inner, parameters);
+    add_fields(inner, parameters);
 }
 
-fn only_list(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
+fn sole_list_field(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
     let mut fields = kind.fields();
     let only = fields.next().filter(FieldDescriptor::is_list);
     only.filter(|_| fields.next().is_none())

@@ -28,10 +28,12 @@ pub(super) fn is_requested(node: &Node, kind: CallKind, body: &Bytes) -> bool {
     let (Ok(request), Some(status)) = (request, node.status()) else {
         return false;
     };
-    let own = status.members.iter().find(|entry| entry.id == status.id);
+    let this_member = status.members.iter().find(|entry| entry.id == status.id);
     match request.peer {
         Some(Peer::NodeId(id)) => id == status.id,
-        Some(Peer::Name(name)) => own.is_some_and(|own| own.member.name == name),
+        Some(Peer::Name(name)) => {
+            this_member.is_some_and(|this_member| this_member.member.name == name)
+        }
         None => false,
     }
 }

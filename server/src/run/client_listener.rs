@@ -18,7 +18,7 @@ pub(super) struct RunningListener {
     router: ApiRouter,
     edge: Edge,
     /// Stops the current accept loop.
-    serving: CancellationToken,
+    stop_accepting: CancellationToken,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -32,17 +32,17 @@ impl RunningListener {
         edge: Edge,
         stop: CancellationToken,
     ) -> std::io::Result<Self> {
-        let mut served = Self {
+        let mut running = Self {
             address,
-            serving: stop.child_token(),
+            stop_accepting: stop.child_token(),
             stop,
             listener,
             router,
             edge,
             tasks: TaskTracker::new(),
         };
-        served.serve_with(served.listener.limits().clone())?;
-        Ok(served)
+        running.serve_with(running.listener.limits().clone())?;
+        Ok(running)
     }
 
     /// Returns the handle for reloading the certificate, or `None` if TLS is disabled.
@@ -61,12 +61,12 @@ impl RunningListener {
 
     fn serve_with(&mut self, limits: EdgeLimits) -> std::io::Result<()> {
         let listener = self.listener.try_clone_with_limits(limits)?;
-        let serving = self.stop.child_token();
+        let stop_accepting = self.stop.child_token();
         let serve = serve_clients(
             listener,
             BoxedService::new(self.router.clone()),
             self.edge.clone(),
-            serving.clone(),
+            stop_accepting.clone(),
         );
         self.tasks.spawn(async move {
             let drained = serve.await;
@@ -76,7 +76,7 @@ impl RunningListener {
             );
         });
         // Stop the old accept loop only now, so that connections are always accepted.
-        std::mem::replace(&mut self.serving, serving).cancel();
+        std::mem::replace(&mut self.stop_accepting, stop_accepting).cancel();
         Ok(())
     }
 

@@ -35,7 +35,7 @@ pub(super) async fn listen(
     stop: &CancellationToken,
     tasks: &mut JoinSet<()>,
 ) -> Result<Vec<RunningListener>, RunError> {
-    let build = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
+    let build_error = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
     let mut methods = Methods::default();
     for set in [
         v1::FILE_DESCRIPTOR_SET,
@@ -45,7 +45,7 @@ pub(super) async fn listen(
     ] {
         methods
             .add_descriptors(set)
-            .map_err(|error| build(&error))?;
+            .map_err(|error| build_error(&error))?;
     }
     methods.add_patterns(http::patterns(), http::pattern_of);
     let edge = Edge {
@@ -59,8 +59,12 @@ pub(super) async fn listen(
         http_error: http::error_response,
     };
     let readiness = Readiness::new(services.pipeline.state.clone(), services.streams.clone());
-    let watched = readiness.health();
-    let health = HealthService::new(watched, Arc::new(NodeDiskProbe(node.clone())), stop.clone());
+    let health_status = readiness.health();
+    let health = HealthService::new(
+        health_status,
+        Arc::new(NodeDiskProbe(node.clone())),
+        stop.clone(),
+    );
     let health = health.map_err(|source| RunError::Io {
         what: "start the disk probe",
         source,
@@ -70,7 +74,7 @@ pub(super) async fn listen(
         let bound = ClientListener::bind(&listener.edge).await?;
         let bound = bound.with_shedding(readiness.shedding());
         tracing::info!(address = %bound.address(), "listening for client requests");
-        let extra_services = grpc::reflection().map_err(|error| build(&error))?;
+        let extra_services = grpc::reflection().map_err(|error| build_error(&error))?;
         let extra_services = extra_services.add_service(health.clone().into_server());
         let router = ApiRouter::new(
             Arc::clone(services),

@@ -114,15 +114,15 @@ impl Reloader {
                 }
             }
         }
-        for served in &mut self.listeners {
+        for running in &mut self.listeners {
             let configured = effective.listeners.iter();
             let mut configured = configured
-                .filter(|configured_listener| configured_listener.edge.address == served.address);
+                .filter(|configured_listener| configured_listener.edge.address == running.address);
             let Some(listener) = configured.next() else {
                 continue;
             };
-            if let Err(error) = served.set_limits(&listener.edge.limits) {
-                let address = &served.address;
+            if let Err(error) = running.set_limits(&listener.edge.limits) {
+                let address = &running.address;
                 tracing::error!(%address, %error, "failed to apply the new listener limits; keeping the previous ones");
             }
         }

@@ -70,7 +70,7 @@ type ProviderRequest = watch::Receiver<Option<ProviderResult>>;
 /// The result of a provider request, and when it completed.
 #[derive(Clone)]
 struct ProviderResult {
-    at: Instant,
+    completed_at: Instant,
     key: Result<ProviderKey, Status>,
 }
 
@@ -95,7 +95,10 @@ fn request_provider_key(provider: Arc<dyn SealProvider>) -> ProviderRequest {
             Err(error) => Err(Status::unavailable(error.to_string())),
         };
         let at = Instant::now();
-        sender.send_replace(Some(ProviderResult { at, key }));
+        sender.send_replace(Some(ProviderResult {
+            completed_at: at,
+            key,
+        }));
     });
     request
 }
@@ -103,8 +106,14 @@ fn request_provider_key(provider: Arc<dyn SealProvider>) -> ProviderRequest {
 /// Returns whether a provider request is still in progress, or recent enough to reuse.
 fn is_reusable(request: &ProviderRequest) -> bool {
     match &*request.borrow() {
-        Some(ProviderResult { at, key: Ok(_) }) => at.elapsed() < PROVIDER_KEY_AGE_MAX,
-        Some(ProviderResult { at, key: Err(_) }) => at.elapsed() < PROVIDER_FAILURE_AGE_MAX,
+        Some(ProviderResult {
+            completed_at: at,
+            key: Ok(_),
+        }) => at.elapsed() < PROVIDER_KEY_AGE_MAX,
+        Some(ProviderResult {
+            completed_at: at,
+            key: Err(_),
+        }) => at.elapsed() < PROVIDER_FAILURE_AGE_MAX,
         // In progress, unless its task has died.
         None => request.has_changed().is_ok(),
     }
@@ -117,7 +126,7 @@ fn token_required() -> Status {
     )
 }
 
-fn sealed() -> Status {
+fn sealed_error() -> Status {
     Status::unavailable("this node is sealed")
 }
 
@@ -184,7 +193,7 @@ impl JoinGate for SealJoinGate {
             return Err(token_required());
         }
         let failed = |_| Status::internal("failed to create the join challenge");
-        let keys = self.keys.get().ok_or_else(sealed)?;
+        let keys = self.keys.get().ok_or_else(sealed_error)?;
         let expires = UnixMillis::new(now_ms.saturating_add(CHALLENGE_WINDOW_MS));
         let challenge = if keys.seal_info.stored.is_some() {
             if !self.seals.is_confirmed(&keys.seal_info) {
@@ -193,13 +202,15 @@ impl JoinGate for SealJoinGate {
                      migration; retry later, or use a join token",
                 ));
             }
-            let random = self.provider_key().await?;
-            let join = JoinKey::derive(&random.key).map_err(failed)?;
-            let random_key = keys.join.wrap_key(&random.key, expires, &mut SystemRandom);
-            let sealed = join.challenge(public_key, expires, &mut SystemRandom);
+            let exchange_secret = self.provider_key().await?;
+            let join_key = JoinKey::derive(&exchange_secret.key).map_err(failed)?;
+            let wrapped_key = keys
+                .join
+                .wrap_key(&exchange_secret.key, expires, &mut SystemRandom);
+            let sealed = join_key.challenge(public_key, expires, &mut SystemRandom);
             JoinChallenge {
-                provider_key: random.sealed,
-                kept_key: random_key.map_err(failed)?.into(),
+                provider_key: exchange_secret.sealed,
+                kept_key: wrapped_key.map_err(failed)?.into(),
                 sealed: sealed.map_err(failed)?.into(),
                 ..JoinChallenge::default()
             }
@@ -225,12 +236,12 @@ impl JoinGate for SealJoinGate {
         if self.join_token_required {
             return Err(token_required());
         }
-        let keys = self.keys.get().ok_or_else(sealed)?;
+        let keys = self.keys.get().ok_or_else(sealed_error)?;
         let now = UnixMillis::new(now_ms);
         let challenge = decode_challenge(&proof.challenge);
         let verified = challenge.and_then(|challenge| {
-            let join = exchange_key(&keys, &challenge, now)?;
-            let result = join.verify(public_key, &challenge.sealed, &proof.answer, now);
+            let join_key = exchange_key(&keys, &challenge, now)?;
+            let result = join_key.verify(public_key, &challenge.sealed, &proof.answer, now);
             result.ok()
         });
         verified
@@ -247,9 +258,9 @@ impl JoinGate for SealJoinGate {
     ) -> Option<Bytes> {
         let keys = self.keys.get()?;
         let challenge = decode_challenge(&proof.challenge)?;
-        let join = exchange_key(&keys, &challenge, UnixMillis::new(now_ms))?;
+        let join_key = exchange_key(&keys, &challenge, UnixMillis::new(now_ms))?;
         let response = parse_response(&proof.answer)?;
-        let proof = join.prove(&response, cluster_id, membership);
+        let proof = join_key.prove(&response, cluster_id, membership);
         Some(Bytes::copy_from_slice(&proof))
     }
 
@@ -305,14 +316,18 @@ impl JoinRequirement {
     }
 }
 
-fn solve(join: &JoinKey, public_key: &[u8], challenge: &JoinChallenge) -> Result<Bytes, JoinError> {
-    let response = join.respond(public_key, &challenge.sealed);
+fn solve(
+    join_key: &JoinKey,
+    public_key: &[u8],
+    challenge: &JoinChallenge,
+) -> Result<Bytes, JoinError> {
+    let response = join_key.respond(public_key, &challenge.sealed);
     let response = response.map_err(|_| JoinError::WrongQuorum)?;
     Ok(Bytes::copy_from_slice(response.expose()))
 }
 
-fn check(
-    join: &JoinKey,
+fn verify_cluster_proof(
+    join_key: &JoinKey,
     response: &[u8],
     cluster_id: &[u8],
     membership: &[u8],
@@ -320,7 +335,8 @@ fn check(
 ) -> bool {
     let response = parse_response(response);
     response.is_some_and(|response| {
-        join.verify_proof(&response, cluster_id, membership, proof)
+        join_key
+            .verify_proof(&response, cluster_id, membership, proof)
             .is_ok()
     })
 }
@@ -349,14 +365,14 @@ impl ChallengeSolver for SharesSolver {
         solve(&self.0, public_key, &parse_challenge(challenge)?)
     }
 
-    fn check(
+    fn verify_cluster_proof(
         &self,
         response: &[u8],
         cluster_id: &[u8; 16],
         membership: &[u8],
         proof: &[u8],
     ) -> bool {
-        check(&self.0, response, cluster_id, membership, proof)
+        verify_cluster_proof(&self.0, response, cluster_id, membership, proof)
     }
 }
 
@@ -364,14 +380,14 @@ impl ChallengeSolver for SharesSolver {
 pub(super) struct ProviderSolver {
     provider: Arc<dyn SealProvider>,
     /// The join key of the current exchange.
-    join: Mutex<Option<JoinKey>>,
+    join_key: Mutex<Option<JoinKey>>,
 }
 
 impl ProviderSolver {
     pub(super) fn new(provider: Arc<dyn SealProvider>) -> Self {
         Self {
             provider,
-            join: Mutex::default(),
+            join_key: Mutex::default(),
         }
     }
 }
@@ -384,22 +400,23 @@ impl ChallengeSolver for ProviderSolver {
         let stored = stored.ok_or(JoinError::WrongQuorum)?;
         let decrypted = decrypt_stored_key(self.provider.as_ref(), &stored).await;
         let decrypted = decrypted.map_err(|error| JoinError::Provider(error.message))?;
-        let join = JoinKey::derive(&decrypted).map_err(|_| JoinError::WrongQuorum)?;
-        let response = solve(&join, public_key, &challenge)?;
-        *self.join.lock().unwrap_or_else(PoisonError::into_inner) = Some(join);
+        let join_key = JoinKey::derive(&decrypted).map_err(|_| JoinError::WrongQuorum)?;
+        let response = solve(&join_key, public_key, &challenge)?;
+        *self.join_key.lock().unwrap_or_else(PoisonError::into_inner) = Some(join_key);
         Ok(response)
     }
 
-    fn check(
+    fn verify_cluster_proof(
         &self,
         response: &[u8],
         cluster_id: &[u8; 16],
         membership: &[u8],
         proof: &[u8],
     ) -> bool {
-        let join = self.join.lock().unwrap_or_else(PoisonError::into_inner);
-        join.as_ref()
-            .is_some_and(|join| check(join, response, cluster_id, membership, proof))
+        let join_key = self.join_key.lock().unwrap_or_else(PoisonError::into_inner);
+        join_key.as_ref().is_some_and(|join_key| {
+            verify_cluster_proof(join_key, response, cluster_id, membership, proof)
+        })
     }
 }
 

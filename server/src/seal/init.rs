@@ -99,13 +99,13 @@ impl InitPlan {
             }
             (self.shares, self.threshold, "secret_")
         };
-        let number = |field: &str, value: u32| {
+        let parse_count = |field: &str, value: u32| {
             u8::try_from(value).map_err(|_| {
                 Error::invalid_argument(format!("{prefix}{field} must be at most 255"))
             })
         };
-        let shares = number("shares", shares)?;
-        let threshold = number("threshold", threshold)?;
+        let shares = parse_count("shares", shares)?;
+        let threshold = parse_count("threshold", threshold)?;
         shamir::check_split(shares, threshold)
             .map_err(|error| Error::invalid_argument(error.to_string()))?;
         Ok((shares, threshold))
@@ -173,7 +173,7 @@ impl Sealer {
             return Err(already_initialized());
         }
         let has_provider = self.seals.provider.is_some();
-        let split = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
+        let validated_plan = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
         // The provider is called first: a node that has bootstrapped can never join another cluster.
         let root = RootKey::generate(&mut SystemRandom);
         let stored = match &self.seals.provider {
@@ -196,7 +196,7 @@ impl Sealer {
         // itself stays sealed throughout.
         self.node.set_unsealed(true).await;
         let created = self
-            .commit_initial_state(&split, root, stored, root_token)
+            .commit_initial_state(&validated_plan, root, stored, root_token)
             .await;
         self.node.set_unsealed(false).await;
         if created.is_ok() {
@@ -224,10 +224,10 @@ impl Sealer {
         let keyring = Keyring::generate(now, &mut SystemRandom);
         let auto_unseal = stored.map(|stored| (stored, RootKey::generate(&mut SystemRandom)));
         let key_to_split = auto_unseal.as_ref().map_or(&root, |(_, recovery)| recovery);
-        let split = shamir::split(key_to_split.expose(), shares, threshold, &mut SystemRandom)
+        let key_shares = shamir::split(key_to_split.expose(), shares, threshold, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;
-        let digests = ShareDigests::from_shares(&split, &mut SystemRandom);
-        let split = pgp::encrypt_shares(&plan.pgp, split)?;
+        let digests = ShareDigests::from_shares(&key_shares, &mut SystemRandom);
+        let key_shares = pgp::encrypt_shares(&plan.pgp, key_shares)?;
         let sealed = keyring
             .seal(&root, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;
@@ -275,7 +275,7 @@ impl Sealer {
         txn.raise_cluster_version = Some(CLUSTER_VERSION);
         self.node.submit(txn, deadline).await?;
         Ok(InitKeys {
-            shares: split,
+            shares: key_shares,
             recovery: auto_unseal.is_some(),
             root_token,
         })

@@ -99,7 +99,7 @@ impl Sealer {
     async fn try_to_join(&self) -> Result<(), Error> {
         let mut result = Ok(());
         let addresses = join_all(self.retry_join.iter().map(target_addresses)).await;
-        for (target, to) in self.retry_join.iter().zip(&addresses) {
+        for (target, peer_addresses) in self.retry_join.iter().zip(&addresses) {
             let Some(file) = &target.join_token_file else {
                 continue;
             };
@@ -114,7 +114,7 @@ impl Sealer {
                 }
             };
             let credential = JoinCredential::Token(token.into());
-            match self.node.join(to, &credential).await {
+            match self.node.join(peer_addresses, &credential).await {
                 Ok(()) | Err(JoinError::Initialized) => return Ok(()),
                 Err(error) => result = Err(Error::from(&error)),
             }

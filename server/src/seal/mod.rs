@@ -79,7 +79,7 @@ pub struct Sealer {
     /// unverified shares are tried.
     attempt: tokio::sync::Mutex<UnsealAttempt>,
     /// A copy of the unseal progress, so that status requests do not wait for `attempt`.
-    progress_view: Mutex<UnsealProgress>,
+    progress_snapshot: Mutex<UnsealProgress>,
     /// The cluster that this node will join, once it has returned a challenge.
     join_target: Mutex<Option<JoinTarget>>,
     /// Slots for unseal requests that arrive before this node has found the cluster to join, and
@@ -176,7 +176,7 @@ impl Sealer {
             seals,
             approval: Mutex::default(),
             attempt: tokio::sync::Mutex::default(),
-            progress_view: Mutex::default(),
+            progress_snapshot: Mutex::default(),
             join_target: Mutex::default(),
             early_shares: FairLimiter::new(SlotLimits::with_total(EARLY_SHARES_MAX)),
             unseal_permits: [(); 2].map(|()| Arc::new(Semaphore::new(UNSEAL_CALLS_MAX))),
@@ -224,11 +224,11 @@ impl Sealer {
     /// # Errors
     /// The state cannot be read.
     pub fn status(&self) -> Result<SealStatus, Error> {
-        let split = self.share_config()?;
-        let (shares, threshold) = split.unwrap_or_default();
+        let share_config = self.share_config()?;
+        let (shares, threshold) = share_config.unwrap_or_default();
         let sealed = self.keys.is_sealed();
-        let progress_view = self.progress_view().clone();
-        let held = match self.node.is_initialized() {
+        let progress_snapshot = self.progress_snapshot().clone();
+        let is_expiration_paused = match self.node.is_initialized() {
             true => expiration_hold(&StateView(self.node.view()?))?.is_some(),
             false => false,
         };
@@ -251,19 +251,19 @@ impl Sealer {
                     .map_or_else(String::new, |leader| leader.member.peer_address.clone()),
                 committed_index: status.committed_index,
                 applied_index: status.applied_index,
-                expiration_held: held,
+                expiration_held: is_expiration_paused,
                 quorum: status.quorum,
                 cluster_version: has_data.then_some(status.cluster_version),
             }
         });
         let id = self.node.cluster_id().map_or_else(String::new, hex::encode);
         Ok(SealStatus {
-            initialized: split.is_some(),
+            initialized: share_config.is_some(),
             sealed,
             shares,
             threshold,
-            progress: progress_view.progress,
-            nonce: progress_view.nonce,
+            progress: progress_snapshot.progress,
+            nonce: progress_snapshot.nonce,
             cluster_name: if sealed {
                 String::new()
             } else {
@@ -272,30 +272,30 @@ impl Sealer {
             cluster_id: if sealed { String::new() } else { id },
             provider,
             migration,
-            join_error: progress_view.join_error,
+            join_error: progress_snapshot.join_error,
             ha,
         })
     }
 
-    fn progress_view(&self) -> std::sync::MutexGuard<'_, UnsealProgress> {
-        self.progress_view
+    fn progress_snapshot(&self) -> std::sync::MutexGuard<'_, UnsealProgress> {
+        self.progress_snapshot
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn set_join_error(&self, message: &str) {
-        message.clone_into(&mut self.progress_view().join_error);
+        message.clone_into(&mut self.progress_snapshot().join_error);
     }
 
     fn publish_progress(&self, attempt: &UnsealAttempt) {
         let progress = attempt.progress();
-        let mut progress_view = self.progress_view();
+        let mut progress_snapshot = self.progress_snapshot();
         if progress == 0 {
-            progress_view.nonce.clear();
-        } else if progress_view.nonce.is_empty() {
-            progress_view.nonce = hex::encode(random::array::<16>(&mut SystemRandom));
+            progress_snapshot.nonce.clear();
+        } else if progress_snapshot.nonce.is_empty() {
+            progress_snapshot.nonce = hex::encode(random::array::<16>(&mut SystemRandom));
         }
-        progress_view.progress = progress;
+        progress_snapshot.progress = progress;
     }
 }
 
@@ -310,7 +310,7 @@ fn wrong_shares() -> Error {
 
 /// Seals a node: transfers leadership if possible, and drops the keys.
 pub async fn seal(node: &Node, keys: &Keys) {
-    let _ = node.hand_over(None).await;
+    let _ = node.transfer_leadership(None).await;
     keys.close();
     node.set_unsealed(false).await;
     tracing::info!("this node is sealed");

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The health problem reported after `FAILURES_BEFORE_PROBLEM` consecutive failures.
-const STUCK: &str = "key_rotation_stuck";
+const ROTATION_STUCK_PROBLEM: &str = "key_rotation_stuck";
 const FAILURES_BEFORE_PROBLEM: u32 = 6;
 /// The timeout for one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,10 +25,10 @@ pub fn start(state: State, problems: Arc<Problems>, deactivated: CancellationTok
         let mut failures = 0;
         loop {
             match rotate_if_due(&state).await {
-                Ok(added) => {
+                Ok(rotated) => {
                     failures = 0;
-                    problems.clear(STUCK);
-                    if added {
+                    problems.clear(ROTATION_STUCK_PROBLEM);
+                    if rotated {
                         tracing::info!("rotated the barrier key automatically");
                     }
                 }
@@ -44,7 +44,7 @@ pub fn start(state: State, problems: Arc<Problems>, deactivated: CancellationTok
                              or to rotate it ({}).",
                             error.reason
                         );
-                        problems.set(STUCK, text);
+                        problems.set(ROTATION_STUCK_PROBLEM, text);
                     }
                 }
             }
@@ -57,7 +57,7 @@ struct ClearProblemOnDrop<'a>(&'a Problems);
 
 impl Drop for ClearProblemOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.clear(STUCK);
+        self.0.clear(ROTATION_STUCK_PROBLEM);
     }
 }
 

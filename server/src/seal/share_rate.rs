@@ -56,15 +56,15 @@ impl Bucket {
     }
 
     fn refill(&mut self, now: Instant) {
-        let since = now
+        let elapsed_seconds = now
             .saturating_duration_since(self.refilled_at)
             .as_secs_f64();
-        self.tokens = (self.tokens + since * self.per_second).min(self.capacity);
+        self.tokens = (self.tokens + elapsed_seconds * self.per_second).min(self.capacity);
         self.refilled_at = now;
     }
 
     /// Returns the time until a token is available, or zero if one is.
-    fn wait(&self) -> Duration {
+    fn time_until_token(&self) -> Duration {
         Duration::try_from_secs_f64((1.0 - self.tokens).max(0.0) / self.per_second)
             .unwrap_or(Duration::from_secs(1))
     }
@@ -118,12 +118,12 @@ impl ShareRateLimiter {
 
 impl BucketSet {
     fn spend_at(&self, address: Option<IpAddr>, now: Instant) -> Result<(), Duration> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Buckets {
             node,
             addresses,
             overflow,
-        } = &mut *counts;
+        } = &mut *buckets;
         let is_known = address.is_some_and(|address| addresses.contains_key(&address));
         if !is_known && addresses.len() >= SHARE_ADDRESSES_MAX {
             // A full bucket is the same as a new one, so it can be dropped.
@@ -140,7 +140,7 @@ impl BucketSet {
         };
         client.refill(now);
         node.refill(now);
-        let wait = client.wait().max(node.wait());
+        let wait = client.time_until_token().max(node.time_until_token());
         if wait > Duration::ZERO {
             return Err(wait);
         }

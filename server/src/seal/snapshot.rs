@@ -30,8 +30,11 @@ impl Sealer {
         if stored.is_some() && provider.is_some() && self.keys.keys_for_state(snapshot).is_some() {
             return Ok(());
         }
-        let theirs = stored.as_ref().map_or(SHAMIR, |stored| &stored.provider);
-        check_seal_types(theirs, provider.map_or(SHAMIR, |provider| provider.kind()))
+        let snapshot_seal = stored.as_ref().map_or(SHAMIR, |stored| &stored.provider);
+        check_seal_types(
+            snapshot_seal,
+            provider.map_or(SHAMIR, |provider| provider.kind()),
+        )
     }
 
     /// Checks that the provider can unseal the restored state. Returns the wrapped root key to

@@ -28,8 +28,8 @@ const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Sealer {
     /// Returns a permit for an unseal request, or `None` if there are too many. Holders of a real
     /// share never wait behind clients that submit fake ones.
-    pub fn try_acquire_unseal_permit(&self, is_holder: bool) -> Option<OwnedSemaphorePermit> {
-        let permits = &self.unseal_permits[usize::from(is_holder)];
+    pub fn try_acquire_unseal_permit(&self, is_known_share: bool) -> Option<OwnedSemaphorePermit> {
+        let permits = &self.unseal_permits[usize::from(is_known_share)];
         Arc::clone(permits).try_acquire_owned().ok()
     }
 
@@ -177,8 +177,8 @@ impl Sealer {
     }
 
     fn threshold(&self) -> Result<u8, Error> {
-        let split = self.share_config()?;
-        split.map(|(_, threshold)| threshold).ok_or_else(|| {
+        let share_config = self.share_config()?;
+        share_config.map(|(_, threshold)| threshold).ok_or_else(|| {
             Error::new(
                 Code::FailedPrecondition,
                 "NOT_INITIALIZED",
@@ -296,7 +296,7 @@ mod tests {
         };
         assert_eq!(submit(1).await.unwrap().progress, 1);
         let verification = tokio::spawn(submit(2));
-        while sealer.progress_view().progress == 1 {
+        while sealer.progress_snapshot().progress == 1 {
             sleep(Duration::from_millis(1)).await;
         }
         let third = timeout(CLUSTER_WAIT / 2, submit(3)).await;

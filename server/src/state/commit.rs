@@ -19,18 +19,18 @@ impl State {
         deadline: Instant,
         mut plan: impl FnMut(&Pinned, &View<'_>, &Unsealed) -> Result<Option<Txn>, Error>,
     ) -> Result<bool, Error> {
-        let (mut confirm, mut backoff) = (false, Backoff::default());
+        let (mut needs_quorum_read, mut backoff) = (false, Backoff::default());
         // The loop ends by the deadline, because `pin` checks it.
         loop {
             let txn = {
-                let pinned = self.pin(confirm, deadline).await?;
+                let pinned = self.pin(needs_quorum_read, deadline).await?;
                 let keys = self.keys.get().ok_or_else(Error::sealed)?;
                 let view = View::new(&pinned.state, &keys.barrier);
                 match plan(&pinned, &view, &keys) {
                     Ok(Some(txn)) => transaction(view.into_reads(), txn, &keys.barrier)?,
-                    outcome if confirm => return outcome.map(|_| false),
+                    outcome if needs_quorum_read => return outcome.map(|_| false),
                     _ => {
-                        confirm = true;
+                        needs_quorum_read = true;
                         continue;
                     }
                 }

@@ -62,7 +62,7 @@ impl SealInfo {
     }
 
     /// Returns the details after an entry has written these records.
-    fn after(&self, written: &WrittenRecords<'_>) -> Result<Self, ReadError> {
+    fn with_changes(&self, written: &WrittenRecords<'_>) -> Result<Self, ReadError> {
         let config = read_plain::<SealConfigs>(written, &())?;
         let digests = read_plain::<ShareDigestSets>(written, &())?;
         let stored = match written.last_change(&key_of::<StoredRootKeys>(&())) {
@@ -112,8 +112,11 @@ impl Unsealed {
     }
 
     /// Returns the keys after an entry has written these seal records.
-    fn after(&self, written: &WrittenRecords<'_>) -> Result<Self, KeysError> {
-        let seal_info = self.seal_info.after(written).map_err(SealError::from)?;
+    fn with_changes(&self, written: &WrittenRecords<'_>) -> Result<Self, KeysError> {
+        let seal_info = self
+            .seal_info
+            .with_changes(written)
+            .map_err(SealError::from)?;
         let root = written.get(&key_of::<RootKeys>(&()));
         if root
             .map_err(ReadError::from)
@@ -135,7 +138,7 @@ impl Unsealed {
 
     /// Loads the keys of a complete state, such as an installed snapshot, by decrypting them with
     /// the current keys.
-    fn in_state(&self, state: &dyn Store) -> Result<Self, KeysError> {
+    fn load_from_state(&self, state: &dyn Store) -> Result<Self, KeysError> {
         let keys = follow(state, &self.barrier)?;
         let seal_info = SealInfo::from_state(state).map_err(SealError::from)?;
         let seal_info = seal_info.unwrap_or_else(|| self.seal_info.clone());
@@ -148,7 +151,7 @@ impl Unsealed {
 pub struct Keys {
     current: ArcSwapOption<Unsealed>,
     /// The revision of the latest applied key change. The lock also serializes changes to the keys.
-    changed: Mutex<u64>,
+    last_change_revision: Mutex<u64>,
     /// Notified when the node seals itself because its keys cannot decrypt a changed keyring.
     lost: Notify,
 }
@@ -167,8 +170,8 @@ impl Keys {
     /// Installs keys that were loaded from the state at `revision`. Returns `false` if a later key
     /// change has been applied, so that they must be loaded again.
     pub fn open(&self, keys: Unsealed, revision: u64) -> bool {
-        let changed = self.changed();
-        let is_current = revision >= *changed;
+        let last_change_revision = self.last_change_revision();
+        let is_current = revision >= *last_change_revision;
         if is_current {
             // From here on, `applied` keeps the keys up to date as Raft entries are applied.
             self.current.store(Some(Arc::new(keys)));
@@ -178,7 +181,7 @@ impl Keys {
 
     /// Drops the keys.
     pub fn close(&self) {
-        let _guard = self.changed();
+        let _guard = self.last_change_revision();
         self.current.store(None);
     }
 
@@ -192,33 +195,33 @@ impl Keys {
             key_of::<ShareDigestSets>(&()),
             key_of::<StoredRootKeys>(&()),
         ];
-        let newest = changes.iter().filter_map(|change| match change {
+        let change_revisions = changes.iter().filter_map(|change| match change {
             Change::Put { key, revision, .. } if seal_keys.contains(key) => Some(*revision),
             _ => None,
         });
-        if let Some(revision) = newest.max() {
-            self.follow(revision, |keys| keys.after(&WrittenRecords(changes)));
+        if let Some(revision) = change_revisions.max() {
+            self.apply_key_change(revision, |keys| keys.with_changes(&WrittenRecords(changes)));
         }
     }
 
     /// As [`Keys::applied`], for a state that was replaced as a whole.
     pub fn replaced(&self, state: &dyn Store) {
-        self.follow(state.revision(), |keys| keys.in_state(state));
+        self.apply_key_change(state.revision(), |keys| keys.load_from_state(state));
     }
 
     /// Returns the keys that [`Keys::replaced`] would install, or `None` if it would seal this node
     /// or the node is already sealed.
     pub fn keys_for_state(&self, state: &dyn Store) -> Option<Unsealed> {
-        self.get().and_then(|keys| keys.in_state(state).ok())
+        self.get().and_then(|keys| keys.load_from_state(state).ok())
     }
 
-    fn follow(
+    fn apply_key_change(
         &self,
         revision: u64,
         next_keys: impl FnOnce(&Unsealed) -> Result<Unsealed, KeysError>,
     ) {
-        let mut changed = self.changed();
-        *changed = revision;
+        let mut last_change_revision = self.last_change_revision();
+        *last_change_revision = revision;
         let Some(keys) = self.get() else { return };
         match next_keys(&keys) {
             Ok(next_keys) => self.current.store(Some(Arc::new(next_keys))),
@@ -230,8 +233,10 @@ impl Keys {
         }
     }
 
-    fn changed(&self) -> MutexGuard<'_, u64> {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_change_revision(&self) -> MutexGuard<'_, u64> {
+        self.last_change_revision
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until the node seals itself because its keys cannot decrypt a changed keyring.

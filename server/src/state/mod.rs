@@ -34,7 +34,7 @@ pub use self::{
     keys::{Keys, KeysError, SealInfo, Unsealed},
     observer::{SharedRevocations, StateObserver},
     rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},
-    record_changes::{Counted, RecordChanges},
+    record_changes::{CountedKind, RecordChanges},
     store::{StateView, transaction},
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,

@@ -47,7 +47,7 @@ pub struct RateLimiter {
     /// The number of times the state has been replaced.
     epoch: AtomicU64,
     /// The revision of the last change.
-    changed: AtomicU64,
+    changed_revision: AtomicU64,
     /// Allocated when a limit first applies.
     clients: OnceLock<ClientTable>,
     started: Instant,
@@ -57,7 +57,7 @@ impl Default for RateLimiter {
     fn default() -> Self {
         Self {
             epoch: AtomicU64::new(0),
-            changed: AtomicU64::new(0),
+            changed_revision: AtomicU64::new(0),
             clients: OnceLock::new(),
             started: Instant::now(),
         }
@@ -110,19 +110,19 @@ impl RateLimiter {
     /// change is visible to readers, so limits that are compiled from an older revision are
     /// compiled again.
     pub fn applied(&self, changes: &[Change], revision: u64) {
-        let concerns = |key: &[u8]| key.starts_with(&[TAG, RateLimits::ID]);
+        let is_rate_limit_key = |key: &[u8]| key.starts_with(&[TAG, RateLimits::ID]);
         let changed = changes.iter().any(|change| match change {
-            Change::Put { key, .. } | Change::Delete { key, .. } => concerns(key),
+            Change::Put { key, .. } | Change::Delete { key, .. } => is_rate_limit_key(key),
             Change::DeleteRange { .. } => false,
         });
         if changed {
-            self.changed.fetch_max(revision, Ordering::AcqRel);
+            self.changed_revision.fetch_max(revision, Ordering::AcqRel);
         }
     }
 
     /// Invalidates the limits, because the state was replaced by one at `revision`.
     pub fn reset(&self, revision: u64) {
-        self.changed.store(revision, Ordering::Release);
+        self.changed_revision.store(revision, Ordering::Release);
         self.epoch.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -162,7 +162,7 @@ impl RateLimiter {
     fn current_limits(&self, keys: &Unsealed, node: &Node) -> Option<Arc<CompiledLimits>> {
         // Load these before reading the state, so that the next request sees any change in between.
         let epoch = self.epoch.load(Ordering::Acquire);
-        let changed = self.changed.load(Ordering::Acquire);
+        let changed = self.changed_revision.load(Ordering::Acquire);
         if let Some(compiled) = keys.rates.0.load_full()
             && compiled.epoch == epoch
             && compiled.revision >= changed

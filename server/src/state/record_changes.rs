@@ -14,7 +14,7 @@ use crate::limits::RECORD_CHANGES_MAX;
 
 /// A kind of record that is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Counted {
+pub enum CountedKind {
     /// A stored token.
     Token,
     /// A lease.
@@ -25,7 +25,7 @@ pub enum Counted {
     Irrevocable,
 }
 
-impl Counted {
+impl CountedKind {
     /// All kinds, in the order of their discriminants.
     pub const ALL: [Self; 4] = [
         Self::Token,
@@ -88,13 +88,13 @@ impl RecordChanges {
                     revision,
                 } => {
                     let overlaps = |(first, last): &(Bytes, Bytes)| start < last && first < end;
-                    if Counted::ranges().iter().any(overlaps) {
+                    if CountedKind::ranges().iter().any(overlaps) {
                         queue.drop_up_to(*revision);
                     }
                     continue;
                 }
             };
-            if Counted::from_key(key).is_none() {
+            if CountedKind::from_key(key).is_none() {
                 continue;
             }
             if queue.writes.len() >= RECORD_CHANGES_MAX {

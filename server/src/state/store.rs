@@ -24,7 +24,7 @@ pub struct StateView(pub View);
 
 impl Store for StateView {
     fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
-        Ok(self.0.get(key).map_err(store_error)?.map(stored))
+        Ok(self.0.get(key).map_err(store_error)?.map(to_stored_record))
     }
 
     fn mod_revision(&self, key: &[u8]) -> Result<Option<u64>, StoreError> {
@@ -40,7 +40,7 @@ impl Store for StateView {
         let found = self.0.scan(start, end, limit).map_err(store_error)?;
         Ok(found
             .into_iter()
-            .map(|(key, record)| (key, stored(record)))
+            .map(|(key, record)| (key, to_stored_record(record)))
             .collect())
     }
 
@@ -53,7 +53,7 @@ impl Store for StateView {
     }
 }
 
-fn stored(record: Record) -> StoredRecord {
+fn to_stored_record(record: Record) -> StoredRecord {
     StoredRecord {
         value: record.value,
         create_revision: record.create_revision,
@@ -95,7 +95,7 @@ pub fn transaction(
                 create_revision,
             }),
             Op::PutAtRevision { prefix, value } => {
-                at_revision.push(txn::AtRevision { prefix, value });
+                at_revision.push(txn::RevisionKeyedPut { prefix, value });
             }
             Op::Delete(key) => ops.push(txn::Op::Delete(key)),
             Op::DeleteRange(start, end) => ops.push(txn::Op::DeleteRange(start, end)),

@@ -44,7 +44,7 @@ impl WaitLimiter {
         bytes: usize,
     ) -> ActiveNodeWait<'_> {
         ActiveNodeWait {
-            waiting: self,
+            limiter: self,
             leadership,
             deadline,
             bytes,
@@ -63,7 +63,7 @@ impl WaitLimiter {
 
 /// One request's wait for an active node.
 pub(crate) struct ActiveNodeWait<'a> {
-    waiting: &'a WaitLimiter,
+    limiter: &'a WaitLimiter,
     leadership: watch::Receiver<Leadership>,
     deadline: Instant,
     bytes: usize,
@@ -80,7 +80,7 @@ impl ActiveNodeWait<'_> {
         let until = match &self.started {
             Some((until, _)) => *until,
             None => {
-                let Some(permits) = self.waiting.try_acquire(self.bytes) else {
+                let Some(permits) = self.limiter.try_acquire(self.bytes) else {
                     return false;
                 };
                 let until = end_of_wait(now, self.deadline);

@@ -31,7 +31,7 @@ pub(super) enum EventPage {
 }
 
 #[derive(Default)]
-struct Tail {
+struct RecentEvents {
     /// The cache holds all events after `from`, up to and including `to`.
     from: u64,
     to: u64,
@@ -42,7 +42,7 @@ struct Tail {
 /// The event cache. A restore needs no special handling: its revision is above everything cached,
 /// earlier revisions count as compacted, and the cache restarts at the first read after it.
 #[derive(Default)]
-pub(super) struct EventCache(Mutex<Tail>);
+pub(super) struct EventCache(Mutex<RecentEvents>);
 
 impl EventCache {
     /// Returns the next events after a revision, as of `view`.
@@ -54,36 +54,36 @@ impl EventCache {
         if after < floor {
             return Ok(EventPage::Compacted { oldest: floor + 1 });
         }
-        let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if tail.revisions.is_empty() || after > tail.to {
+        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if recent.revisions.is_empty() || after > recent.to {
             // The cache is empty or outdated, so restart it at the requested revision.
-            *tail = Tail {
+            *recent = RecentEvents {
                 from: after,
                 to: after,
-                ..Tail::default()
+                ..RecentEvents::default()
             };
         }
-        if after < tail.from {
-            drop(tail);
-            let (revisions, to) = read(view, after)?;
+        if after < recent.from {
+            drop(recent);
+            let (revisions, to) = read_events(view, after)?;
             return Ok(EventPage::Events(revisions, to));
         }
-        if tail.to < view.revision() {
-            let (revisions, to) = read(view, tail.to)?;
-            tail.extend(revisions, to);
+        if recent.to < view.revision() {
+            let (revisions, to) = read_events(view, recent.to)?;
+            recent.extend(revisions, to);
         }
-        Ok(tail.after(after, view.revision()))
+        Ok(recent.after(after, view.revision()))
     }
 
     /// Empties the cache.
     pub(super) fn clear(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Tail::default();
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = RecentEvents::default();
     }
 }
 
 /// Reads a page of events after a revision, and returns the revision that it covers. A page can be
 /// short because its rows are large, so only an empty page means that there are no more.
-fn read(view: &View<'_>, after: u64) -> Result<(Vec<RevisionEvents>, u64), ReadError> {
+fn read_events(view: &View<'_>, after: u64) -> Result<(Vec<RevisionEvents>, u64), ReadError> {
     let rows = event::page(view, after, EVENT_ROWS_READ_MAX)?;
     let to = rows.last().map_or(view.revision(), |(last, _)| *last);
     let revisions = rows.into_iter().map(|(revision, events)| RevisionEvents {
@@ -93,7 +93,7 @@ fn read(view: &View<'_>, after: u64) -> Result<(Vec<RevisionEvents>, u64), ReadE
     Ok((revisions.collect(), to))
 }
 
-impl Tail {
+impl RecentEvents {
     fn extend(&mut self, revisions: Vec<RevisionEvents>, to: u64) {
         self.count += revisions
             .iter()
@@ -111,7 +111,7 @@ impl Tail {
 
     /// Returns the cached events after `after` and up to `upto`, the caller's revision. Other
     /// watches may have cached newer ones.
-    fn after(&self, after: u64, upto: u64) -> EventPage {
+    fn after(&self, after: u64, view_revision: u64) -> EventPage {
         if after < self.from {
             // The requested events were just evicted. The next call reads them from the state.
             return EventPage::Events(Vec::new(), after);
@@ -120,11 +120,11 @@ impl Tail {
             .revisions
             .partition_point(|revisions| revisions.revision <= after);
         let cached = self.revisions.range(first..);
-        let revisions = cached.take_while(|revisions| revisions.revision <= upto);
+        let revisions = cached.take_while(|revisions| revisions.revision <= view_revision);
         let revisions: Vec<RevisionEvents> = revisions.take(EVENT_ROWS_READ_MAX).cloned().collect();
         let to = match revisions.last() {
             Some(last) if revisions.len() == EVENT_ROWS_READ_MAX => last.revision,
-            _ => self.to.min(upto).max(after),
+            _ => self.to.min(view_revision).max(after),
         };
         EventPage::Events(revisions, to)
     }
@@ -143,12 +143,12 @@ mod tests {
     use super::*;
 
     /// Commits `count` transactions, each with one event about this prefix.
-    fn emit(store: &mut MemoryStore, barrier: &Barrier, about: &str, count: usize) {
+    fn emit(store: &mut MemoryStore, barrier: &Barrier, prefix: &str, count: usize) {
         for _ in 0..count {
             let mut txn = Txn::default();
             txn.emit(Event {
                 kind: EventKind::Revoked,
-                subject: EventSubject::Prefix(Path::parse(about).unwrap()),
+                subject: EventSubject::Prefix(Path::parse(prefix).unwrap()),
                 at: UnixMillis::new(1),
                 token: None,
                 owner: None,

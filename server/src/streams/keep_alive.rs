@@ -80,14 +80,14 @@ async fn run(
     slot: &StreamSlot,
 ) -> Result<(), Status> {
     let (metadata, mut extensions, mut inbound) = request.into_parts();
-    let check = Duration::from_millis(STREAM_CHECK_MS);
+    let check_interval = Duration::from_millis(STREAM_CHECK_MS);
     loop {
         let message = tokio::select! {
             biased;
             () = streams.stop.cancelled() => return Err(Error::stopping().into()),
             () = sender.messages.closed() => return Ok(()),
             message = inbound.try_next() => message,
-            () = sleep(check) => {
+            () = sleep(check_interval) => {
                 pipeline.recheck_locally(&context, &(), |_, _| Ok(())).await?;
                 streams.check_serving()?;
                 continue;

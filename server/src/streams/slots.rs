@@ -114,9 +114,13 @@ impl Preemptible for Activity {
 
 impl StreamLimiter {
     /// Admits a watch that names this many tokens. A watch is never evicted.
-    pub(super) fn watch(&self, owner: &StreamOwner, names: usize) -> Result<StreamSlot, Error> {
+    pub(super) fn watch(
+        &self,
+        owner: &StreamOwner,
+        token_count: usize,
+    ) -> Result<StreamSlot, Error> {
         let mut slot = self.admit(owner, false)?;
-        match slot.named_tokens.resize(names) {
+        match slot.named_tokens.resize(token_count) {
             true => Ok(slot),
             false => Err(Error::too_many_streams()),
         }
@@ -128,17 +132,17 @@ impl StreamLimiter {
     }
 
     fn admit(&self, owner: &StreamOwner, is_evictable: bool) -> Result<StreamSlot, Error> {
-        let claim = match owner.is_root {
+        let slot_class = match owner.is_root {
             true => SlotClass::Unrestricted,
             false => SlotClass::Common,
         };
         let activity = Arc::default();
-        let holder = is_evictable.then_some(&activity);
+        let evictable = is_evictable.then_some(&activity);
         // Check the token's limit first, so that a token over its limit evicts no other stream.
         Ok(StreamSlot {
             _token_slot: acquire(&self.by_token, owner.token, SlotClass::Common, None)?,
-            _tree_slot: acquire(&self.by_tree, owner.tree_root, claim, holder)?,
-            _address_slot: acquire(&self.by_address, owner.network, claim, holder)?,
+            _tree_slot: acquire(&self.by_tree, owner.tree_root, slot_class, evictable)?,
+            _address_slot: acquire(&self.by_address, owner.network, slot_class, evictable)?,
             named_tokens: self.named_tokens.empty_slot(owner.network),
             activity,
         })
@@ -155,12 +159,12 @@ impl StreamLimiter {
 fn acquire<K: Clone + Eq + Hash>(
     limiter: &FairLimiter<K>,
     client: K,
-    claim: SlotClass,
-    holder: Option<&Arc<Activity>>,
+    slot_class: SlotClass,
+    evictable: Option<&Arc<Activity>>,
 ) -> Result<Slot<K>, Error> {
-    let slot = match holder {
-        Some(activity) => limiter.acquire_preemptible(client, claim, activity.clone()),
-        None => limiter.acquire(client, claim),
+    let slot = match evictable {
+        Some(activity) => limiter.acquire_preemptible(client, slot_class, activity.clone()),
+        None => limiter.acquire(client, slot_class),
     };
     slot.map_err(|_| Error::too_many_streams())
 }
@@ -204,7 +208,7 @@ mod tests {
     #[test]
     fn one_token_or_address_cannot_take_all_slots() {
         let slots = StreamLimiter::default();
-        let share = SlotLimits::with_total(STREAMS_MAX).per_client;
+        let per_client_limit = SlotLimits::with_total(STREAMS_MAX).per_client;
         let mut held: Vec<StreamSlot> = (0..STREAMS_PER_TOKEN_MAX)
             .map(|_| slots.watch(&owner(0, 1), 0).unwrap())
             .collect();
@@ -216,7 +220,7 @@ mod tests {
                 Err(_) => break,
             }
         }
-        assert_eq!(held.len(), share);
+        assert_eq!(held.len(), per_client_limit);
         held.push(slots.watch(&owner(1_000, 2), 0).unwrap());
         let root = StreamOwner {
             is_root: true,
@@ -230,9 +234,9 @@ mod tests {
     #[test]
     fn named_tokens_are_limited_per_address() {
         let slots = StreamLimiter::default();
-        let share = SlotLimits::with_total(WATCH_TOKENS_ALL_MAX).per_client;
+        let per_client_limit = SlotLimits::with_total(WATCH_TOKENS_ALL_MAX).per_client;
         for _ in 0..3 {
-            let _held = slots.watch(&owner(0, 1), share).unwrap();
+            let _held = slots.watch(&owner(0, 1), per_client_limit).unwrap();
             assert!(slots.watch(&owner(1, 1), 1).is_err());
             assert!(slots.watch(&owner(1, 1), 0).is_ok() && slots.watch(&owner(1, 2), 1).is_ok());
         }
@@ -241,18 +245,18 @@ mod tests {
     #[test]
     fn child_tokens_share_their_trees_limit() {
         let slots = StreamLimiter::default();
-        let share = SlotLimits::with_total(STREAMS_MAX).per_client;
+        let per_client_limit = SlotLimits::with_total(STREAMS_MAX).per_client;
         let child = |number: usize| StreamOwner {
             tree_root: owner(0, 0).token,
             ..owner(u16::try_from(number).unwrap(), (number % 100) as u8)
         };
-        let mut held: Vec<StreamSlot> = (1..share)
+        let mut held: Vec<StreamSlot> = (1..per_client_limit)
             .map(|number| slots.watch(&child(number), 0).unwrap())
             .collect();
-        let idle = slots.keep_alive(&child(share)).unwrap();
-        held.push(slots.watch(&child(share + 1), 0).unwrap());
+        let idle = slots.keep_alive(&child(per_client_limit)).unwrap();
+        held.push(slots.watch(&child(per_client_limit + 1), 0).unwrap());
         assert!(is_evicted(&idle));
-        assert!(slots.watch(&child(share + 2), 0).is_err());
+        assert!(slots.watch(&child(per_client_limit + 2), 0).is_err());
         held.push(slots.watch(&owner(5_000, 1), 0).unwrap());
         drop((held, idle));
         assert!(slots.is_empty() && slots.by_tree.in_use() == 0);
@@ -261,8 +265,8 @@ mod tests {
     #[test]
     fn idle_keep_alive_streams_are_evicted() {
         let slots = StreamLimiter::default();
-        let share = SlotLimits::with_total(STREAMS_MAX).per_client;
-        let held: Vec<StreamSlot> = (0..share)
+        let per_client_limit = SlotLimits::with_total(STREAMS_MAX).per_client;
+        let held: Vec<StreamSlot> = (0..per_client_limit)
             .map(|n| {
                 slots
                     .keep_alive(&owner(u16::try_from(n).unwrap(), 1))

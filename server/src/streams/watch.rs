@@ -104,16 +104,17 @@ impl Streams {
             let slot = self.slots.watch(&StreamOwner::new(scope)?, tokens.len());
             let slot =
                 slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
-            let named = match action.names_tokens {
+            let named_tokens = match action.names_tokens {
                 true => Some(WatchedTokens::open(scope.context, &action, &tokens)?),
                 false => None,
             };
-            Ok((WatchFilter::open(&permit)?, named, slot))
+            Ok((WatchFilter::open(&permit)?, named_tokens, slot))
         };
         let opened = pipeline.recheck(&context, &parameters, open);
         // If this fails, the event cache may need clearing: a stream that closed meanwhile saw this
         // watch's slot in use, and so did not clear it.
-        let (watched, named, slot) = opened.await.inspect_err(|_| self.on_stream_closed())?;
+        let (event_filter, named_tokens, slot) =
+            opened.await.inspect_err(|_| self.on_stream_closed())?;
         let (sender, stream) = StreamSender::new(budget)?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
         tokio::spawn(async move {
@@ -123,8 +124,8 @@ impl Streams {
                 context,
                 request,
                 action,
-                watched,
-                named,
+                event_filter,
+                named_tokens,
                 delivered_to: after,
                 last_check: Instant::now(),
                 _slot: slot,
@@ -147,10 +148,10 @@ struct WatchTask<'a> {
     /// The request that opened the watch.
     request: v1::WatchRequest,
     action: WatchLeases,
-    watched: WatchFilter,
+    event_filter: WatchFilter,
     /// The tokens listed in the request, if any. Their leases are watched instead of those that
     /// `event_filter` selects.
-    named: Option<WatchedTokens>,
+    named_tokens: Option<WatchedTokens>,
     /// All events up to this revision have been delivered.
     delivered_to: u64,
     /// When the caller was last authorized.
@@ -161,7 +162,7 @@ struct WatchTask<'a> {
 impl WatchTask<'_> {
     async fn run(&mut self, sender: &StreamSender<v1::WatchResponse>) -> Result<(), Error> {
         let mut applied = self.pipeline.state.node.watch_applied()?;
-        if !sender.send(self.progress()).await? {
+        if !sender.send(self.progress_message()).await? {
             return Ok(());
         }
         let mut sent_at = Instant::now();
@@ -175,11 +176,11 @@ impl WatchTask<'_> {
             applied.borrow_and_update();
             let before = self.delivered_to;
             let mut last_sent = None;
-            for message in self.next().await? {
+            for message in self.next_messages().await? {
                 // A slow reader must not receive events that it is no longer authorized to see.
                 if self.last_check.elapsed() > Duration::from_millis(STREAM_CHECK_MS) {
                     // Named tokens may have become invalid too, so rebuild the remaining messages.
-                    if let Some(last_sent) = last_sent.filter(|_| self.named.is_some()) {
+                    if let Some(last_sent) = last_sent.filter(|_| self.named_tokens.is_some()) {
                         self.delivered_to = last_sent;
                         break;
                     }
@@ -187,7 +188,7 @@ impl WatchTask<'_> {
                         return Err(Error::stopping());
                     }
                     self.last_check = Instant::now();
-                    self.check().await?;
+                    self.recheck_authorization().await?;
                 }
                 last_sent = Some(message.revision);
                 if !sender.send(message).await? {
@@ -197,7 +198,7 @@ impl WatchTask<'_> {
             }
             self.streams.check_serving()?;
             if sent_at.elapsed() >= Duration::from_millis(WATCH_PROGRESS_MS) {
-                if !sender.send(self.progress()).await? {
+                if !sender.send(self.progress_message()).await? {
                     return Ok(());
                 }
                 sent_at = Instant::now();
@@ -219,33 +220,37 @@ impl WatchTask<'_> {
     }
 
     /// Builds a progress message with the current revision and any token notices.
-    fn progress(&mut self) -> v1::WatchResponse {
+    fn progress_message(&mut self) -> v1::WatchResponse {
         v1::WatchResponse {
             events: Vec::new(),
             revision: self.delivered_to,
-            tokens: self.named.as_mut().map(notices).unwrap_or_default(),
+            tokens: self
+                .named_tokens
+                .as_mut()
+                .map(take_token_notices)
+                .unwrap_or_default(),
         }
     }
 
     /// Checks that the caller is still authorized for the watch.
-    async fn check(&self) -> Result<(), Error> {
+    async fn recheck_authorization(&self) -> Result<(), Error> {
         let parameters = CallParameters::new(&self.request, None);
-        let allow = |scope: &Scope<'_>, _| self.allow(scope);
+        let allow = |scope: &Scope<'_>, _| self.authorize_watch(scope);
         let pipeline = self.pipeline;
         let result = pipeline.recheck_locally(&self.context, &parameters, allow);
         result.await
     }
 
-    fn allow(&self, scope: &Scope<'_>) -> Result<(), Error> {
+    fn authorize_watch(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let permit = authorize(scope.context, scope.caller, self.action.clone())?;
-        Ok(self.watched.check_still_allowed(&permit)?)
+        Ok(self.event_filter.check_still_allowed(&permit)?)
     }
 
     /// Returns the next messages to send. Even without events, it authorizes the caller
     /// periodically.
-    async fn next(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
-        let due = self.last_check.elapsed() >= Duration::from_millis(STREAM_CHECK_MS);
-        if !due && let Some(to) = self.skippable_up_to()? {
+    async fn next_messages(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
+        let is_check_due = self.last_check.elapsed() >= Duration::from_millis(STREAM_CHECK_MS);
+        if !is_check_due && let Some(to) = self.skippable_up_to()? {
             self.delivered_to = to;
             return Ok(Vec::new());
         }
@@ -266,11 +271,11 @@ impl WatchTask<'_> {
         let mut events = revisions
             .iter()
             .flat_map(|revisions| revisions.events.iter());
-        let may_show = |event: &Event| match &self.named {
-            Some(named) => named.may_match(event),
-            None => self.watched.may_match(event),
+        let may_match = |event: &Event| match &self.named_tokens {
+            Some(named_tokens) => named_tokens.may_match(event),
+            None => self.event_filter.may_match(event),
         };
-        Ok((!events.any(may_show)).then_some(to))
+        Ok((!events.any(may_match)).then_some(to))
     }
 
     /// Converts an event to its API form. Includes the lease's payload if the watch requested
@@ -283,7 +288,7 @@ impl WatchTask<'_> {
     ) -> Result<v1::LeaseEvent, Error> {
         let mut message = event_to_proto(event, revision);
         if self.action.readable {
-            let payload = self.watched.payload(scope.context, event)?;
+            let payload = self.event_filter.payload(scope.context, event)?;
             message.payload = payload.map(|payload| payload.expose().clone());
             message.owner_accessor.clear();
         }
@@ -295,16 +300,16 @@ impl WatchTask<'_> {
         let (after, event_cache) = (self.delivered_to, &self.streams.event_cache);
         let parameters = CallParameters::new(&self.request, None);
         let pipeline = self.pipeline;
-        let mut named = self.named.take();
+        let mut named_tokens = self.named_tokens.take();
         let result = pipeline.recheck_locally(&self.context, &parameters, |scope, is_confirmed| {
-            self.allow(scope)?;
-            if let Some(named) = &mut named {
-                named.begin(is_confirmed);
+            self.authorize_watch(scope)?;
+            if let Some(named_tokens) = &mut named_tokens {
+                named_tokens.begin(is_confirmed);
                 // Each check covers a fraction of the tokens, so that all are rechecked within
                 // `WATCH_TOKENS_RECHECK_MS`.
                 let checks_per_round = WATCH_TOKENS_RECHECK_MS / STREAM_CHECK_MS;
-                let count = named.len().div_ceil(checks_per_round as usize);
-                named.recheck_next(scope.context, count)?;
+                let count = named_tokens.len().div_ceil(checks_per_round as usize);
+                named_tokens.recheck_next(scope.context, count)?;
             }
             let (revisions, mut to) = match event_cache.after(scope.context.view, after)? {
                 EventPage::Events(revisions, to) => (revisions, to),
@@ -314,9 +319,9 @@ impl WatchTask<'_> {
             for RevisionEvents { revision, events } in revisions {
                 let mut visible = Vec::new();
                 for event in events.iter() {
-                    let is_visible = match &mut named {
-                        Some(named) => named.matches(scope.context, event)?,
-                        None => self.watched.matches(scope.context, event)?,
+                    let is_visible = match &mut named_tokens {
+                        Some(named_tokens) => named_tokens.matches(scope.context, event)?,
+                        None => self.event_filter.matches(scope.context, event)?,
                     };
                     if is_visible {
                         visible.push(self.to_proto(scope, event, revision)?);
@@ -331,7 +336,10 @@ impl WatchTask<'_> {
                 }
             }
             let mut messages = messages.finish(to);
-            let notices = named.as_mut().map(notices).unwrap_or_default();
+            let notices = named_tokens
+                .as_mut()
+                .map(take_token_notices)
+                .unwrap_or_default();
             match messages.first_mut() {
                 _ if notices.is_empty() => {}
                 Some(first) => first.tokens = notices,
@@ -345,13 +353,13 @@ impl WatchTask<'_> {
         });
         let (messages, to) = result.await?;
         self.delivered_to = to;
-        self.named = named;
+        self.named_tokens = named_tokens;
         Ok(messages)
     }
 }
 
 /// Returns the pending notices about a watch's named tokens.
-fn notices(named: &mut WatchedTokens) -> Vec<v1::WatchedToken> {
+fn take_token_notices(named_tokens: &mut WatchedTokens) -> Vec<v1::WatchedToken> {
     let notice = |(position, notice)| v1::WatchedToken {
         position,
         reason: match notice {
@@ -360,14 +368,18 @@ fn notices(named: &mut WatchedTokens) -> Vec<v1::WatchedToken> {
         }
         .to_owned(),
     };
-    named.take_notices().into_iter().map(notice).collect()
+    named_tokens
+        .take_notices()
+        .into_iter()
+        .map(notice)
+        .collect()
 }
 
 /// Batches events into messages.
 #[derive(Default)]
 struct MessageBatcher {
     full: Vec<v1::WatchResponse>,
-    open: v1::WatchResponse,
+    current: v1::WatchResponse,
     bytes: usize,
 }
 
@@ -378,19 +390,19 @@ impl MessageBatcher {
         }
         for event in events {
             self.bytes += prost::Message::encoded_len(&event);
-            self.open.events.push(event);
+            self.current.events.push(event);
         }
-        self.open.revision = revision;
+        self.current.revision = revision;
         if self.bytes >= WATCH_MESSAGE_BYTES {
-            self.full.push(std::mem::take(&mut self.open));
+            self.full.push(std::mem::take(&mut self.current));
             self.bytes = 0;
         }
     }
 
     /// Returns the messages. The last one carries `to`, the last revision that was scanned.
     fn finish(mut self, to: u64) -> Vec<v1::WatchResponse> {
-        if !self.open.events.is_empty() {
-            self.full.push(self.open);
+        if !self.current.events.is_empty() {
+            self.full.push(self.current);
         }
         if let Some(last) = self.full.last_mut() {
             last.revision = to;

@@ -90,8 +90,8 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
             let active = cluster.wait_active().await?;
             cluster.node_mut(active)?.kill();
             agent.wait_for_log("renewed auth token", 4).await?;
-            let now = std::fs::read_to_string(&sink).map_err(text)?;
-            ensure(now == token, || {
+            let current_token = std::fs::read_to_string(&sink).map_err(text)?;
+            ensure(current_token == token, || {
                 "the token was replaced after a failover".to_owned()
             })?;
             cluster.restart(active).await?;
@@ -101,8 +101,8 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
             root.revoke_token(&Secret::new(token.as_str()))
                 .await
                 .map_err(text)?;
-            let another = wait_for_new_content(&sink, &token).await?;
-            let found = root.lookup_token(&Secret::new(another)).await;
+            let new_token = wait_for_new_content(&sink, &token).await?;
+            let found = root.lookup_token(&Secret::new(new_token)).await;
             let found = found.map_err(text)?;
             ensure(found.path == "auth/approle/login", || format!("{found:?}"))?;
             agent.stop()?;
@@ -186,7 +186,7 @@ fn an_agent_logs_in_by_each_method() {
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let kubernetes = json!({
             "kubernetes_host": api.url(),
-            "kubernetes_ca_cert": cluster.authority.pem(),
+            "kubernetes_ca_cert": cluster.ca.pem(),
             "token_reviewer_jwt": "reviewer-1",
         });
         let role = json!({
@@ -205,17 +205,17 @@ fn an_agent_logs_in_by_each_method() {
                 .await?
                 .must_be(204)?;
         }
-        let hub = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
-        github::enable(&mut http, &hub.config(&cluster.authority)).await?;
-        let own = http
+        let github_api = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
+        github::enable_github_auth(&mut http, &github_api.config(&cluster.ca)).await?;
+        let existing_token = http
             .request("POST", "auth/token/create", r#"{"ttl": "1h"}"#)
             .await?;
-        let own = own.must_be(200)?.text("/auth/client_token")?;
+        let existing_token = existing_token.must_be(200)?.text("/auth/client_token")?;
         for (name, content) in [
             ("password", "pAssw0rd\n".to_owned()),
             ("jwt", pod_token("shop", "orders")),
             ("personal", "ghp_ann".to_owned()),
-            ("own", own),
+            ("own", existing_token),
         ] {
             std::fs::write(dir.join(name), content).map_err(text)?;
         }
@@ -308,7 +308,7 @@ auto_auth {
   sink "file" { config = { path = "token" } }
 }
 "#;
-            let (keys, sink) = (
+            let (credentials_file, sink) = (
                 scenario.dir().join("credentials"),
                 scenario.dir().join("token"),
             );
@@ -317,13 +317,13 @@ auto_auth {
                     "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
                 );
                 // The agent polls this file, and an empty one would send it to the next credential source.
-                let staged = keys.with_extension("new");
+                let staged = credentials_file.with_extension("new");
                 std::fs::write(&staged, format!("[default]\n{lines}\n")).map_err(text)?;
-                std::fs::rename(&staged, &keys).map_err(text)
+                std::fs::rename(&staged, &credentials_file).map_err(text)
             };
             write_credentials(&moto.admin)?;
             let agent = Agent::start_with(scenario, &cluster, "aws", config, |command| {
-                command.env("AWS_SHARED_CREDENTIALS_FILE", &keys);
+                command.env("AWS_SHARED_CREDENTIALS_FILE", &credentials_file);
             })?;
             let first = wait_for_new_content(&sink, "").await?;
             // New credentials trigger a new login long before the token expires.
@@ -381,8 +381,10 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
             .wait_for_log("reusing the token from the previous run", 1)
             .await?;
         agent.wait_for_log("renewed auth token", 1).await?;
-        let now = std::fs::read_to_string(dir.join("token")).map_err(text)?;
-        ensure(now == token, || "the token was replaced".to_owned())?;
+        let current_token = std::fs::read_to_string(dir.join("token")).map_err(text)?;
+        ensure(current_token == token, || {
+            "the token was replaced".to_owned()
+        })?;
         agent.stop()
     });
 }

@@ -29,7 +29,7 @@ pub(super) struct AgentFixture {
     pub agent: Agent,
     pub token: String,
     socket: PathBuf,
-    guarded: SocketAddr,
+    tcp_address: SocketAddr,
 }
 
 impl AgentFixture {
@@ -38,8 +38,8 @@ impl AgentFixture {
         let dir = scenario.dir();
         let role = json!({"token_ttl": "1h", "token_policies": "default,service"});
         setup_approle(&cluster, dir, role).await?;
-        let guarded = ports::free_address();
-        let proxy = PROXY.replace("ADDRESS", &guarded.to_string());
+        let tcp_address = ports::free_address();
+        let proxy = PROXY.replace("ADDRESS", &tcp_address.to_string());
         let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{proxy}"))?;
         let token = wait_for_new_content(&dir.join("token"), "").await?;
         Ok(Self {
@@ -47,7 +47,7 @@ impl AgentFixture {
             agent,
             token,
             socket: dir.join("agent.sock"),
-            guarded,
+            tcp_address,
         })
     }
 
@@ -84,8 +84,8 @@ fn leased_responses_are_cached() {
                     && first["request_id"] == again["request_id"],
                 || format!("{first} {again}"),
             )?;
-            let left = again["lease_duration"].as_i64().unwrap_or_default();
-            ensure((1..=50).contains(&left), || again.to_string())?;
+            let remaining_ttl = again["lease_duration"].as_i64().unwrap_or_default();
+            ensure((1..=50).contains(&remaining_ttl), || again.to_string())?;
             let other = expect_cache(
                 "miss",
                 http.request("POST", grant, r#"{"ttl":"49s"}"#).await?,
@@ -200,7 +200,7 @@ fn programs_call_the_cluster_through_the_agent() {
     run("agent::cache::programs", async |scenario| {
         let mut fixture = AgentFixture::new(scenario).await?;
         let health = "/v1/sys/health";
-        let mut http = Http::plain(fixture.guarded, "").await?;
+        let mut http = Http::plain(fixture.tcp_address, "").await?;
         let rejected = http.send("GET", health, "", "").await?.must_be(412)?;
         let message = "missing 'x-vault-request' header";
         ensure(rejected.body.to_lowercase().contains(message), || {
@@ -211,13 +211,13 @@ fn programs_call_the_cluster_through_the_agent() {
 
         // gRPC calls use the agent's token, which is never revealed.
         let client = Client::builder()
-            .address(format!("http://{}", fixture.guarded))
+            .address(format!("http://{}", fixture.tcp_address))
             .build()
             .map_err(text)?;
-        let own = client.lookup_self().await.map_err(text)?;
+        let token_info = client.lookup_self().await.map_err(text)?;
         ensure(
-            own.id.is_empty() && own.path == "auth/approle/login",
-            || format!("{own:?}"),
+            token_info.id.is_empty() && token_info.path == "auth/approle/login",
+            || format!("{token_info:?}"),
         )?;
         let request = || proto::GrantLeaseRequest {
             path: "rpc".into(),
@@ -235,10 +235,10 @@ fn programs_call_the_cluster_through_the_agent() {
         let policy = json!({ "policy": policy }).to_string();
         let written = root.request("POST", "sys/policy/service", &policy).await?;
         written.must_be(204)?;
-        let hidden = "connection: content-type\r\ncontent-type: application/grpc\r\n";
+        let disguised_headers = "connection: content-type\r\ncontent-type: application/grpc\r\n";
         for (method, path, headers) in [
             ("GET", "lookup-self", ""),
-            ("GET", "lookup-self", hidden),
+            ("GET", "lookup-self", disguised_headers),
             ("POST", "lookup", ""),
             ("POST", "lookup", "x-vault-wrap-ttl: 60\r\n"),
         ] {

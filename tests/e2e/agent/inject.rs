@@ -24,13 +24,13 @@ use crate::{ensure, run, text};
 const REVIEW: &str = include_str!("../../../agent/src/inject/tests/review.json");
 /// A script that mounts test directories at the pod's volume paths, in the process's own mount
 /// namespace.
-const AS_POD: &str =
+const POD_MOUNT_SCRIPT: &str =
     "mount --bind {dir}/home /home && mount --bind {dir}/run /var/run && exec \"$0\" \"$@\"";
 
 /// Builds a container's command, to run with `directory` as the pod's file system.
-fn command(directory: &Path, container: &Value, args: &Value) -> Outcome<Command> {
+fn pod_command(directory: &Path, container: &Value, args: &Value) -> Outcome<Command> {
     let mut command = tenure_tests::command("unshare");
-    let script = AS_POD.replace("{dir}", &directory.display().to_string());
+    let script = POD_MOUNT_SCRIPT.replace("{dir}", &directory.display().to_string());
     command
         .args(["-m", "sh", "-c", &script])
         .arg(tenure_binary()?);
@@ -45,16 +45,18 @@ fn command(directory: &Path, container: &Value, args: &Value) -> Outcome<Command
     Ok(command)
 }
 
-fn container<'p>(pod: &'p Value, kind: &str, name: &str) -> Outcome<&'p Value> {
+fn find_container<'p>(pod: &'p Value, kind: &str, name: &str) -> Outcome<&'p Value> {
     let all = pod["spec"][kind].as_array().ok_or("no containers")?;
     let found = all.iter().find(|one| one["name"] == name);
     found.ok_or_else(|| format!("no {name}"))
 }
 
 /// Sends the review to the webhook, and returns the pod with its patch applied.
-async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value> {
+async fn inject_pod(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value> {
     let address = ports::free_address();
-    let (certificate, key) = cluster.authority.server(scenario.dir(), address.ip())?;
+    let (certificate, key) = cluster
+        .ca
+        .issue_server_certificate(scenario.dir(), address.ip())?;
     let urls: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
     let mut command = tenure_tests::command(tenure_binary()?);
     command.args(["agent-inject", "-vault-image=tenure"]);
@@ -74,7 +76,7 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     .await?;
     let ready = http.send("GET", "/health/ready", "", "").await?;
     ready.must_be(200)?;
-    std::fs::write(&ca_file, cluster.authority.pem()).map_err(text)?;
+    std::fs::write(&ca_file, cluster.ca.pem()).map_err(text)?;
     http.send("POST", "/mutate", "", "{}").await?.must_be(400)?;
     http.send("GET", "/mutate", "", "").await?.must_be(405)?;
 
@@ -121,7 +123,7 @@ fn pods_find_their_secrets_as_files() {
         let api = FakeKubernetes::start(&cluster, scenario).await?;
         let mut admin = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let config = json!({
-            "kubernetes_host": api.url(), "kubernetes_ca_cert": cluster.authority.pem(), "token_reviewer_jwt": "reviewer-1",
+            "kubernetes_host": api.url(), "kubernetes_ca_cert": cluster.ca.pem(), "token_reviewer_jwt": "reviewer-1",
         });
         let role = json!({
             "bound_service_account_names": "orders", "bound_service_account_namespaces": "shop", "token_policies": "orders",
@@ -141,7 +143,7 @@ fn pods_find_their_secrets_as_files() {
                 .must_be(204)?;
         }
 
-        let pod = injected(scenario, &cluster).await?;
+        let pod = inject_pod(scenario, &cluster).await?;
         let directory = scenario.dir().join("pod");
         let account = directory.join("run/secrets/kubernetes.io/serviceaccount");
         for directory in [
@@ -153,11 +155,12 @@ fn pods_find_their_secrets_as_files() {
         }
         std::fs::write(account.join("token"), pod_token("shop", "orders")).map_err(text)?;
 
-        let first = container(&pod, "initContainers", "vault-agent-init")?;
+        let init_container = find_container(&pod, "initContainers", "vault-agent-init")?;
         let container_command =
-            |container: &Value| command(&directory, container, &container["args"]);
+            |container: &Value| pod_command(&directory, container, &container["args"]);
         let mut agent =
-            Process::spawn(container_command(first)?, &scenario.logs(), "init").map_err(text)?;
+            Process::spawn(container_command(init_container)?, &scenario.logs(), "init")
+                .map_err(text)?;
         let exit = agent.wait_exit(WAIT_TIMEOUT)?;
         ensure(exit.success(), || format!("{exit}: {}", agent.log_tail(20)))?;
         let (file, token) = (
@@ -170,18 +173,20 @@ fn pods_find_their_secrets_as_files() {
         // The sidecar logs in again, and its token is revoked when the pod stops.
         let init_token = std::fs::read_to_string(&token).map_err(text)?;
         std::fs::remove_file(&file).map_err(text)?;
-        let second = container(&pod, "containers", "vault-agent")?;
-        let mut agent = Process::spawn(container_command(second)?, &scenario.logs(), "sidecar")
+        let sidecar = find_container(&pod, "containers", "vault-agent")?;
+        let mut agent = Process::spawn(container_command(sidecar)?, &scenario.logs(), "sidecar")
             .map_err(text)?;
         wait_for_new_content(&file, "").await?;
         let token = Secret::new(wait_for_new_content(&token, &init_token).await?);
         let root = cluster.client()?;
         root.lookup_token(&token).await.map_err(text)?;
-        let mut hook = second["lifecycle"]["preStop"]["exec"]["command"].clone();
+        let mut hook = sidecar["lifecycle"]["preStop"]["exec"]["command"].clone();
         let program = hook.as_array_mut().ok_or("no hook")?.remove(0);
         ensure(program == "/usr/local/bin/tenure", || program.to_string())?;
-        let done = command(&directory, second, &hook)?.output().map_err(text)?;
-        ensure(done.status.success(), || format!("{done:?}"))?;
+        let hook_output = pod_command(&directory, sidecar, &hook)?
+            .output()
+            .map_err(text)?;
+        ensure(hook_output.status.success(), || format!("{hook_output:?}"))?;
         ensure(root.lookup_token(&token).await.is_err(), || {
             "the token is still valid".into()
         })?;

@@ -101,7 +101,7 @@ impl Agent {
 /// Returns the `vault` stanza for a cluster, and writes its CA certificate to `directory`.
 pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> Outcome<String> {
     let ca_path = directory.join("agent-ca.pem");
-    std::fs::write(&ca_path, cluster.authority.pem()).map_err(text)?;
+    std::fs::write(&ca_path, cluster.ca.pem()).map_err(text)?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
     let (addresses, ca_path) = (addresses.join(","), ca_path.display());
     Ok(format!(
@@ -117,7 +117,10 @@ pub async fn wait_for_new_content(path: &Path, old: &str) -> Outcome<String> {
         async || {
             let found = std::fs::read_to_string(path).map_err(text)?;
             match found.is_empty() || found == old {
-                true => Err(format!("the file is empty or unchanged ({} bytes)", found.len())),
+                true => Err(format!(
+                    "the file is empty or unchanged ({} bytes)",
+                    found.len()
+                )),
                 false => Ok(found),
             }
         },

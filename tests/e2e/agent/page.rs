@@ -37,7 +37,7 @@ fn can_log_in(postgres: &Postgres, file: &str) -> Outcome<bool> {
     Ok(postgres.can_log_in(value("PGUSER=")?, value("PGPASSWORD=")?))
 }
 
-async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
+async fn run_guide(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
     let directory = scenario.dir();
     let server = ports::free_address();
     let database = postgres.address;
@@ -57,7 +57,7 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
         ],
     )?;
     let file = directory.join("database.env");
-    let (mut processes, mut old) = (Vec::new(), String::new());
+    let (mut processes, mut old_credentials) = (Vec::new(), String::new());
     let blocks: Vec<_> = page.split("```sh\n").skip(1).collect();
     ensure(blocks.len() > 7, || "the page has no blocks".into())?;
     for block in blocks {
@@ -75,20 +75,22 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
                 })
                 .await
                 .map(drop)?,
-                _ => old = wait_for_new_content(&file, "").await?,
+                _ => old_credentials = wait_for_new_content(&file, "").await?,
             }
             continue;
         }
-        let done = shell(directory, script)?.output().map_err(text)?;
-        ensure(done.status.success(), || format!("{script}\n{done:?}"))?;
+        let output = shell(directory, script)?.output().map_err(text)?;
+        ensure(output.status.success(), || format!("{script}\n{output:?}"))?;
     }
     // The last block revokes the database user.
-    let new = wait_for_new_content(&file, &old).await?;
-    ensure(can_log_in(postgres, &new)?, || {
+    let new_credentials = wait_for_new_content(&file, &old_credentials).await?;
+    ensure(can_log_in(postgres, &new_credentials)?, || {
         "the new user can't log in".into()
     })?;
     wait_until("the old user is rejected", WAIT_TIMEOUT, async || {
-        ensure(!can_log_in(postgres, &old)?, || "the revoked user can still log in".into())
+        ensure(!can_log_in(postgres, &old_credentials)?, || {
+            "the revoked user can still log in".into()
+        })
     })
     .await?;
     ensure(!directory.join("secret-id").exists(), || {
@@ -107,7 +109,7 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
 #[test]
 fn agent_quick_start_works() {
     let name = "agent::page::agent_quick_start_works";
-    if postgres::programs().is_none() {
+    if postgres::bin_dir().is_none() {
         return report_skipped(name, "PostgreSQL isn't installed");
     }
     run(name, async |scenario| {
@@ -117,6 +119,6 @@ fn agent_quick_start_works() {
             .nth(1)
             .and_then(|rest| rest.split("```").next());
         postgres.sql(statements.ok_or("no statements")?)?;
-        follow(scenario, &postgres).await
+        run_guide(scenario, &postgres).await
     });
 }

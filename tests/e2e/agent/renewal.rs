@@ -15,7 +15,7 @@ const SERVICES: usize = 20;
 
 /// Requests `count` leases with this TTL and returns their IDs. Each response must be a cache hit
 /// or miss, as `cache` specifies.
-async fn leases(
+async fn request_leases(
     fixture: &AgentFixture,
     count: usize,
     ttl: Duration,
@@ -67,7 +67,7 @@ fn leases_survive_failover() {
             };
             let mut fixture = AgentFixture::new(scenario).await?;
             let started = Instant::now();
-            let before = leases(&fixture, count, ttl, "miss").await?;
+            let before = request_leases(&fixture, count, ttl, "miss").await?;
             scenario.log(format!("granted {count} leases in {:?}", started.elapsed()));
             // Each lease is renewed once at the start. The active node is killed when the second round begins.
             wait_until(
@@ -84,7 +84,7 @@ fn leases_survive_failover() {
             let active = fixture.cluster.wait_active().await?;
             fixture.cluster.node_mut(active)?.kill();
             check_leases_outlive_ttl(&fixture, count, ttl).await?;
-            let after = leases(&fixture, count, ttl, "hit").await?;
+            let after = request_leases(&fixture, count, ttl, "hit").await?;
             scenario.log(format!(
                 "all {count} have outlived the active node and their TTL"
             ));
@@ -96,7 +96,7 @@ fn leases_survive_failover() {
 }
 
 /// Opens watches until the node's stream limit for this token is reached.
-async fn take_all_streams(client: Client) -> Outcome<Vec<Watch>> {
+async fn exhaust_stream_limit(client: Client) -> Outcome<Vec<Watch>> {
     let accessor = client.lookup_self().await.map_err(text)?.accessor;
     let request = WatchRequest {
         accessor,
@@ -131,14 +131,14 @@ fn leases_are_renewed_when_no_stream_is_available() {
             // The agent reopens its watch whenever it caches a new token. If that happened after
             // the test had used up all stream slots, it would free one. So revoke a newer token and
             // wait for the agent to log it, which shows that the watch has been reopened.
-            let younger = http
+            let newer_token = http
                 .request("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
                 .await?;
-            let younger = Secret::new(younger.text("/auth/client_token")?);
+            let newer_token = Secret::new(newer_token.text("/auth/client_token")?);
             fixture
                 .cluster
                 .client()?
-                .revoke_token(&younger)
+                .revoke_token(&newer_token)
                 .await
                 .map_err(text)?;
             fixture
@@ -148,11 +148,12 @@ fn leases_are_renewed_when_no_stream_is_available() {
             // Use up the stream slots on all nodes concurrently, so that this finishes before the
             // first renewal is due.
             let nodes = fixture.cluster.nodes.iter();
-            let _watches =
-                try_join_all(nodes.map(|node| take_all_streams(node.client_with_token(&token))))
-                    .await?;
+            let _watches = try_join_all(
+                nodes.map(|node| exhaust_stream_limit(node.client_with_token(&token))),
+            )
+            .await?;
             let ttl = Duration::from_secs(9);
-            leases(&fixture, 3, ttl, "miss").await?;
+            request_leases(&fixture, 3, ttl, "miss").await?;
             check_leases_outlive_ttl(&fixture, 3, ttl).await?;
             fixture.cluster.node(0)?.ensure_accepts(&child).await
         },
@@ -177,20 +178,20 @@ fn services_sharing_an_agent_do_not_affect_each_other() {
 
             // Without `sudo`, revoking a prefix affects only the caller's own leases.
             let ttl = Duration::from_secs(8);
-            leases(&fixture, 3, ttl, "miss").await?;
+            request_leases(&fixture, 3, ttl, "miss").await?;
             http.request("POST", "sys/leases/revoke-prefix/app", "")
                 .await?
                 .must_be(200)?;
             check_leases_outlive_ttl(&fixture, 3, ttl).await?;
 
             let root = fixture.cluster.client()?;
-            let left = root
+            let remaining_uses = root
                 .lookup_token(&Secret::new(limited))
                 .await
                 .map_err(text)?
                 .num_uses;
-            ensure(left == Some(3), || {
-                format!("{left:?} of 5 uses remain after two calls")
+            ensure(remaining_uses == Some(3), || {
+                format!("{remaining_uses:?} of 5 uses remain after two calls")
             })?;
 
             // The entries are evicted once the leases are really revoked.

@@ -17,7 +17,7 @@ path "sys/leases/revoke" { capabilities = ["update"] }
 "#;
 
 /// Starts a cluster with a secret, and a role that lets the agent read it.
-async fn with_secret(scenario: &Scenario) -> Outcome<(ServerCluster, Http)> {
+async fn start_cluster_with_secret(scenario: &Scenario) -> Outcome<(ServerCluster, Http)> {
     let cluster = crate::single_node(scenario).await?;
     let role = json!({"token_ttl": "1h", "token_policies": "default,templates"});
     let mut http = setup_approle(&cluster, scenario.dir(), role).await?;
@@ -29,17 +29,17 @@ async fn with_secret(scenario: &Scenario) -> Outcome<(ServerCluster, Http)> {
     ] {
         http.request("POST", path, body).await?.must_be(204)?;
     }
-    put(&mut http, "one").await?;
+    write_password(&mut http, "one").await?;
     Ok((cluster, http))
 }
 
-async fn put(http: &mut Http, password: &str) -> Outcome<()> {
+async fn write_password(http: &mut Http, password: &str) -> Outcome<()> {
     let body = json!({"data": {"password": password}}).to_string();
     let written = http.request("POST", "kv/data/app", &body).await?;
     written.must_be(200).map(|_| ())
 }
 
-const FILES: &str = r#"
+const FILE_TEMPLATES: &str = r#"
 cache { }
 api_proxy { use_auto_auth_token = true }
 listener "unix" { address = "agent.sock" }
@@ -59,35 +59,44 @@ template {
 #[test]
 fn files_follow_their_secrets() {
     run("agent::template::files_follow", async |scenario| {
-        let (cluster, mut http) = with_secret(scenario).await?;
+        let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
         let dir = scenario.dir();
-        let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{FILES}"))?;
-        let (fixed, leased) = (dir.join("out/static"), dir.join("out/leased"));
-        let first = wait_for_new_content(&fixed, "").await?;
+        let agent = Agent::start(
+            scenario,
+            &cluster,
+            "agent",
+            &format!("{APPROLE}{FILE_TEMPLATES}"),
+        )?;
+        let (static_file, leased_file) = (dir.join("out/static"), dir.join("out/leased"));
+        let first = wait_for_new_content(&static_file, "").await?;
         ensure(first == "one", || first)?;
-        put(&mut http, "two").await?;
-        let second = wait_for_new_content(&fixed, "one").await?;
+        write_password(&mut http, "two").await?;
+        let second = wait_for_new_content(&static_file, "one").await?;
         ensure(second == "two", || second)?;
-        wait_until("the command has run once for each change", WAIT_TIMEOUT, async || {
-            let seen = std::fs::read_to_string(dir.join("seen")).map_err(text)?;
-            ensure(seen == "onetwo", || seen)
-        })
+        wait_until(
+            "the command has run once for each change",
+            WAIT_TIMEOUT,
+            async || {
+                let seen = std::fs::read_to_string(dir.join("seen")).map_err(text)?;
+                ensure(seen == "onetwo", || seen)
+            },
+        )
         .await?;
 
         // Revoking a lease re-renders its file immediately, not after its one-hour TTL.
-        let lease = wait_for_new_content(&leased, "").await?;
+        let lease = wait_for_new_content(&leased_file, "").await?;
         let mut service = Http::unix(&dir.join("agent.sock"), "").await?;
         let body = json!({ "lease_id": lease }).to_string();
         let revoked = service.request("PUT", "sys/leases/revoke", &body).await?;
         ensure(revoked.status < 300, || format!("{revoked:?}"))?;
-        wait_for_new_content(&leased, &lease).await?;
+        wait_for_new_content(&leased_file, &lease).await?;
         let log = agent.log()?;
         ensure(!log.contains("[ERROR]"), || log)?;
         agent.stop()
     });
 }
 
-const PROGRAM: &str = r#"
+const EXEC_CONFIG: &str = r#"
 template_config { static_secret_render_interval = "1s" }
 env_template "PASSWORD" {
   contents = "{{ with secret \"kv/data/app\" }}{{ .Data.data.password }}{{ end }}"
@@ -101,8 +110,8 @@ exec {
 #[test]
 fn a_program_gets_secrets_and_signals() {
     run("agent::template::a_program", async |scenario| {
-        let (cluster, mut http) = with_secret(scenario).await?;
-        let config = format!("{APPROLE}{PROGRAM}");
+        let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
+        let config = format!("{APPROLE}{EXEC_CONFIG}");
         let path = |command: &mut std::process::Command| {
             command.env("PATH", "/usr/bin:/bin");
         };
@@ -110,7 +119,7 @@ fn a_program_gets_secrets_and_signals() {
         let seen = scenario.dir().join("seen");
         let first = wait_for_new_content(&seen, "").await?;
         ensure(first == "one\n", || first)?;
-        put(&mut http, "two").await?;
+        write_password(&mut http, "two").await?;
         let second = wait_for_new_content(&seen, "one\n").await?;
         ensure(second == "one\ntwo\n", || second)?;
         agent.process().terminate();
@@ -126,9 +135,9 @@ fn init_container_exits_after_rendering() {
     run(
         "agent::template::init_container_exits_after",
         async |scenario| {
-            let (cluster, _http) = with_secret(scenario).await?;
+            let (cluster, _http) = start_cluster_with_secret(scenario).await?;
             let once = "exit_after_auth = true\n";
-            let config = format!("{once}{APPROLE}{FILES}");
+            let config = format!("{once}{APPROLE}{FILE_TEMPLATES}");
             let path = |command: &mut std::process::Command| {
                 command.env("PATH", "/usr/bin:/bin");
             };
@@ -160,7 +169,7 @@ fn external_revocation_rerenders_files() {
     run(
         "agent::template::external_revocation_rerenders",
         async |scenario| {
-            let (cluster, mut http) = with_secret(scenario).await?;
+            let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
             let agent = Agent::start(
                 scenario,
                 &cluster,
@@ -188,7 +197,7 @@ fn sighup_reloads_templates_and_keeps_their_leases() {
     run(
         "agent::template::sighup_reloads_templates",
         async |scenario| {
-            let (cluster, mut http) = with_secret(scenario).await?;
+            let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
             let dir = scenario.dir();
             let mut agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
             wait_for_new_content(&dir.join("token"), "").await?;

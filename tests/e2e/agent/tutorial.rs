@@ -12,21 +12,21 @@ use tenure_tests::moto::{AwsKey, Moto};
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
-use tenure_tests::{Process, Scenario, installed, ports};
+use tenure_tests::{Process, Scenario, ensure_installed, ports};
 
 use super::Agent;
 use crate::{ensure, run, run_with_input, start, text};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/agent");
 const CONFIG: &str = include_str!("../../seeds/agent/vault-agent.hcl");
-const READ: &str = "vault read aws/creds/readonly";
-const CREATE: &str = "vault token create -ttl=12m";
+const READ_CREDENTIALS: &str = "vault read aws/creds/readonly";
+const CREATE_TOKEN: &str = "vault token create -ttl=12m";
 
 #[test]
 fn tutorial_works_with_the_tenure_cli() {
     run(
         "agent::tutorial::tutorial_works_with_the_tenure",
-        async |scenario| follow(scenario, &tenure_binary()?).await,
+        async |scenario| run_tutorial(scenario, &tenure_binary()?).await,
     );
 }
 
@@ -34,11 +34,11 @@ fn tutorial_works_with_the_tenure_cli() {
 fn tutorial_works_with_the_openbao_cli() {
     run(
         "agent::tutorial::tutorial_works_with_the_openbao",
-        async |scenario| follow(scenario, &installed("bao", &[])?).await,
+        async |scenario| run_tutorial(scenario, &ensure_installed("bao", &[])?).await,
     );
 }
 
-async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
+async fn run_tutorial(scenario: &Scenario, program: &Path) -> Outcome<()> {
     let moto = Moto::start(&scenario.logs())?;
     let options = ServerOptions {
         tls: false,
@@ -54,7 +54,7 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     terminal.export_key(&moto.assume_role()?);
     let mut client = AgentHost::start(scenario, terminal, "agent", CONFIG).await?;
     scenario.log("step 3: the agent runs");
-    let (key, lease) = client.request_a_key(&moto).await?;
+    let (key, lease) = client.request_aws_credentials(&moto).await?;
     let token = client.request_tokens().await?;
     scenario.log("step 4: credentials and tokens are cached");
     client.evict(&lease, &token).await?;
@@ -67,7 +67,7 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     })?;
     scenario.log("step 5: cache entries are evicted");
 
-    let cached_lease = row(&client.run_line(READ)?, "lease_id")?;
+    let cached_lease = table_value(&client.run_line(READ_CREDENTIALS)?, "lease_id")?;
     server.run_line("vault lease revoke -prefix aws/creds/readonly")?;
     wait_until("all IAM users are deleted", WAIT_TIMEOUT, async || {
         let users = moto.users()?;
@@ -80,7 +80,7 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     // The revocation bypassed the agent, which still evicts the entry.
     client.wait_for_logs(&["evicting index from cache"]).await?;
     ensure(
-        row(&client.run_line(READ)?, "lease_id")? != cached_lease,
+        table_value(&client.run_line(READ_CREDENTIALS)?, "lease_id")? != cached_lease,
         || "a revoked key was returned".into(),
     )?;
     scenario.log("step 6: everything is revoked");
@@ -90,7 +90,7 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
         ensure(!log.contains(secret), || format!("{secret} is in the log"))?;
     }
     client.agent.stop()?;
-    requires_the_header(scenario, client.terminal).await
+    check_request_header_is_required(scenario, client.terminal).await
 }
 
 /// Runs step 2 of the tutorial, which configures the auth methods and the AWS secrets engine.
@@ -120,7 +120,7 @@ fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Out
 }
 
 /// Runs the tutorial's section on request forgery protection.
-async fn requires_the_header(scenario: &Scenario, terminal: Terminal) -> Outcome<()> {
+async fn check_request_header_is_required(scenario: &Scenario, terminal: Terminal) -> Outcome<()> {
     let config = CONFIG.replace("tls_disable", "require_request_header");
     let mut client = AgentHost::start(scenario, terminal, "guarded", &config).await?;
     let rejected = client.run_line("curl $VAULT_AGENT_ADDR/v1/aws/creds/readonly")?;
@@ -132,7 +132,7 @@ async fn requires_the_header(scenario: &Scenario, terminal: Terminal) -> Outcome
     let response = client.run_line(line)?;
     ensure(response.contains("access_key"), || response)?;
     // The CLIs send the header automatically.
-    client.run_line(READ)?;
+    client.run_line(READ_CREDENTIALS)?;
     client.agent.stop()
 }
 
@@ -172,9 +172,9 @@ impl Terminal {
 
     /// Runs a shell command that must succeed, and returns its output.
     fn run_line(&self, line: &str) -> Outcome<String> {
-        let done = run_with_input(self.command("bash").args(["-ec", line]), "")?;
-        ensure(done.status.success(), || format!("$ {line}\n{done:?}"))?;
-        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+        let output = run_with_input(self.command("bash").args(["-ec", line]), "")?;
+        ensure(output.status.success(), || format!("$ {line}\n{output:?}"))?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
@@ -183,7 +183,7 @@ struct AgentHost {
     terminal: Terminal,
     agent: Agent,
     /// The length of the agent's log before the last command.
-    logged: usize,
+    log_offset: usize,
 }
 
 impl AgentHost {
@@ -207,7 +207,7 @@ impl AgentHost {
         let mut client = Self {
             terminal,
             agent: Agent { process },
-            logged: 0,
+            log_offset: 0,
         };
         client
             .wait_for_logs(&[
@@ -229,7 +229,7 @@ impl AgentHost {
             .await?;
         let output =
             client.run_line(r#"VAULT_TOKEN="$(cat vault-token-via-agent)" vault token lookup"#)?;
-        has_rows(
+        ensure_rows(
             &output,
             &[("path", "auth/aws/login"), ("policies", "[default myapp]")],
         )?;
@@ -240,9 +240,9 @@ impl AgentHost {
     }
 
     /// Runs the first half of step 4. Returns the AWS key and its lease ID.
-    async fn request_a_key(&mut self, moto: &Moto) -> Outcome<(AwsKey, String)> {
-        let output = self.run_line(READ)?;
-        has_rows(
+    async fn request_aws_credentials(&mut self, moto: &Moto) -> Outcome<(AwsKey, String)> {
+        let output = self.run_line(READ_CREDENTIALS)?;
+        ensure_rows(
             &output,
             &[
                 ("lease_duration", "1h"),
@@ -251,24 +251,24 @@ impl AgentHost {
             ],
         )?;
         let key = AwsKey {
-            id: row(&output, "access_key")?,
-            secret: row(&output, "secret_key")?,
+            id: table_value(&output, "access_key")?,
+            secret: table_value(&output, "secret_key")?,
             token: String::new(),
         };
         ensure(moto.grants_read_access(&key)?, || {
             "AWS rejects the key".into()
         })?;
         let request = "path=/v1/aws/creds/readonly method=GET";
-        self.logs_a_miss(request, "lease").await?;
+        self.wait_for_cache_miss_logs(request, "lease").await?;
         self.wait_for_logs(&[
             &format!("[DEBUG] cache: using auto auth token: {request}"),
             "[DEBUG] cache.leasecache: secret renewed: path=/v1/aws/creds/readonly",
         ])
         .await?;
 
-        let lease = row(&output, "lease_id")?;
-        has_rows(
-            &self.run_line(READ)?,
+        let lease = table_value(&output, "lease_id")?;
+        ensure_rows(
+            &self.run_line(READ_CREDENTIALS)?,
             &[("lease_id", &lease), ("secret_key", &key.secret)],
         )?;
         self.wait_for_logs(&[
@@ -285,27 +285,28 @@ impl AgentHost {
     async fn request_tokens(&mut self) -> Outcome<String> {
         let output = self
             .run_line(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
-        has_rows(
+        ensure_rows(
             &output,
             &[
                 ("token_duration", "48h"),
                 ("token_policies", r#"["default" "myapp"]"#),
             ],
         )?;
-        self.logs_a_miss("path=/v1/auth/userpass/login/student method=POST", "auth")
+        self.wait_for_cache_miss_logs("path=/v1/auth/userpass/login/student method=POST", "auth")
             .await?;
-        self.terminal.export("VAULT_TOKEN", &row(&output, "token")?);
+        self.terminal
+            .export("VAULT_TOKEN", &table_value(&output, "token")?);
 
-        let output = self.run_line(CREATE)?;
-        has_rows(&output, &[("token_duration", "12m")])?;
+        let output = self.run_line(CREATE_TOKEN)?;
+        ensure_rows(&output, &[("token_duration", "12m")])?;
         let request = "path=/v1/auth/token/create method=POST";
-        self.logs_a_miss(request, "auth").await?;
+        self.wait_for_cache_miss_logs(request, "auth").await?;
         self.wait_for_logs(&[&format!(
             "[DEBUG] cache.leasecache: setting parent context: {request}"
         )])
         .await?;
-        let token = row(&output, "token")?;
-        has_rows(&self.run_line(CREATE)?, &[("token", &token)])?;
+        let token = table_value(&output, "token")?;
+        ensure_rows(&self.run_line(CREATE_TOKEN)?, &[("token", &token)])?;
         self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: returning cached response: path=/v1/auth/token/create",
         ])
@@ -331,7 +332,8 @@ impl AgentHost {
             &format!("[DEBUG] cache.leasecache: received cache-clear request: type=lease namespace= value={lease}"),
             "[DEBUG] cache.leasecache: canceling context of index attached to accessor",
         ]).await?;
-        self.logs_an_eviction("/v1/aws/creds/readonly").await?;
+        self.wait_for_eviction_logs("/v1/aws/creds/readonly")
+            .await?;
 
         let by_curl = post(r#"{"token": "TOKEN"}"#, "v1/auth/token/revoke");
         let mut token = token.to_owned();
@@ -342,12 +344,12 @@ impl AgentHost {
                 "[DEBUG] cache.leasecache: cancelling context of index attached to token",
                 "[DEBUG] cache.leasecache: triggered caching eviction from revocation request",
             ]).await?;
-            self.logs_an_eviction("/v1/auth/token/create").await?;
+            self.wait_for_eviction_logs("/v1/auth/token/create").await?;
             token = self.expect_new_token(&token)?;
         }
 
         self.run_line(&post(r#"{ "type": "all" }"#, "agent/v1/cache-clear"))?;
-        self.logs_an_eviction("/v1/auth/userpass/login/student")
+        self.wait_for_eviction_logs("/v1/auth/userpass/login/student")
             .await?;
         self.expect_new_token(&token)?;
         // The student's token is no longer cached, so switch back to the agent's token.
@@ -356,13 +358,13 @@ impl AgentHost {
     }
 
     fn expect_new_token(&mut self, old: &str) -> Outcome<String> {
-        let token = row(&self.run_line(CREATE)?, "token")?;
+        let token = table_value(&self.run_line(CREATE_TOKEN)?, "token")?;
         ensure(token != old, || "the old token is still returned".into())?;
         Ok(token)
     }
 
     fn run_line(&mut self, line: &str) -> Outcome<String> {
-        self.logged = self.agent.log()?.len();
+        self.log_offset = self.agent.log()?.len();
         self.terminal.run_line(line)
     }
 
@@ -373,7 +375,7 @@ impl AgentHost {
             WAIT_TIMEOUT,
             async || {
                 // OpenBao's CLI uses both PUT and POST for writes.
-                let log = self.agent.log()?[self.logged..].replace("method=PUT", "method=POST");
+                let log = self.agent.log()?[self.log_offset..].replace("method=PUT", "method=POST");
                 let missing = expected.iter().find(|line| !log.contains(**line));
                 missing.map_or(Ok(()), |line| Err(format!("{line:?} isn't in\n{log}")))
             },
@@ -381,7 +383,7 @@ impl AgentHost {
         .await
     }
 
-    async fn logs_a_miss(&self, request: &str, kind: &str) -> Outcome<()> {
+    async fn wait_for_cache_miss_logs(&self, request: &str, kind: &str) -> Outcome<()> {
         self.wait_for_logs(&[
             &format!("[INFO]  cache: received request: {request}"),
             &format!("[DEBUG] cache.leasecache: forwarding request: {request}"),
@@ -393,7 +395,7 @@ impl AgentHost {
         .await
     }
 
-    async fn logs_an_eviction(&self, path: &str) -> Outcome<()> {
+    async fn wait_for_eviction_logs(&self, path: &str) -> Outcome<()> {
         self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: successfully cleared matching cache entries",
             &format!("[DEBUG] cache.leasecache: context cancelled; stopping renewer: path={path}"),
@@ -404,16 +406,16 @@ impl AgentHost {
 }
 
 /// Returns the value of a row in a CLI output table.
-fn row(table: &str, key: &str) -> Outcome<String> {
+fn table_value(table: &str, key: &str) -> Outcome<String> {
     let mut rows = table.lines().filter_map(|line| line.split_once("  "));
     let found = rows.find(|(name, _)| *name == key);
     let (_, value) = found.ok_or_else(|| format!("there is no {key} in\n{table}"))?;
     Ok(value.trim().to_owned())
 }
 
-fn has_rows(table: &str, rows: &[(&str, &str)]) -> Outcome<()> {
+fn ensure_rows(table: &str, rows: &[(&str, &str)]) -> Outcome<()> {
     rows.iter().try_for_each(|(key, value)| {
-        ensure(row(table, key)? == *value, || {
+        ensure(table_value(table, key)? == *value, || {
             format!("{key} isn't {value} in\n{table}")
         })
     })

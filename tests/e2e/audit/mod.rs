@@ -14,12 +14,12 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 use crate::text;
 
 /// An audit device that writes to a file in each node's directory.
-const TO_FILE: &str =
+const FILE_DEVICE: &str =
     "audit \"file\" \"file\" {\n  options {\n    file_path = \"{dir}/audit.log\"\n  }\n}\n";
 
-pub fn with_file(nodes: usize) -> Outcome<ServerOptions> {
+pub fn options_with_file_device(nodes: usize) -> Outcome<ServerOptions> {
     Ok(ServerOptions {
-        top: TO_FILE.to_owned(),
+        extra_config: FILE_DEVICE.to_owned(),
         ..ServerOptions::new(nodes)?
     })
 }
@@ -29,7 +29,7 @@ pub fn audit_log_path(cluster: &ServerCluster, index: usize) -> Outcome<PathBuf>
 }
 
 /// Reads an audit log, which has one JSON record per line.
-pub fn records(path: &PathBuf) -> Outcome<Vec<Value>> {
+pub fn read_records(path: &PathBuf) -> Outcome<Vec<Value>> {
     let log = fs::read_to_string(path).map_err(text)?;
     let read = |line| serde_json::from_str(line).map_err(|error| format!("{error}: {line}"));
     log.lines().map(read).collect()
@@ -41,7 +41,7 @@ fn request_path(record: &Value) -> &str {
 }
 
 /// Replaces a node's audit stanzas with `audit`, and reloads its configuration.
-fn configure(cluster: &mut ServerCluster, index: usize, audit: &str) -> Outcome<()> {
+fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -> Outcome<()> {
     let node = cluster.node(index)?;
     let old = fs::read_to_string(node.config()).map_err(text)?;
     let (head, rest) = old

@@ -9,7 +9,9 @@ use tenure_client::Secret;
 use tenure_client::proto::LeaseRenewal;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use super::{audit_log_path, configure, records, request_path, with_file};
+use super::{
+    audit_log_path, options_with_file_device, read_records, reload_audit_config, request_path,
+};
 use crate::http_client::Http;
 use crate::secrecy::Canaries;
 use crate::streams::{grant_lease, open_watch, watch};
@@ -18,10 +20,10 @@ use crate::{create_token, ensure, run, start, text, token_request};
 const CALLS: usize = 20;
 
 /// Counts each node's records by path, operation and type.
-fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usize>>> {
+fn count_records(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usize>>> {
     let mut counts = BTreeMap::new();
     for index in 0..3 {
-        for record in records(&audit_log_path(cluster, index)?)? {
+        for record in read_records(&audit_log_path(cluster, index)?)? {
             let operation = record["request"]["operation"].as_str().unwrap_or_default();
             let label = format!(
                 "{operation} {}",
@@ -45,7 +47,8 @@ fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usi
 fn every_call_is_recorded_once_where_it_executes() {
     let name = "audit::records::every_call_is_recorded_once_where_it_executes";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, with_file(3)?.with_stable_leader()).await?;
+        let mut cluster =
+            start(scenario, options_with_file_device(3)?.with_stable_leader()).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(standby)?;
@@ -75,31 +78,34 @@ fn every_call_is_recorded_once_where_it_executes() {
             .await?
             .must_be(403)?;
         http.request("GET", "no/../path", "").await?.must_be(400)?;
-        streams(&cluster, standby, &token).await?;
+        exercise_streams(&cluster, standby, &token).await?;
         let mut snapshot = root.save_snapshot().await.map_err(text)?;
         while snapshot.next_chunk().await.map_err(text)?.is_some() {}
 
-        let all = wait_until("the closed watch is recorded", WAIT_TIMEOUT, async || {
-            let all = counts(&cluster)?;
+        let record_counts = wait_until("the closed watch is recorded", WAIT_TIMEOUT, async || {
+            let record_counts = count_records(&cluster)?;
             let watched = (
                 "sys/leases/watch/audited".to_owned(),
                 "read response".to_owned(),
             );
-            match all.get(&watched).is_some_and(|nodes| nodes[standby] == 2) {
-                false => Err(format!("{all:?}")),
-                true => Ok(all),
+            match record_counts
+                .get(&watched)
+                .is_some_and(|nodes| nodes[standby] == 2)
+            {
+                false => Err(format!("{record_counts:?}")),
+                true => Ok(record_counts),
             }
         })
         .await?;
-        let once = |index: usize| {
+        let only_on_node = |index: usize| {
             (0..3)
                 .map(|at| usize::from(at == index))
                 .collect::<Vec<_>>()
         };
-        let is_once = |path: &str, operation: &str, index| {
+        let ensure_recorded_once = |path: &str, operation: &str, index| {
             for kind in ["request", "response"] {
-                let found = all.get(&(path.to_owned(), format!("{operation} {kind}")));
-                ensure(found == Some(&once(index)), || {
+                let found = record_counts.get(&(path.to_owned(), format!("{operation} {kind}")));
+                ensure(found == Some(&only_on_node(index)), || {
                     format!(
                         "{operation} {path}, {kind}: {found:?}; active {active}, standby {standby}"
                     )
@@ -109,25 +115,26 @@ fn every_call_is_recorded_once_where_it_executes() {
         };
         for call in 0..CALLS {
             let path = format!("cubbyhole/call-{call}");
-            is_once(&path, "create", active)?;
-            is_once(&path, "read", standby)?;
+            ensure_recorded_once(&path, "create", active)?;
+            ensure_recorded_once(&path, "read", standby)?;
         }
-        is_once("secret/denied", "read", standby)?;
-        is_once("cubbyhole/wrong", "read", standby)?;
-        is_once("cubbyhole/wrong", "update", active)?;
-        is_once("no/../path", "read", standby)?;
-        is_once("sys/storage/raft/snapshot", "read", standby)?;
+        ensure_recorded_once("secret/denied", "read", standby)?;
+        ensure_recorded_once("cubbyhole/wrong", "read", standby)?;
+        ensure_recorded_once("cubbyhole/wrong", "update", active)?;
+        ensure_recorded_once("no/../path", "read", standby)?;
+        ensure_recorded_once("sys/storage/raft/snapshot", "read", standby)?;
         // Each of the two stream messages has its own record.
-        let renewals = all.get(&("sys/leases/renew".to_owned(), "update request".to_owned()));
+        let renewals =
+            record_counts.get(&("sys/leases/renew".to_owned(), "update request".to_owned()));
         ensure(renewals.is_some_and(|nodes| nodes[active] == 2), || {
             format!("{renewals:?}")
         })?;
-        let unsealed = all.get(&("sys/unseal".to_owned(), "update response".to_owned()));
+        let unsealed = record_counts.get(&("sys/unseal".to_owned(), "update response".to_owned()));
         ensure(
             unsealed.is_some_and(|nodes| nodes.iter().all(|count| *count > 0)),
             || format!("{unsealed:?}"),
         )?;
-        rules(&cluster, active, standby)?;
+        check_policy_results(&cluster, active, standby)?;
 
         let mut canaries = vec![
             ("a value", b"QZJXK".to_vec()),
@@ -151,7 +158,7 @@ fn every_call_is_recorded_once_where_it_executes() {
 }
 
 /// Opens and closes a watch, and sends two renewals on a keep-alive stream.
-async fn streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outcome<()> {
+async fn exercise_streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outcome<()> {
     let client = cluster.node(index)?.client_with_token(token);
     let lease_id = grant_lease(&client, "audited/lease", 600).await?;
     let mut keep_alive = client.keep_alive();
@@ -167,9 +174,9 @@ async fn streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outco
 
 /// Checks that each record names the rule and policy that allowed the call, or shows that it was
 /// denied.
-fn rules(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> {
+fn check_policy_results(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> {
     let find = |index, path: &str| -> Outcome<Value> {
-        let mut found = records(&audit_log_path(cluster, index)?)?.into_iter();
+        let mut found = read_records(&audit_log_path(cluster, index)?)?.into_iter();
         let found = found.find(|record| request_path(record) == path);
         found.ok_or_else(|| format!("{path} isn't recorded"))
     };
@@ -198,7 +205,7 @@ fn rules(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> 
 fn no_record_is_lost_when_files_rotate() {
     let name = "audit::records::no_record_is_lost_when_files_rotate";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, with_file(1)?).await?;
+        let mut cluster = start(scenario, options_with_file_device(1)?).await?;
         let log = audit_log_path(&cluster, 0)?;
         let root = cluster.root();
         let mut seen = Vec::new();
@@ -215,13 +222,15 @@ fn no_record_is_lost_when_files_rotate() {
                     .await?
                     .must_be(204)?;
             }
-            wait_until("the node has created a new log file", WAIT_TIMEOUT, async || {
-                ensure(log.exists(), || "not yet".into())
-            })
+            wait_until(
+                "the node has created a new log file",
+                WAIT_TIMEOUT,
+                async || ensure(log.exists(), || "not yet".into()),
+            )
             .await?;
-            seen.extend(records(&old)?);
+            seen.extend(read_records(&old)?);
         }
-        seen.extend(records(&log)?);
+        seen.extend(read_records(&log)?);
         for round in 0..5 {
             for call in 0..40 {
                 let path = format!("cubbyhole/{round}-{call}");
@@ -241,7 +250,7 @@ fn no_record_is_lost_when_files_rotate() {
 fn devices_come_and_go_with_the_configuration() {
     let name = "audit::records::devices_come_and_go_with_the_configuration";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, with_file(1)?).await?;
+        let mut cluster = start(scenario, options_with_file_device(1)?).await?;
         let root = cluster.root_at(0)?;
         let names = async || {
             let devices = root.list_audit_devices().await.map_err(text)?;
@@ -255,17 +264,20 @@ fn devices_come_and_go_with_the_configuration() {
         ensure(names().await? == ["file"], || "unexpected devices".into())?;
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
                    \"{dir}/other.log\"\n  }\n}\n";
-        configure(&mut cluster, 0, two)?;
+        reload_audit_config(&mut cluster, 0, two)?;
         wait_until("the new devices are enabled", WAIT_TIMEOUT, async || {
             let names = names().await?;
             ensure(names == ["other", "out"], || format!("{names:?}"))
         })
         .await?;
         let other = cluster.node(0)?.dir.join("other.log");
-        let out = cluster.node_mut(0)?.process()?.stdout().to_owned();
+        let stdout_log = cluster.node_mut(0)?.process()?.stdout().to_owned();
         // The response waits for only one device to write the record, so the other may lag briefly.
         wait_until("both devices have records", WAIT_TIMEOUT, async || {
-            let counts = [records(&other)?.len(), records(&out)?.len()];
+            let counts = [
+                read_records(&other)?.len(),
+                read_records(&stdout_log)?.len(),
+            ];
             ensure(!counts.contains(&0), || format!("{counts:?}"))
         })
         .await

@@ -11,25 +11,31 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
 
-use super::{TO_FILE, audit_log_path, configure, records, with_file};
+use super::{
+    FILE_DEVICE, audit_log_path, options_with_file_device, read_records, reload_audit_config,
+};
 use crate::http_client::Http;
 use crate::{create_token, ensure, run, start, text, token_request};
 
 /// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 /// The file size limit. No other file of a new node is this large.
-const FULL_BYTES: u64 = 256 << 20;
+const FILE_SIZE_LIMIT: u64 = 256 << 20;
 /// The space left below the limit, which is less than any record.
-const ROOM_BYTES: u64 = 100;
+const FREE_BYTES: u64 = 100;
 /// The timeout for a hung device, plus a margin for a busy machine.
 const HANG_TIMEOUT: Duration = Duration::from_secs(8);
 
-const TO_PIPE: &str =
+const PIPE_DEVICE: &str =
     "audit \"file\" \"pipe\" {\n  options {\n    file_path = \"{dir}/pipe\"\n  }\n}\n";
 
-async fn ensure_not_audited(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn ensure_rejected_as_not_audited(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
-    let error = client.lookup_self().await.err().ok_or("a call succeeded without an audit record")?;
+    let error = client
+        .lookup_self()
+        .await
+        .err()
+        .ok_or("a call succeeded without an audit record")?;
     let is_expected = error.code() == Code::Unavailable && error.reason() == Some("NOT_AUDITED");
     ensure(is_expected, || error.to_string())
 }
@@ -59,7 +65,9 @@ async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) ->
     )?;
     let keys = cluster.keys()?.clone();
     let unsealed = cluster.node(index)?.client().unseal(&keys.shares[0]).await;
-    ensure(!unsealed.map_err(text)?.sealed, || "the node is sealed".into())?;
+    ensure(!unsealed.map_err(text)?.sealed, || {
+        "the node is sealed".into()
+    })?;
     http.with_token(cluster.root().expose());
     let rejected = http
         .request("GET", "auth/token/lookup-self", "")
@@ -79,27 +87,29 @@ fn full_disk_rejects_calls() {
         async |scenario| {
             let options = ServerOptions {
                 launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
-                ..with_file(1)?
+                ..options_with_file_device(1)?
             };
             let mut cluster = start(scenario, options).await?;
             let log = audit_log_path(&cluster, 0)?;
             // Extend the file sparsely, leaving too little space for a record.
             let file = OpenOptions::new().write(true).open(&log).map_err(text)?;
-            file.set_len(FULL_BYTES - ROOM_BYTES).map_err(text)?;
+            file.set_len(FILE_SIZE_LIMIT - FREE_BYTES).map_err(text)?;
             cluster
                 .node_mut(0)?
                 .process()?
-                .limit_files(FULL_BYTES)
+                .limit_file_size(FILE_SIZE_LIMIT)
                 .map_err(text)?;
-            ensure_not_audited(&cluster, 0).await?;
+            ensure_rejected_as_not_audited(&cluster, 0).await?;
             let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
             let written = root
                 .write_policy("refused", r#"path "a" { capabilities = ["read"] }"#)
                 .await;
-            ensure(written.is_err(), || "a policy write succeeded without an audit record".into())?;
+            ensure(written.is_err(), || {
+                "a policy write succeeded without an audit record".into()
+            })?;
             check_problem_is_reported(&mut cluster, 0).await?;
             let length = fs::metadata(&log).map_err(text)?.len();
-            ensure(length == FULL_BYTES - ROOM_BYTES, || {
+            ensure(length == FILE_SIZE_LIMIT - FREE_BYTES, || {
                 format!("a partial record remains: {length}")
             })?;
 
@@ -113,7 +123,9 @@ fn full_disk_rejects_calls() {
             ensure(!format!("{policies:?}").contains("refused"), || {
                 "the rejected write was applied".into()
             })?;
-            ensure(!records(&log)?.is_empty(), || "the audit log is empty".into())
+            ensure(!read_records(&log)?.is_empty(), || {
+                "the audit log is empty".into()
+            })
         },
     );
 }
@@ -125,7 +137,7 @@ fn full_disk_rejects_calls() {
 fn hung_device_does_not_stop_the_cluster() {
     let name = "audit::trouble::hung_device_does_not_stop_the_cluster";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, with_file(3)?).await?;
+        let mut cluster = start(scenario, options_with_file_device(3)?).await?;
         let active = cluster.wait_active().await?;
         for index in 0..3 {
             let pipe = cluster.node(index)?.dir.join("pipe");
@@ -135,10 +147,10 @@ fn hung_device_does_not_stop_the_cluster() {
                 .map_err(text)?;
             ensure(exit.success(), || "mkfifo failed".into())?;
         }
-        configure(&mut cluster, active, TO_PIPE)?;
+        reload_audit_config(&mut cluster, active, PIPE_DEVICE)?;
         wait_until("calls are rejected", WAIT_TIMEOUT, async || {
             let started = Instant::now();
-            let rejected = ensure_not_audited(&cluster, active).await;
+            let rejected = ensure_rejected_as_not_audited(&cluster, active).await;
             ensure(started.elapsed() < HANG_TIMEOUT, || {
                 format!("the rejection took {:?}", started.elapsed())
             })?;
@@ -146,7 +158,7 @@ fn hung_device_does_not_stop_the_cluster() {
         })
         .await?;
         let started = Instant::now();
-        ensure_not_audited(&cluster, active).await?;
+        ensure_rejected_as_not_audited(&cluster, active).await?;
         ensure(started.elapsed() < Duration::from_secs(1), || {
             format!(
                 "the call still waited for the device: {:?}",
@@ -156,8 +168,10 @@ fn hung_device_does_not_stop_the_cluster() {
         check_problem_is_reported(&mut cluster, active).await?;
         scenario.log("calls are rejected and the problem is reported");
         wait_until("another node leads", WAIT_TIMEOUT, async || {
-            let now = cluster.wait_active().await?;
-            ensure(now != active, || "the node with the hung device is still active".into())
+            let current_active = cluster.wait_active().await?;
+            ensure(current_active != active, || {
+                "the node with the hung device is still active".into()
+            })
         })
         .await?;
         // The former leader forwards this write. The new active node executes and records it, so it
@@ -165,13 +179,13 @@ fn hung_device_does_not_stop_the_cluster() {
         create_token(&cluster.root_at(active)?, token_request("passed on")).await?;
 
         // One working device is enough.
-        configure(&mut cluster, active, &[TO_PIPE, TO_FILE].concat())?;
+        reload_audit_config(&mut cluster, active, &[PIPE_DEVICE, FILE_DEVICE].concat())?;
         cluster
             .node(active)?
             .wait_health("tenure.ready", Health::Serving)
             .await?;
-        let here = cluster.root_at(active)?;
-        here.lookup_self().await.map_err(text)?;
+        let client = cluster.root_at(active)?;
+        client.lookup_self().await.map_err(text)?;
         let status = cluster.node(active)?.status().await.map_err(text)?;
         let failing = status
             .problems
@@ -196,7 +210,7 @@ fn hung_device_does_not_stop_the_cluster() {
         })
         .await?;
         let started = Instant::now();
-        here.lookup_self().await.map_err(text)?;
+        client.lookup_self().await.map_err(text)?;
         ensure(started.elapsed() < Duration::from_secs(2), || {
             format!("the lookup took {:?}", started.elapsed())
         })
@@ -209,13 +223,13 @@ fn hung_device_does_not_stop_the_cluster() {
 fn unrecorded_response_revokes_what_it_created() {
     let name = "audit::trouble::unrecorded_response_revokes_what_it_created";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, with_file(1)?).await?;
+        let mut cluster = start(scenario, options_with_file_device(1)?).await?;
         let pipe = cluster.node(0)?.dir.join("pipe");
-        let exit = tenure_tests::command("mkfifo")
+        let result = tenure_tests::command("mkfifo")
             .arg(&pipe)
             .status()
             .map_err(text)?;
-        ensure(exit.success(), || "mkfifo failed".into())?;
+        ensure(result.success(), || "mkfifo failed".into())?;
         // Read up to the request record, then close the pipe before the response record.
         let reader = std::thread::spawn(move || -> std::io::Result<()> {
             let mut lines = BufReader::new(File::open(pipe)?).lines();
@@ -225,7 +239,7 @@ fn unrecorded_response_revokes_what_it_created() {
             });
             Ok(())
         });
-        configure(&mut cluster, 0, TO_PIPE)?;
+        reload_audit_config(&mut cluster, 0, PIPE_DEVICE)?;
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
         wait_until("the pipe device is active", WAIT_TIMEOUT, async || {
             let devices = root.list_audit_devices().await.map_err(text)?;
@@ -238,8 +252,8 @@ fn unrecorded_response_revokes_what_it_created() {
             request_id: "again".to_owned(),
             ..token_request("unrecorded")
         };
-        let exit = root.create_token(request.clone()).await;
-        let error = exit
+        let result = root.create_token(request.clone()).await;
+        let error = result
             .err()
             .ok_or("a token was returned without an audit record")?;
         ensure(error.reason() == Some("NOT_AUDITED"), || error.to_string())?;
@@ -248,12 +262,12 @@ fn unrecorded_response_revokes_what_it_created() {
             .map_err(|_| "the reader thread panicked".to_owned())?;
         read.map_err(text)?;
 
-        configure(&mut cluster, 0, TO_FILE)?;
+        reload_audit_config(&mut cluster, 0, FILE_DEVICE)?;
         cluster
             .node(0)?
             .wait_health("tenure.ready", Health::Serving)
             .await?;
-        let named = async || {
+        let token_display_names = async || {
             let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
             let mut names = Vec::new();
             let listed = http
@@ -270,7 +284,7 @@ fn unrecorded_response_revokes_what_it_created() {
             }
             Ok::<_, String>(names)
         };
-        let names = named().await?;
+        let names = token_display_names().await?;
         ensure(names == ["root"], || format!("valid tokens: {names:?}"))?;
         let (token, _) = create_token(&root, request).await?;
         cluster.node(0)?.ensure_accepts(&token).await

@@ -29,7 +29,7 @@ fn disconnected_client_leaves_no_user() {
     run(
         "aws::interrupted::disconnected_client_leaves",
         async |scenario| {
-            let (cluster, mut moto, mut http) = with_aws(scenario).await?;
+            let (cluster, mut moto, mut http) = start_with_aws_engine(scenario).await?;
             start_and_abandon_request(&cluster, &mut moto, 1).await?;
             moto.process.resume();
             // AWS now creates the user, but no client receives it.
@@ -51,7 +51,7 @@ fn disconnected_client_leaves_no_user() {
 #[test]
 fn a_node_that_dies_leaves_no_user() {
     run("aws::interrupted::a_node_that_dies", async |scenario| {
-        let (mut cluster, mut moto, _http) = with_aws(scenario).await?;
+        let (mut cluster, mut moto, _http) = start_with_aws_engine(scenario).await?;
         let active = cluster.wait_active().await?;
         start_and_abandon_request(&cluster, &mut moto, active).await?;
         cluster.node_mut(active)?.kill();

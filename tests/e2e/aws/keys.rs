@@ -10,7 +10,7 @@ fn credentials_work_until_their_lease_is_revoked() {
     run(
         "aws::keys::credentials_work_until_their",
         async |scenario| {
-            let (mut cluster, moto, mut http) = with_aws(scenario).await?;
+            let (mut cluster, moto, mut http) = start_with_aws_engine(scenario).await?;
             let policy =
                 json!({"policy": "path \"aws/creds/reader\" { capabilities = [\"read\"] }"});
             let path = "sys/policies/acl/reader";
@@ -45,11 +45,11 @@ fn credentials_work_until_their_lease_is_revoked() {
 
             // Resources that were added to the user later are deleted too.
             let user = moto.users()?.pop().ok_or("no user")?;
-            let more = format!(
+            let add_resources = format!(
                 "iam = client('iam')\niam.create_login_profile(UserName='{user}', Password='Aa1!aaaaaaaaaa')\n\
              iam.create_access_key(UserName='{user}')"
             );
-            moto.run(&moto.admin, &more)?;
+            moto.run(&moto.admin, &add_resources)?;
             let revoke = json!({ "token": token }).to_string();
             http.request("POST", "auth/token/revoke", &revoke)
                 .await?
@@ -113,7 +113,7 @@ fn credentials_work_until_their_lease_is_revoked() {
 #[test]
 fn a_role_is_assumed_and_the_root_key_replaced() {
     run("aws::keys::a_role_is_assumed", async |scenario| {
-        let (cluster, moto, mut http) = with_aws(scenario).await?;
+        let (cluster, moto, mut http) = start_with_aws_engine(scenario).await?;
         let response = http
             .request("POST", "aws/sts/session", r#"{"ttl":"20m"}"#)
             .await?
@@ -123,13 +123,14 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             response.json()["lease_duration"] == 1200 && lease.starts_with("aws/sts/session/"),
             || format!("{response:?}"),
         )?;
-        let who = moto.run(
+        let caller_arn = moto.run(
             &credentials,
             "print(client('sts').get_caller_identity()['Arn'])",
         )?;
-        ensure(who.contains("assumed-role/web/vault-root-session-"), || {
-            who.clone()
-        })?;
+        ensure(
+            caller_arn.contains("assumed-role/web/vault-root-session-"),
+            || caller_arn.clone(),
+        )?;
 
         // The CLI sends a request ID, so this read takes the path on which the server stores the
         // completed response for retries.
@@ -215,7 +216,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
             "\"iam_endpoint\": \"{0}\", \"sts_endpoint\": \"{0}\", \"region\": \"eu-west-1\"",
             moto.url()
         );
-        let signed = login::signed(&logins, "")?;
+        let signed = login::signed_headers(&logins, "")?;
         let endpoints = engine_settings.replace(", \"region\": \"eu-west-1\"", "");
         let page = tenure_tests::redirect(
             GUIDE,

@@ -7,10 +7,10 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::{paths::Shell, run, run_with_input};
 
-const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+const STS_REQUEST_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
 /// Returns the encoded headers of an STS `GetCallerIdentity` request, signed with `key`.
-pub fn signed(key: &AwsKey, server_id: &str) -> Outcome<String> {
+pub fn signed_headers(key: &AwsKey, server_id: &str) -> Outcome<String> {
     let keys = AwsKeys::new(
         &key.id,
         &key.secret,
@@ -18,18 +18,18 @@ pub fn signed(key: &AwsKey, server_id: &str) -> Outcome<String> {
             .filter(|token| !token.is_empty())
             .map(String::as_str),
     );
-    let own = |text: &str| Zeroizing::new(text.to_owned());
+    let zeroizing = |text: &str| Zeroizing::new(text.to_owned());
     let form = "application/x-www-form-urlencoded; charset=utf-8";
-    let mut headers = vec![("content-type".to_owned(), own(form))];
+    let mut headers = vec![("content-type".to_owned(), zeroizing(form))];
     if !server_id.is_empty() {
-        headers.push(("x-vault-aws-iam-server-id".to_owned(), own(server_id)));
+        headers.push(("x-vault-aws-iam-server-id".to_owned(), zeroizing(server_id)));
     }
     let endpoint = AwsEndpoint::sts("", "");
     headers.extend(signature(
         &keys,
         ("sts", &endpoint),
         &headers,
-        BODY.as_bytes(),
+        STS_REQUEST_BODY.as_bytes(),
     )?);
     let headers: std::collections::BTreeMap<_, _> = headers
         .iter()
@@ -43,7 +43,7 @@ async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<HttpRespo
         "role": role,
         "iam_http_request_method": "POST",
         "iam_request_url": STANDARD.encode("https://sts.amazonaws.com/"),
-        "iam_request_body": STANDARD.encode(BODY),
+        "iam_request_body": STANDARD.encode(STS_REQUEST_BODY),
         "iam_request_headers": headers,
     });
     http.with_token("")
@@ -54,7 +54,7 @@ async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<HttpRespo
 #[test]
 fn iam_users_and_roles_log_in() {
     run("aws::login::iam_users_and_roles_log_in", async |scenario| {
-        let (cluster, moto, mut http) = with_aws(scenario).await?;
+        let (cluster, moto, mut http) = start_with_aws_engine(scenario).await?;
         let client = json!({
             "access_key": moto.admin.id,
             "secret_key": moto.admin.secret,
@@ -96,7 +96,7 @@ fn iam_users_and_roles_log_in() {
             (&session, "apps", server, 200),
             (&session, "admin", server, 403),
         ] {
-            let response = log_in(&mut anonymous, role, &signed(key, id)?).await?;
+            let response = log_in(&mut anonymous, role, &signed_headers(key, id)?).await?;
             ensure(response.status == status, || {
                 format!("{role} {id}: {response:?}")
             })?;
@@ -105,7 +105,7 @@ fn iam_users_and_roles_log_in() {
             secret: "guessed".to_owned(),
             ..moto.admin.clone()
         };
-        let rejected = log_in(&mut anonymous, "admin", &signed(&forged, server)?).await?;
+        let rejected = log_in(&mut anonymous, "admin", &signed_headers(&forged, server)?).await?;
         ensure(rejected.status == 403, || format!("{rejected:?}"))?;
 
         // The CLI signs the request itself.
@@ -124,16 +124,16 @@ fn iam_users_and_roles_log_in() {
         let output = run_with_input(&mut command, "")?;
         let token = String::from_utf8_lossy(&output.stdout).into_owned();
         ensure(token.starts_with("hvs."), || format!("{output:?}"))?;
-        let own = anonymous
+        let lookup = anonymous
             .with_token(token.trim())
             .request("GET", "auth/token/lookup-self", "")
             .await?;
-        let own = own.must_be(200)?;
-        let json = own.json();
+        let lookup = lookup.must_be(200)?;
+        let json = lookup.json();
         ensure(
             json["data"]["meta"]["canonical_arn"] == "arn:aws:iam::123456789012:user/admin"
                 && json["data"]["path"] == "auth/aws/login",
-            || format!("{own:?}"),
+            || format!("{lookup:?}"),
         )?;
         anonymous
             .request("POST", "auth/token/renew-self", "{}")

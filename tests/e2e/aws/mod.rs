@@ -32,7 +32,7 @@ fn parse_credentials(response: &HttpResponse) -> Outcome<(AwsKey, String)> {
 
 /// Starts three nodes with the AWS engine configured for moto. The role `reader` creates IAM users
 /// that can list buckets, and `session` assumes an IAM role.
-async fn with_aws(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
+async fn start_with_aws_engine(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
     let moto = Moto::start(&scenario.logs())?;
     scenario.log("moto is up");
     let mut cluster = three_nodes(scenario).await?;

@@ -16,7 +16,7 @@ fn kms_options(moto: &Moto, nodes: usize) -> Outcome<ServerOptions> {
         .split("```hcl\n")
         .nth(1)
         .and_then(|rest| rest.split("```").next());
-    options.top = tenure_tests::redirect(
+    options.extra_config = tenure_tests::redirect(
         stanza.ok_or("the page has no stanza")?,
         &[("alias/tenure", &moto.kms_key), ("eu-west-1", "us-east-1")],
     )?;
@@ -59,7 +59,7 @@ fn a_cluster_migrates_from_and_to_kms() {
     run("aws::seal::migrates_from_and_to_kms", async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
         let options = kms_options(&moto, 1)?;
-        let (kms, key_file) = (options.top.clone(), static_seal(1, None));
+        let (kms, key_file) = (options.extra_config.clone(), static_seal(1, None));
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         auto_unseal::init_auto_unsealed(&mut cluster).await?;
         migrate(&mut cluster, &kms, &key_file).await?;

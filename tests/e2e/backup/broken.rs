@@ -7,7 +7,7 @@ use std::time::Duration;
 use tenure_client::{Client, Code};
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
-use super::{put_cubbyhole, records, restore, save, state};
+use super::{put_cubbyhole, read_state, restore, save, snapshot_records};
 use crate::{ensure, run, text, three_nodes};
 
 #[test]
@@ -20,7 +20,7 @@ fn damaged_snapshot_changes_nothing() {
             put_cubbyhole(&root, "x", "before").await?;
             let file = save(&root).await?;
             put_cubbyhole(&root, "x", "after").await?;
-            let before = state(&root).await?;
+            let before = read_state(&root).await?;
 
             let flip_bits = |at: usize, bits: u8| {
                 let mut bad = file.clone();
@@ -39,7 +39,11 @@ fn damaged_snapshot_changes_nothing() {
                 ),
                 ("half a file", file[..middle].to_vec(), "DAMAGED_SNAPSHOT"),
                 ("a flipped bit", flip_bits(middle, 1), "DAMAGED_SNAPSHOT"),
-                ("a file with trailing data", [file.as_slice(), b"x"].concat(), "DAMAGED_SNAPSHOT"),
+                (
+                    "a file with trailing data",
+                    [file.as_slice(), b"x"].concat(),
+                    "DAMAGED_SNAPSHOT",
+                ),
                 (
                     "another product's archive",
                     include_bytes!("../../fuzz/corpus/archive/foreign").to_vec(),
@@ -54,9 +58,9 @@ fn damaged_snapshot_changes_nothing() {
             ];
             let active = cluster.wait_active().await?;
             for (label, bad, reason) in cases {
-                for through in [active, (active + 1) % 3] {
+                for target_node in [active, (active + 1) % 3] {
                     for force in [false, true] {
-                        let rejected = restore(&cluster.root_at(through)?, &bad, force).await;
+                        let rejected = restore(&cluster.root_at(target_node)?, &bad, force).await;
                         let rejected = rejected.err().ok_or(format!("{label} was restored"))?;
                         ensure(rejected.reason() == Some(reason), || {
                             format!("{label}: {rejected}")
@@ -64,9 +68,11 @@ fn damaged_snapshot_changes_nothing() {
                     }
                 }
             }
-            ensure(state(&root).await? == before, || "the state changed".into())?;
+            ensure(read_state(&root).await? == before, || {
+                "the state changed".into()
+            })?;
             restore(&root, &file, false).await.map_err(text)?;
-            ensure(state(&root).await? == records(&file)?, || {
+            ensure(read_state(&root).await? == snapshot_records(&file)?, || {
                 "the state differs from the snapshot".into()
             })
         },
@@ -75,13 +81,13 @@ fn damaged_snapshot_changes_nothing() {
 
 /// A reader that blocks at the end of its data until the test signals it.
 struct StallingReader {
-    first: std::io::Cursor<Vec<u8>>,
+    data: std::io::Cursor<Vec<u8>>,
     resume: mpsc::Receiver<()>,
 }
 
 impl Read for StallingReader {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let length = self.first.read(buffer)?;
+        let length = self.data.read(buffer)?;
         if length == 0 {
             let _ = self.resume.recv_timeout(WAIT_TIMEOUT);
         }
@@ -95,14 +101,17 @@ fn start_stalled_restore(
     file: &[u8],
 ) -> (tokio::task::JoinHandle<Outcome<()>>, mpsc::Sender<()>) {
     let (resume, wait) = mpsc::channel();
-    let most = file[..file.len() - 1].to_vec();
-    let slow = std::sync::Mutex::new(Some(StallingReader {
-        first: std::io::Cursor::new(most),
+    let all_but_last_byte = file[..file.len() - 1].to_vec();
+    let reader = std::sync::Mutex::new(Some(StallingReader {
+        data: std::io::Cursor::new(all_but_last_byte),
         resume: wait,
     }));
     let open = move || {
-        let mut slow = slow.lock().map_err(|_| std::io::Error::other("poisoned"))?;
-        slow.take()
+        let mut reader = reader
+            .lock()
+            .map_err(|_| std::io::Error::other("poisoned"))?;
+        reader
+            .take()
             .ok_or_else(|| std::io::Error::other("opened twice"))
     };
     let client = client.with_retry_window(Duration::ZERO);
@@ -123,18 +132,18 @@ fn interrupted_restore_changes_nothing() {
             let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
             // Make the snapshot larger than one chunk.
-            super::fill(&root, 12).await?;
+            super::write_large_secrets(&root, 12).await?;
             let file = save(&root).await?;
             ensure(file.len() > 2 << 20, || format!("{} bytes", file.len()))?;
             put_cubbyhole(&root, "x", "after").await?;
-            let before = state(&root).await?;
+            let before = read_state(&root).await?;
 
             let active = cluster.wait_active().await?;
-            for through in [active, (active + 1) % 3] {
-                let (task, _resume) = start_stalled_restore(cluster.root_at(through)?, &file);
+            for target_node in [active, (active + 1) % 3] {
+                let (task, _resume) = start_stalled_restore(cluster.root_at(target_node)?, &file);
                 wait_until("a second restore is rejected", WAIT_TIMEOUT, async || {
-                    let once = root.with_retry_window(Duration::ZERO);
-                    let second = restore(&once, b"", false).await;
+                    let no_retry = root.with_retry_window(Duration::ZERO);
+                    let second = restore(&no_retry, b"", false).await;
                     let error = second.err().ok_or("an empty snapshot was restored")?;
                     let busy = error.reason() == Some("RESTORE_UNDER_WAY");
                     ensure(busy && error.code() == Code::Aborted, || text(&error))
@@ -148,7 +157,9 @@ fn interrupted_restore_changes_nothing() {
                 })
                 .await?;
             }
-            ensure(state(&root).await? == before, || "the state changed".into())?;
+            ensure(read_state(&root).await? == before, || {
+                "the state changed".into()
+            })?;
 
             let (task, resume) = start_stalled_restore(cluster.root_at(active)?, &file);
             wait_until("the restore is in progress", WAIT_TIMEOUT, async || {
@@ -163,14 +174,16 @@ fn interrupted_restore_changes_nothing() {
                 "the interrupted restore succeeded".into()
             })?;
             cluster.wait_active_except(&[active]).await?;
-            ensure(state(&root).await? == before, || "the state changed".into())?;
+            ensure(read_state(&root).await? == before, || {
+                "the state changed".into()
+            })?;
             restore(&root, &file, false).await.map_err(text)?;
             cluster.restart(active).await?;
             cluster.unseal(active).await?;
             cluster.wait_converged().await?;
             for index in 0..3 {
-                let now = state(&cluster.root_at(index)?).await?;
-                ensure(now == records(&file)?, || format!("node {index}"))?;
+                let now = read_state(&cluster.root_at(index)?).await?;
+                ensure(now == snapshot_records(&file)?, || format!("node {index}"))?;
             }
             Ok(())
         },

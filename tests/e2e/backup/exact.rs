@@ -7,22 +7,22 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
 
-use super::{get_cubbyhole, put_cubbyhole, records, restore, save, state};
+use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_records};
 use crate::{
     create_token, ensure, keys, run, seconds, start, streams, text, three_nodes, token_request,
 };
 
 /// Key prefixes of the tables with pending revocation cleanup: the tombstones and the queue.
-const PENDING: [[u8; 2]; 2] = [[2, 19], [2, 53]];
+const PENDING_CLEANUP_PREFIXES: [[u8; 2]; 2] = [[2, 19], [2, 53]];
 
-struct Ledger {
+struct TestData {
     live: Vec<Secret>,
     revoked: Secret,
     lease: String,
 }
 
 /// Creates tokens, a lease, a policy and a secret.
-async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
+async fn write_test_data(cluster: &ServerCluster) -> Outcome<TestData> {
     let root = cluster.client()?;
     let mut live = Vec::new();
     for n in 0..12 {
@@ -39,10 +39,12 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     root.revoke_token(&revoked).await.map_err(text)?;
     // Pending cleanup would continue after the restore, and change the state before it is compared.
     wait_until("the revoked tree is cleaned up", WAIT_TIMEOUT, async || {
-        let now = state(&root).await?;
-        let is_pending = now
-            .keys()
-            .any(|key| PENDING.iter().any(|table| key.starts_with(table)));
+        let current_state = read_state(&root).await?;
+        let is_pending = current_state.keys().any(|key| {
+            PENDING_CLEANUP_PREFIXES
+                .iter()
+                .any(|table| key.starts_with(table))
+        });
         ensure(!is_pending, || "revocation cleanup is still pending".into())
     })
     .await?;
@@ -56,7 +58,7 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     let policy = r#"path "ledger/*" { capabilities = ["read"] }"#;
     root.write_policy("ledger", policy).await.map_err(text)?;
     put_cubbyhole(&root, "ledger", "before").await?;
-    Ok(Ledger {
+    Ok(TestData {
         live,
         revoked,
         lease: granted.lease_id,
@@ -72,38 +74,44 @@ fn a_restore_is_exact_on_every_node() {
         "backup::exact::a_restore_is_exact_on_every_node",
         async |scenario| {
             let mut cluster = three_nodes(scenario).await?;
-            let ledger = write_ledger(&cluster).await?;
+            let test_data = write_test_data(&cluster).await?;
             let standby = cluster.standby().await?;
             let file = save(&cluster.root_at(standby)?).await?;
-            let saved = records(&file)?;
+            let saved = snapshot_records(&file)?;
 
             let root = cluster.client()?;
-            let (later, _) = create_token(&root, token_request("later")).await?;
+            let (post_snapshot_token, _) = create_token(&root, token_request("later")).await?;
             put_cubbyhole(&root, "ledger", "after").await?;
             root.delete_policy("ledger").await.map_err(text)?;
-            root.revoke_lease(&ledger.lease).await.map_err(text)?;
-            root.revoke_token(&ledger.live[0]).await.map_err(text)?;
+            root.revoke_lease(&test_data.lease).await.map_err(text)?;
+            root.revoke_token(&test_data.live[0]).await.map_err(text)?;
             let members = cluster.members().await?;
 
             let active = cluster.wait_active().await?;
-            let through = (active + 1) % 3;
+            let restoring_node = (active + 1) % 3;
             let killed = (active + 2) % 3;
             cluster.node_mut(killed)?.kill();
-            let restored = restore(&cluster.root_at(through)?, &file, false).await;
+            let restored = restore(&cluster.root_at(restoring_node)?, &file, false).await;
             let restored = restored.map_err(text)?;
             ensure(restored.revision > restored.snapshot_revision, || {
                 format!("{restored:?}")
             })?;
             scenario.log(format!("{restored:?}"));
             cluster.wait_active_except(&[killed]).await?;
-            check_restored_state(&cluster, &[active, through], &ledger, &later).await?;
+            check_restored_state(
+                &cluster,
+                &[active, restoring_node],
+                &test_data,
+                &post_snapshot_token,
+            )
+            .await?;
             cluster.restart(killed).await?;
             cluster.unseal(killed).await?;
             cluster.wait_converged().await?;
-            check_restored_state(&cluster, &[0, 1, 2], &ledger, &later).await?;
+            check_restored_state(&cluster, &[0, 1, 2], &test_data, &post_snapshot_token).await?;
             for index in 0..3 {
-                let now = state(&cluster.root_at(index)?).await?;
-                ensure(now == saved, || {
+                let current_state = read_state(&cluster.root_at(index)?).await?;
+                ensure(current_state == saved, || {
                     format!("node {index} has a different state")
                 })?;
             }
@@ -125,7 +133,9 @@ fn a_restore_is_exact_on_every_node() {
             ensure(time(&members) <= time(&after), || {
                 "time ran backwards".into()
             })?;
-            ensure(after.expiration_held_since.is_some(), || "expiration is not paused after the restore".into())?;
+            ensure(after.expiration_held_since.is_some(), || {
+                "expiration is not paused after the restore".into()
+            })?;
             // The cluster keeps working: a new write reaches all nodes and survives a leader
             // change.
             let (new, _) = create_token(&cluster.client()?, token_request("new")).await?;
@@ -142,22 +152,22 @@ fn a_restore_is_exact_on_every_node() {
 async fn check_restored_state(
     cluster: &ServerCluster,
     indexes: &[usize],
-    ledger: &Ledger,
-    later: &Secret,
+    test_data: &TestData,
+    post_snapshot_token: &Secret,
 ) -> Outcome<()> {
     for &index in indexes {
         let (node, root) = (cluster.node(index)?, cluster.root_at(index)?);
-        for token in &ledger.live {
+        for token in &test_data.live {
             node.ensure_accepts(token).await?;
         }
-        node.ensure_rejects(later).await?;
-        node.ensure_rejects(&ledger.revoked).await?;
+        node.ensure_rejects(post_snapshot_token).await?;
+        node.ensure_rejects(&test_data.revoked).await?;
         let value = get_cubbyhole(&root, "ledger").await?;
         ensure(value.contains("before"), || {
             format!("node {index}: {value}")
         })?;
         root.read_policy("ledger").await.map_err(text)?;
-        root.lookup_lease(&ledger.lease).await.map_err(text)?;
+        root.lookup_lease(&test_data.lease).await.map_err(text)?;
     }
     Ok(())
 }
@@ -170,29 +180,31 @@ fn foreign_snapshot_requires_force_and_seals() {
         "backup::exact::foreign_snapshot_requires",
         async |scenario| {
             let (dir, logs) = (scenario.dir().join("other"), scenario.logs().join("other"));
-            let other = ServerCluster::start(&dir, &logs, ServerOptions::new(1)?).await?;
+            let source = ServerCluster::start(&dir, &logs, ServerOptions::new(1)?).await?;
             // Raise the source's revisions far above those of the target cluster.
             for n in 0..200 {
-                put_cubbyhole(&other.client()?, &format!("many/{n}"), "x").await?;
+                put_cubbyhole(&source.client()?, &format!("many/{n}"), "x").await?;
             }
-            let (theirs, _) = create_token(&other.client()?, Default::default()).await?;
-            let file = save(&other.client()?).await?;
+            let (source_token, _) = create_token(&source.client()?, Default::default()).await?;
+            let file = save(&source.client()?).await?;
             // The source advances past the snapshot, to a revision that a watcher could have seen.
-            streams::grant_lease(&other.client()?, "there", 3600).await?;
-            let source_list = (other.client()?.list_leases("there", 0, "").await).map_err(text)?;
+            streams::grant_lease(&source.client()?, "there", 3600).await?;
+            let source_list = (source.client()?.list_leases("there", 0, "").await).map_err(text)?;
 
             let mut cluster = start(scenario, ServerOptions::new(3)?).await?;
-            let (ours, _) = create_token(&cluster.client()?, token_request("ours")).await?;
-            let before = state(&cluster.client()?).await?;
+            let (target_token, _) = create_token(&cluster.client()?, token_request("ours")).await?;
+            let before = read_state(&cluster.client()?).await?;
             let rejected = restore(&cluster.client()?, &file, false).await;
-            let rejected = rejected.err().ok_or("the snapshot was restored without force")?;
+            let rejected = rejected
+                .err()
+                .ok_or("the snapshot was restored without force")?;
             ensure(rejected.reason() == Some("KEYRING_MISMATCH"), || {
                 text(&rejected)
             })?;
             ensure(rejected.code() == Code::FailedPrecondition, || {
                 text(&rejected)
             })?;
-            ensure(state(&cluster.client()?).await? == before, || {
+            ensure(read_state(&cluster.client()?).await? == before, || {
                 "the state changed".into()
             })?;
 
@@ -207,18 +219,18 @@ fn foreign_snapshot_requires_force_and_seals() {
             }
             cluster.node_mut(2)?.kill();
             cluster.restart(2).await?;
-            let shares = other.keys()?.quorum().to_vec();
+            let shares = source.keys()?.quorum().to_vec();
             for node in &cluster.nodes {
                 node.unseal(&shares).await?;
             }
             cluster.wait_active().await?;
             for node in &cluster.nodes {
-                node.ensure_accepts(&theirs).await?;
-                node.ensure_rejects(&ours).await?;
+                node.ensure_accepts(&source_token).await?;
+                node.ensure_rejects(&target_token).await?;
             }
-            let root = cluster.node(1)?.client_with_token(&other.root());
-            let now = state(&root).await?;
-            ensure(now == records(&file)?, || {
+            let root = cluster.node(1)?.client_with_token(&source.root());
+            let current_state = read_state(&root).await?;
+            ensure(current_state == snapshot_records(&file)?, || {
                 "the state differs from the snapshot".into()
             })?;
             // No watch can resume from an earlier revision of either cluster.
@@ -230,7 +242,7 @@ fn foreign_snapshot_requires_force_and_seals() {
             }
             let mut after = streams::watch(&root, "after", Some(restored.revision + 1));
             let first = streams::grant_lease(&root, "after", 3600).await?;
-            let seen = streams::summaries(&streams::events(&mut after, 1).await?);
+            let seen = streams::summaries(&streams::read_events(&mut after, 1).await?);
             ensure(seen == [format!("granted {first}")], || format!("{seen:?}"))?;
             let (new, _) = create_token(&root, Default::default()).await?;
             cluster.node(2)?.ensure_accepts(&new).await?;
@@ -257,7 +269,7 @@ fn rollback_by_a_restore_is_never_silent() {
             let file = save(&root).await?;
             let mut watch = streams::open_watch(streams::watch(&root, "told", None)).await?;
             streams::grant_lease(&root, "told/taken-back", 3600).await?;
-            streams::events(&mut watch, 1).await?;
+            streams::read_events(&mut watch, 1).await?;
             restore(&root, &file, false).await.map_err(text)?;
             let error = streams::wait_for_close(&mut watch, WAIT_TIMEOUT).await?;
             ensure(error.is_compacted(), || text(&error))?;

@@ -6,18 +6,18 @@ use std::time::Duration;
 use tenure_client::proto::GrantLeaseRequest;
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
-use super::{Record, restore, save, state};
+use super::{Record, read_state, restore, save};
 use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 /// Plaintext key prefixes of the lease and token tables.
-const LEASES: [u8; 2] = [2, 23];
-const TOKENS: [u8; 2] = [2, 16];
+const LEASE_PREFIX: [u8; 2] = [2, 23];
+const TOKEN_PREFIX: [u8; 2] = [2, 16];
 /// Long enough to save a snapshot on a busy machine.
 const TTL_SECONDS: i64 = 8;
 /// Longer than cleanup would take if expiration were not paused.
 const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
-fn rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> usize {
+fn count_rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> usize {
     state.keys().filter(|key| key.starts_with(&table)).count()
 }
 
@@ -40,12 +40,22 @@ fn expired_records_remain_until_expiration_resumes() {
             short.ttl = seconds(TTL_SECONDS);
             let (token, _) = create_token(&root, short).await?;
             let file = save(&root).await?;
-            let saved = super::records(&file)?;
-            wait_until("the lease and the token are cleaned up", WAIT_TIMEOUT, async || {
-                let now = state(&root).await?;
-                ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "the lease record remains".into())?;
-                ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "the token record remains".into())
-            })
+            let saved = super::snapshot_records(&file)?;
+            wait_until(
+                "the lease and the token are cleaned up",
+                WAIT_TIMEOUT,
+                async || {
+                    let current_state = read_state(&root).await?;
+                    ensure(
+                        count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
+                        || "the lease record remains".into(),
+                    )?;
+                    ensure(
+                        count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
+                        || "the token record remains".into(),
+                    )
+                },
+            )
             .await?;
 
             restore(&root, &file, false).await.map_err(text)?;
@@ -64,7 +74,7 @@ fn expired_records_remain_until_expiration_resumes() {
             check_rejected().await?;
             root.step_down().await.map_err(text)?;
             tokio::time::sleep(CLEANUP_WAIT).await;
-            ensure(state(&root).await? == saved, || {
+            ensure(read_state(&root).await? == saved, || {
                 "records were cleaned up during the hold".into()
             })?;
             check_rejected().await?;
@@ -77,26 +87,42 @@ fn expired_records_remain_until_expiration_resumes() {
             // Background work that deletes nothing continues: a new quota counts existing leases.
             let quota = root.write_lease_count("held", "held", 10).await;
             quota.map_err(text)?;
-            wait_until("the quota has finished counting", WAIT_TIMEOUT, async || {
-                let quota = root.read_lease_count("held").await.map_err(text)?;
-                ensure(!quota.counting, || format!("{quota:?}"))
-            })
+            wait_until(
+                "the quota has finished counting",
+                WAIT_TIMEOUT,
+                async || {
+                    let quota = root.read_lease_count("held").await.map_err(text)?;
+                    ensure(!quota.counting, || format!("{quota:?}"))
+                },
+            )
             .await?;
 
             let active = cluster.wait_active().await?;
-            let through = cluster.root_at((active + 1) % 3)?;
-            through.resume_expiration().await.map_err(text)?;
-            wait_until("the lease and the token are cleaned up", WAIT_TIMEOUT, async || {
-                let now = state(&root).await?;
-                ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "the lease record remains".into())?;
-                ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "the token record remains".into())
-            })
+            let standby = cluster.root_at((active + 1) % 3)?;
+            standby.resume_expiration().await.map_err(text)?;
+            wait_until(
+                "the lease and the token are cleaned up",
+                WAIT_TIMEOUT,
+                async || {
+                    let current_state = read_state(&root).await?;
+                    ensure(
+                        count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
+                        || "the lease record remains".into(),
+                    )?;
+                    ensure(
+                        count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
+                        || "the token record remains".into(),
+                    )
+                },
+            )
             .await?;
             let again = root.resume_expiration().await.err();
             let reason = again.as_ref().and_then(|error| error.reason());
             ensure(reason == Some("NOT_HELD"), || format!("{again:?}"))?;
             let status = root.cluster_status().await.map_err(text)?;
-            ensure(status.expiration_held_since.is_none(), || "expiration is still paused".into())
+            ensure(status.expiration_held_since.is_none(), || {
+                "expiration is still paused".into()
+            })
         },
     );
 }

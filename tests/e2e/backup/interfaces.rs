@@ -9,13 +9,13 @@ use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Code, Error};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, tenure_binary};
 
-use super::{get_cubbyhole, put_cubbyhole, records, restore, save, state};
+use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_records};
 use crate::http_client::Http;
 use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
-fn tenure(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<Output> {
+fn run_cli(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<Output> {
     let ca = cluster.node(index)?.dir.join("ca.pem");
-    fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+    fs::write(&ca, cluster.ca.pem()).map_err(text)?;
     let mut command = tenure_tests::command(tenure_binary()?);
     command
         .args(arguments)
@@ -27,7 +27,7 @@ fn tenure(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<
 }
 
 pub(super) fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<String> {
-    let output = tenure(cluster, index, arguments)?;
+    let output = run_cli(cluster, index, arguments)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure(output.status.success(), || {
         format!("{arguments:?}: {stderr}")
@@ -36,7 +36,7 @@ pub(super) fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) 
 }
 
 /// Returns the sorted file names in a directory.
-pub(super) fn names(dir: &Path) -> Outcome<Vec<String>> {
+pub(super) fn file_names(dir: &Path) -> Outcome<Vec<String>> {
     let entries = fs::read_dir(dir).map_err(text)?;
     let mut names: Vec<String> = entries
         .flatten()
@@ -74,12 +74,12 @@ fn cli_saves_and_restores() {
                 run_ok(&cluster, index, &args)
             };
             call(args_with(&["save"]), standby)?;
-            ensure(names(&dir)? == ["a.snap"], || {
+            ensure(file_names(&dir)? == ["a.snap"], || {
                 "unexpected files in the directory".into()
             })?;
             let mode = fs::metadata(&file).map_err(text)?.permissions().mode() & 0o777;
             ensure(mode == 0o600, || format!("{mode:o}"))?;
-            let saved = records(&fs::read(&file).map_err(text)?)?;
+            let saved = snapshot_records(&fs::read(&file).map_err(text)?)?;
             let output = call(args_with(&["inspect"]), standby)?;
             let id = cluster.members().await?.cluster_id;
             ensure(output.contains(&id) && output.contains("sha256"), || output)?;
@@ -87,7 +87,7 @@ fn cli_saves_and_restores() {
             put_cubbyhole(&root, "x", "after").await?;
             call(args_with(&["restore"]), standby)?;
             cluster.wait_active().await?;
-            ensure(state(&root).await? == saved, || {
+            ensure(read_state(&root).await? == saved, || {
                 "the state differs from the snapshot".into()
             })?;
             let output = run_ok(&cluster, active, &["status"])?;
@@ -102,7 +102,7 @@ fn cli_saves_and_restores() {
             for verb in [["inspect"], ["restore"]] {
                 let args = args_with(&verb);
                 let args: Vec<&str> = args.iter().map(String::as_str).collect();
-                let rejected = tenure(&cluster, active, &args)?;
+                let rejected = run_cli(&cluster, active, &args)?;
                 let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
                 ensure(rejected.status.code() == Some(1), || stderr.clone())?;
                 ensure(stderr.contains("truncated"), || stderr)?;
@@ -112,16 +112,20 @@ fn cli_saves_and_restores() {
             let lost = lost.to_str().ok_or("the path is not valid UTF-8")?;
             let args = ["operator", "raft", "snapshot", "save", lost];
             cluster.root_at(standby)?.seal().await.map_err(text)?;
-            let rejected = tenure(&cluster, standby, &args)?;
-            ensure(!rejected.status.success(), || "a sealed node saved a snapshot".into())?;
-            ensure(names(&dir)? == ["a.snap"], || format!("{:?}", names(&dir)))?;
-            interrupted(&cluster, &dir).await
+            let rejected = run_cli(&cluster, standby, &args)?;
+            ensure(!rejected.status.success(), || {
+                "a sealed node saved a snapshot".into()
+            })?;
+            ensure(file_names(&dir)? == ["a.snap"], || {
+                format!("{:?}", file_names(&dir))
+            })?;
+            check_interrupted_save(&cluster, &dir).await
         },
     );
 }
 
 /// Sends Ctrl-C while the CLI waits for a server that never responds.
-async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
+async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").map_err(text)?;
     let address = format!("http://{}", silent.local_addr().map_err(text)?);
     let file = dir.join("never.snap");
@@ -135,7 +139,7 @@ async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
         .map_err(text)?;
     // The save has started once its temporary file exists.
     let has_started = async || {
-        let names = names(dir)?;
+        let names = file_names(dir)?;
         ensure(names.iter().any(|name| name.ends_with(".partial")), || {
             format!("{names:?}")
         })
@@ -150,7 +154,9 @@ async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
     rustix::process::kill_process(pid, rustix::process::Signal::INT).map_err(text)?;
     let exit = child.wait().map_err(text)?;
     ensure(exit.code() == Some(130), || format!("{exit:?}"))?;
-    ensure(names(dir)? == ["a.snap"], || format!("{:?}", names(dir)))
+    ensure(file_names(dir)? == ["a.snap"], || {
+        format!("{:?}", file_names(dir))
+    })
 }
 
 /// Saves and restores over HTTP through the active node and a standby.
@@ -163,33 +169,33 @@ fn http_saves_and_restores() {
             let root = cluster.client()?;
             let token = cluster.root();
             // Make the snapshot larger than the message size limit.
-            super::fill(&root, 24).await?;
+            super::write_large_secrets(&root, 24).await?;
             put_cubbyhole(&root, "x", "before").await?;
             let active = cluster.wait_active().await?;
-            for (through, n) in [(active, 0), ((active + 1) % 3, 1)] {
+            for (target_node, n) in [(active, 0), ((active + 1) % 3, 1)] {
                 let target = "/v1/sys/storage/raft/snapshot";
-                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
                 let file = http.download(target).await?;
-                let saved = records(&file)?;
+                let saved = snapshot_records(&file)?;
                 put_cubbyhole(&root, "x", "after").await?;
-                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
                 let half = http.upload("POST", target, &file[..file.len() / 2]).await?;
                 half.must_be(400)?;
                 ensure(get_cubbyhole(&root, "x").await?.contains("after"), || {
                     "a truncated snapshot was restored".into()
                 })?;
-                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
                 let method = ["POST", "PUT"][n];
                 http.upload(method, target, &file).await?.must_be(204)?;
                 cluster.wait_active().await?;
-                ensure(state(&root).await? == saved, || {
+                ensure(read_state(&root).await? == saved, || {
                     "the state differs from the snapshot".into()
                 })?;
                 for index in 0..3 {
                     let value = get_cubbyhole(&cluster.root_at(index)?, "x").await?;
                     ensure(value.contains("before"), || value)?;
                 }
-                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
                 let resumed = http.request("POST", "sys/expiration/resume", "").await?;
                 resumed.must_be(200)?.text("/data/held_since")?;
                 let again = http.request("POST", "sys/expiration/resume", "").await?;
@@ -262,7 +268,7 @@ fn snapshot_operations_require_sudo() {
                     }
                 }
             }
-            limited(&cluster, &root, &file).await
+            check_use_limited_tokens(&cluster, &root, &file).await
         },
     );
 }
@@ -270,8 +276,12 @@ fn snapshot_operations_require_sudo() {
 /// Saving a snapshot consumes one use of a use-limited token, on any node. A restore also consumes
 /// one use, but is rejected if that is the token's last, so it needs a token with at least two
 /// uses.
-async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome<()> {
-    for (uses, restores) in [(1, false), (2, true)] {
+async fn check_use_limited_tokens(
+    cluster: &ServerCluster,
+    root: &Client,
+    file: &[u8],
+) -> Outcome<()> {
+    for (uses, can_restore) in [(1, false), (2, true)] {
         let request = CreateTokenRequest {
             policies: vec!["root".to_owned()],
             num_uses: Some(uses),
@@ -280,7 +290,7 @@ async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome
         let (token, _) = create_token(root, request).await?;
         let client = cluster.node(uses as usize)?.client_with_token(&token);
         let restored = restore(&client, file, false).await;
-        ensure(restored.is_ok() == restores, || {
+        ensure(restored.is_ok() == can_restore, || {
             format!("{uses}: {restored:?}")
         })?;
     }
@@ -291,7 +301,7 @@ async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome
     };
     let (token, _) = create_token(root, request).await?;
     let client = cluster.node(1)?.client_with_token(&token);
-    records(&save(&client).await?)?;
+    snapshot_records(&save(&client).await?)?;
     let again = save(&client).await;
     ensure(again.is_err(), || {
         "a single-use token was used twice".into()

@@ -23,9 +23,9 @@ use crate::text;
 type Record = (Vec<u8>, u64, u64);
 
 /// Key of the record that pauses expiration. A restore writes it.
-const HOLD: [u8; 2] = [2, 4];
+const EXPIRATION_HOLD_KEY: [u8; 2] = [2, 4];
 /// Key of the record that marks when the state was restored.
-const RESTORE_MARK: [u8; 2] = [2, 64];
+const RESTORE_MARKER_KEY: [u8; 2] = [2, 64];
 
 /// Saves a snapshot.
 pub async fn save(client: &Client) -> Outcome<Vec<u8>> {
@@ -49,7 +49,7 @@ pub async fn restore(
 }
 
 /// Decodes a raw or archived snapshot, omitting the records that a restore writes.
-pub fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
+pub fn snapshot_records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     unpacker.push(file);
     while let Some(chunk) = unpacker.next_chunk().map_err(text)? {
@@ -67,14 +67,14 @@ pub fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
         }
     }
     decoder.finish().map_err(text)?;
-    found.remove(HOLD.as_slice());
-    found.remove(RESTORE_MARK.as_slice());
+    found.remove(EXPIRATION_HOLD_KEY.as_slice());
+    found.remove(RESTORE_MARKER_KEY.as_slice());
     Ok(found)
 }
 
 /// Returns the current state, by saving a snapshot.
-async fn state(client: &Client) -> Outcome<BTreeMap<Vec<u8>, Record>> {
-    records(&save(client).await?)
+async fn read_state(client: &Client) -> Outcome<BTreeMap<Vec<u8>, Record>> {
+    snapshot_records(&save(client).await?)
 }
 
 /// Writes a secret to the cubbyhole of the client's token.
@@ -89,7 +89,7 @@ async fn put_cubbyhole(client: &Client, path: &str, value: &str) -> Outcome<()> 
 }
 
 /// Creates a mount and writes `count` secrets of 256 KiB to it.
-pub async fn fill(client: &Client, count: usize) -> Outcome<()> {
+pub async fn write_large_secrets(client: &Client, count: usize) -> Outcome<()> {
     let request = MountRequest {
         path: "large".to_owned(),
         r#type: "kv".to_owned(),

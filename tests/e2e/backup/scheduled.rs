@@ -10,8 +10,8 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
 
-use super::interfaces::{names, run_ok};
-use super::{fill, get_cubbyhole, put_cubbyhole, records};
+use super::interfaces::{file_names, run_ok};
+use super::{get_cubbyhole, put_cubbyhole, snapshot_records, write_large_secrets};
 use crate::{ensure, run, single_node, text};
 
 const LAST_SUCCESS: &str = "tenure_backup_last_success_timestamp_seconds{name=\"test\"}";
@@ -28,7 +28,7 @@ fn local(dir: &Path, interval: &str, retain: usize) -> String {
 }
 
 async fn restart_with(cluster: &mut ServerCluster, stanza: String) -> Outcome<()> {
-    cluster.options.top = stanza;
+    cluster.options.extra_config = stanza;
     cluster.restart(0).await?;
     cluster.unseal(0).await
 }
@@ -55,7 +55,7 @@ async fn wait_metric(
 /// Waits until the directory holds exactly one file, a snapshot, and returns its name.
 async fn wait_single_file(dir: &Path) -> Outcome<String> {
     wait_until("one snapshot", WAIT_TIMEOUT, async || {
-        match &names(dir)?[..] {
+        match &file_names(dir)?[..] {
             [name] if name.ends_with(".snap") => Ok(name.clone()),
             names => Err(format!("{names:?}")),
         }
@@ -120,11 +120,11 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
         wait_metric(&cluster, LAST_SUCCESS, |time| time > taken).await?;
         wait_until("retention", WAIT_TIMEOUT, async || {
             let (old, new): (Vec<_>, Vec<_>) =
-                (names(&dir)?.into_iter()).partition(|name| kept.contains(name));
+                (file_names(&dir)?.into_iter()).partition(|name| kept.contains(name));
             ensure(old.len() == kept.len() && new.len() == 1, || {
                 format!("{old:?} {new:?}")
             })?;
-            records(&fs::read(dir.join(&new[0])).map_err(text)?).map(drop)
+            snapshot_records(&fs::read(dir.join(&new[0])).map_err(text)?).map(drop)
         })
         .await
     });
@@ -137,7 +137,7 @@ fn a_failing_destination_is_reported_until_it_recovers() {
         let dir = scenario.dir().join("backups");
         fs::write(&dir, "").map_err(text)?;
         let options = ServerOptions {
-            top: local(&dir, "2s", 1),
+            extra_config: local(&dir, "2s", 1),
             ..ServerOptions::new(1)?
         };
         let cluster = crate::start(scenario, options).await?;
@@ -155,7 +155,7 @@ fn a_failing_destination_is_reported_until_it_recovers() {
         wait_metric(&cluster, OVERDUE, |value| value == 0).await?;
         // The next snapshot may always be in progress, so only the oldest one is followed.
         let oldest = || -> Outcome<String> {
-            let snapshots = names(&dir)?
+            let snapshots = file_names(&dir)?
                 .into_iter()
                 .filter(|name| name.ends_with(".snap"));
             snapshots.min().ok_or_else(|| "no snapshot".to_owned())
@@ -174,7 +174,7 @@ fn the_next_active_node_continues_the_schedule() {
     run("backup::scheduled::next_active_node", async |scenario| {
         let dir = scenario.dir().join("backups");
         let options = ServerOptions {
-            top: local(&dir, "1d", 5),
+            extra_config: local(&dir, "1d", 5),
             ..ServerOptions::new(3)?
         };
         let mut cluster = crate::start(scenario, options).await?;
@@ -183,13 +183,13 @@ fn the_next_active_node_continues_the_schedule() {
         cluster.node_mut(active)?.kill();
         wait_until("one node reports a snapshot", WAIT_TIMEOUT, async || {
             let mut reported = Vec::new();
-            for index in crate::others(active) {
+            for index in crate::other_nodes_of(active) {
                 reported.extend(metric(&cluster, index, LAST_SUCCESS).await?);
             }
             ensure(reported.len() == 1, || format!("{reported:?}"))
         })
         .await?;
-        let files = names(&dir)?;
+        let files = file_names(&dir)?;
         ensure(files == [first], || format!("{files:?}"))
     });
 }
@@ -216,7 +216,7 @@ fn s3_snapshots_are_uploaded_in_parts_and_restored() {
         );
         let mut cluster = node_with_secret(scenario).await?;
         // 9 MiB need two parts.
-        fill(&cluster.client()?, 36).await?;
+        write_large_secrets(&cluster.client()?, 36).await?;
         cluster.node_mut(0)?.environment.extend([
             ("AWS_ACCESS_KEY_ID".into(), moto.admin.id.clone()),
             ("AWS_SECRET_ACCESS_KEY".into(), moto.admin.secret.clone()),

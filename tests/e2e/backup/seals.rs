@@ -7,7 +7,7 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
 
-use super::{restore, save, state};
+use super::{read_state, restore, save};
 use crate::auto_unseal::{first_node_log, init_auto_unsealed};
 use crate::{ensure, run, text};
 
@@ -28,7 +28,7 @@ pub fn static_seal(current: u8, previous: Option<u8>) -> String {
 
 async fn start_with_key(scenario: &Scenario, key: u8) -> Outcome<ServerCluster> {
     let options = ServerOptions {
-        top: static_seal(key, None),
+        extra_config: static_seal(key, None),
         ..ServerOptions::new(1)?
     };
     let name = format!("key-{key}");
@@ -39,7 +39,7 @@ async fn start_with_key(scenario: &Scenario, key: u8) -> Outcome<ServerCluster> 
 }
 
 async fn restart_with(cluster: &mut ServerCluster, seal: String) -> Outcome<()> {
-    cluster.options.top = seal;
+    cluster.options.extra_config = seal;
     cluster.restart(0).await?;
     cluster
         .node(0)?
@@ -49,7 +49,7 @@ async fn restart_with(cluster: &mut ServerCluster, seal: String) -> Outcome<()> 
 
 async fn expect_rejected(cluster: &ServerCluster, file: &[u8], message: &str) -> Outcome<()> {
     let root = cluster.client()?;
-    let before = state(&root).await?;
+    let before = read_state(&root).await?;
     let error = restore(&root, file, true)
         .await
         .err()
@@ -58,7 +58,9 @@ async fn expect_rejected(cluster: &ServerCluster, file: &[u8], message: &str) ->
         && error.reason() == Some("OTHER_SEAL")
         && error.to_string().contains(message);
     ensure(is_expected, || text(&error))?;
-    ensure(state(&root).await? == before, || "the state changed".into())
+    ensure(read_state(&root).await? == before, || {
+        "the state changed".into()
+    })
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! The PostgreSQL admin user of a database connection keeps its access, and can always revoke the
 //! users that Tenure has issued.
 
-use super::fixture::{DISABLE, Fixture, expect_error};
+use super::fixture::{DISABLE_LOGIN_SQL, Fixture, expect_error};
 use super::*;
 use crate::run;
 
 /// Counts the admin's memberships in the roles of leased users, except those that PostgreSQL 16
 /// gives to a role's creator.
-const MEMBERSHIPS: &str = "SELECT count(*) FROM pg_auth_members
+const COUNT_MEMBERSHIPS_SQL: &str = "SELECT count(*) FROM pg_auth_members
     WHERE member = 'admin'::regrole AND pg_get_userbyid(roleid) LIKE 'v-%' AND NOT admin_option";
 
 #[test]
@@ -27,11 +27,11 @@ fn membership_in_a_leased_user_is_never_committed() {
                 db.database
                     .prepend_hba_rule("host all +by_ticket all reject")?;
             }
-            let needs_membership = format!(r#"DROP OWNED BY "{{{{name}}}}"; {DISABLE}"#);
+            let needs_membership = format!(r#"DROP OWNED BY "{{{{name}}}}"; {DISABLE_LOGIN_SQL}"#);
             for (revocation, error) in [
                 (needs_membership.clone(), None),
                 (format!("BEGIN; {needs_membership}; COMMIT;"), None),
-                (format!("{DISABLE}; SET ROLE app"), None),
+                (format!("{DISABLE_LOGIN_SQL}; SET ROLE app"), None),
                 (
                     r#"ALTER ROLE "{{name}}" RENAME TO "v-renamed""#.to_owned(),
                     None,
@@ -50,14 +50,14 @@ fn membership_in_a_leased_user_is_never_committed() {
                 ),
             ] {
                 db.database.sql("GRANT app TO admin")?;
-                db.role("analyst", "SELECT enrol('{{name}}')", &revocation)
+                db.write_role("analyst", "SELECT enrol('{{name}}')", &revocation)
                     .await?;
                 let user = db.issue("analyst").await?;
                 match error {
                     None => db.revoke_fully(&user).await?,
                     Some(error) => expect_error(db.revoke(&user).await?, error)?,
                 }
-                db.expect(MEMBERSHIPS, "0")?;
+                db.expect_query(COUNT_MEMBERSHIPS_SQL, "0")?;
                 ensure(db.database.can_log_in("admin", "admin-pw"), || {
                     format!("the admin is locked out after {revocation}")
                 })?;
@@ -73,7 +73,7 @@ fn memberships_from_earlier_releases_are_removed() {
         "database::admin::memberships_from_earlier",
         async |scenario| {
             let mut db = Fixture::start(scenario).await?;
-            db.role("kept", "", DISABLE).await?;
+            db.write_role("kept", "", DISABLE_LOGIN_SQL).await?;
             let revoked = db.issue("kept").await?;
             db.revoke_fully(&revoked).await?;
             let live = db.issue("kept").await?;
@@ -85,11 +85,11 @@ fn memberships_from_earlier_releases_are_removed() {
                 revoked.name, live.name
             );
             db.run_as(("admin", "admin-pw"), &grants)?;
-            db.expect(MEMBERSHIPS, "3")?;
+            db.expect_query(COUNT_MEMBERSHIPS_SQL, "3")?;
             let user = db.issue("app").await?;
             db.revoke_fully(&user).await?;
-            db.expect(MEMBERSHIPS, "2")?;
-            db.expect(
+            db.expect_query(COUNT_MEMBERSHIPS_SQL, "2")?;
+            db.expect_query(
                 &format!("SELECT pg_has_role('admin', '{}', 'USAGE')", revoked.name),
                 "f",
             )

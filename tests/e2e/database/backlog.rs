@@ -12,17 +12,17 @@ const AGE: &str = "tenure_revocation_backlog_age_seconds";
 fn overdue_revocation_is_reported_until_the_database_returns() {
     crate::run("database::overdue_revocation", async |scenario| {
         let mut database = Postgres::start(&scenario.logs())?;
-        database.sql(ADMIN)?;
+        database.sql(CREATE_ADMIN_SQL)?;
         let options = ServerOptions {
-            clocks: true,
+            adjustable_clocks: true,
             ..ServerOptions::new(1)?
         };
         let mut cluster = crate::start(scenario, options).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
         mounted.await?.must_be(204)?;
-        connect(&mut http, "pg", &database).await?;
-        role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
+        configure_connection(&mut http, "pg", &database).await?;
+        write_role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
         let issued = http.request("GET", "db/creds/app", "").await?;
         let user = User::from_response(&issued.must_be(200)?)?;
 

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::ServerOptions;
 use super::*;
 
 /// Revocation statements that keep the user.
-pub(super) const DISABLE: &str = r#"ALTER ROLE "{{name}}" NOLOGIN"#;
+pub(super) const DISABLE_LOGIN_SQL: &str = r#"ALTER ROLE "{{name}}" NOLOGIN"#;
 
 /// The engine is mounted at `db`, with the connection `pg` and the role `app`.
 pub(super) struct Fixture {
@@ -22,13 +22,13 @@ pub(super) struct Fixture {
 impl Fixture {
     pub async fn start(scenario: &Scenario) -> Outcome<Self> {
         let database = Postgres::start(&scenario.logs())?;
-        database.sql(ADMIN)?;
+        database.sql(CREATE_ADMIN_SQL)?;
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
         mounted.await?.must_be(204)?;
-        connect(&mut http, "pg", &database).await?;
-        role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
+        configure_connection(&mut http, "pg", &database).await?;
+        write_role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
         Ok(Self {
             database,
             http,
@@ -39,12 +39,12 @@ impl Fixture {
 
     /// Writes a role that runs the `extra` SQL after creating each user, and `revocation` to revoke
     /// it.
-    pub async fn role(&mut self, name: &str, extra: &str, revocation: &str) -> Outcome<()> {
+    pub async fn write_role(&mut self, name: &str, extra: &str, revocation: &str) -> Outcome<()> {
         let statements = json!({
             "creation_statements": [CREATION, extra],
             "revocation_statements": revocation,
         });
-        role(&mut self.http, name, statements).await
+        write_role(&mut self.http, name, statements).await
     }
 
     /// Updates the connection `pg`.
@@ -71,7 +71,7 @@ impl Fixture {
             !self.database.can_log_in(&user.name, &user.password),
             || format!("{} can still log in", user.name),
         )?;
-        self.expect(&count_sessions(user), "0")
+        self.expect_query(&count_sessions_sql(user), "0")
     }
 
     /// Opens a session that runs `statements` and then stays open, in the same transaction.
@@ -83,9 +83,9 @@ impl Fixture {
         // The name identifies the session after its user is dropped.
         client.env("PGAPPNAME", &user.name);
         let session = Process::spawn(client, &self.logs, &user.name).map_err(text)?;
-        let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions(user));
+        let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions_sql(user));
         wait_until("the session is open", DB_TIMEOUT, async || {
-            self.expect(&sleeping, "1")
+            self.expect_query(&sleeping, "1")
         })
         .await?;
         Ok(session)
@@ -102,7 +102,7 @@ impl Fixture {
     }
 
     /// Checks the result of a query that the superuser runs.
-    pub fn expect(&self, query: &str, expected: &str) -> Outcome<()> {
+    pub fn expect_query(&self, query: &str, expected: &str) -> Outcome<()> {
         let found = self.database.sql(query)?;
         ensure(found == expected, || {
             format!("{query}: got {found:?}, expected {expected:?}")
@@ -111,12 +111,12 @@ impl Fixture {
 }
 
 impl User {
-    pub(super) fn login(&self) -> (&str, &str) {
+    pub(super) fn credentials(&self) -> (&str, &str) {
         (&self.name, &self.password)
     }
 }
 
-pub(super) fn count_sessions(user: &User) -> String {
+pub(super) fn count_sessions_sql(user: &User) -> String {
     let name = &user.name;
     format!("SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'")
 }

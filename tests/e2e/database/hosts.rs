@@ -11,7 +11,7 @@ use super::*;
 use crate::run;
 
 /// Returns the fields that move a connection to these hosts.
-fn at(hosts: &[SocketAddr], parameters: &str) -> serde_json::Value {
+fn connection_fields(hosts: &[SocketAddr], parameters: &str) -> serde_json::Value {
     let hosts: Vec<_> = hosts.iter().map(SocketAddr::to_string).collect();
     let url = format!("postgresql://{}/postgres?{parameters}", hosts.join(","));
     json!({"connection_url": url, "same_database": true})
@@ -26,13 +26,17 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
             .start_standby(&scenario.logs().join("standby"))?;
         let (old, new) = (db.database.address, standby.address);
         let read_write = "sslmode=disable&target_session_attrs=read-write";
-        expect_error(db.configure(at(&[new], read_write)).await?, "read-only")?;
-        let on_standby = at(&[new, old], "sslmode=disable&target_session_attrs=standby");
+        expect_error(
+            db.configure(connection_fields(&[new], read_write)).await?,
+            "read-only",
+        )?;
+        let on_standby =
+            connection_fields(&[new, old], "sslmode=disable&target_session_attrs=standby");
         expect_error(db.configure(on_standby).await?, "target_session_attrs")?;
         let mut users = Vec::new();
         for target in ["read-write", "primary", "any"] {
             let parameters = format!("sslmode=disable&target_session_attrs={target}");
-            db.configure(at(&[new, old], &parameters))
+            db.configure(connection_fields(&[new, old], &parameters))
                 .await?
                 .must_be(204)?;
             users.push(db.issue("app").await?);
@@ -47,7 +51,7 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
             .sql("ALTER SYSTEM SET default_transaction_read_only = on")?;
         db.database.sql("SELECT pg_reload_conf()")?;
         wait_until("the old primary is read-only", DB_TIMEOUT, async || {
-            db.expect("SHOW transaction_read_only", "on")
+            db.expect_query("SHOW transaction_read_only", "on")
         })
         .await?;
         expect_error(db.revoke(&users[0]).await?, "read-only")?;
@@ -70,9 +74,12 @@ fn a_silent_host_does_not_hide_the_next_one() {
         // The kernel accepts connections, but nothing responds.
         let silent = TcpListener::bind((ports::loopback(), 0)).map_err(text)?;
         let hosts = [silent.local_addr().map_err(text)?, db.database.address];
-        db.configure(at(&hosts, "sslmode=disable&connect_timeout=2"))
-            .await?
-            .must_be(204)?;
+        db.configure(connection_fields(
+            &hosts,
+            "sslmode=disable&connect_timeout=2",
+        ))
+        .await?
+        .must_be(204)?;
         let user = db.issue("app").await?;
         db.revoke_fully(&user).await?;
         // Exactly two connections tried the unresponsive host: the one that verified the
@@ -91,13 +98,14 @@ fn certificates_are_verified_as_sslmode_says() {
             let mut db = Fixture::start(scenario).await?;
             let host = [db.database.address];
             let with_ca = |mode: &str, ca: &str| {
-                let mut fields = at(&host, &format!("sslmode={mode}"));
+                let mut fields = connection_fields(&host, &format!("sslmode={mode}"));
                 fields["tls_ca"] = json!(ca);
                 fields
             };
             let (ca, other_ca) = (TestCa::new()?, TestCa::new()?);
             let other_name = [192, 0, 2, 1].into();
-            let (certificate, key) = ca.server(&scenario.dir().join("tls"), other_name)?;
+            let (certificate, key) =
+                ca.issue_server_certificate(&scenario.dir().join("tls"), other_name)?;
             let read = |path| std::fs::read_to_string(path).map_err(text);
             db.database.enable_tls(&read(certificate)?, &read(key)?)?;
             db.configure(with_ca("verify-ca", ca.pem()))

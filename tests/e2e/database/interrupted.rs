@@ -88,20 +88,20 @@ fn late_creation_never_takes_effect() {
             let call =
                 tokio::spawn(async move { caller.request("GET", "db/creds/slow", "").await });
             let pid = wait_for_slow_statement(&database).await?;
-            database.signal(&pid, true)?;
+            database.set_backend_paused(&pid, true)?;
             scenario.log("the database is paused during CREATE ROLE");
             let response = call.await.map_err(text)??;
             ensure(response.status == 503, || format!("{response:?}"))?;
             // The next active node cleans up what this one started.
-            let mut late = fail_over(&mut cluster).await?;
-            database.signal(&pid, false)?;
-            wait_for_no_leases(&mut late).await?;
+            let mut successor = fail_over(&mut cluster).await?;
+            database.set_backend_paused(&pid, false)?;
+            wait_for_no_leases(&mut successor).await?;
             ensure(database.users()?.is_empty(), || {
                 "the user was created after all".into()
             })?;
             // New users can still be created.
             let created = wait_until("users are created again", DB_TIMEOUT, async || {
-                let response = late.request("GET", "db/creds/app", "").await?;
+                let response = successor.request("GET", "db/creds/app", "").await?;
                 response.must_be(200)
             });
             let user = User::from_response(&created.await?)?;
@@ -146,9 +146,9 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
                 async || http.send("GET", "/v1/db/creds/slow", &headers, "").await;
             let (first, failover) = tokio::join!(send_request(), async {
                 let pid = wait_for_slow_statement(&database).await?;
-                database.signal(&pid, true)?;
+                database.set_backend_paused(&pid, true)?;
                 let next = fail_over(&mut cluster).await;
-                database.signal(&pid, false).and(next)
+                database.set_backend_paused(&pid, false).and(next)
             });
             failover?;
             scenario.log(format!("the first attempt returned {}", first?.status));
@@ -206,13 +206,13 @@ fn interrupted_renewal_leaves_no_user() {
                 "default_ttl": "15s",
                 "max_ttl": "2h",
             });
-            role(&mut http, "renewed", slow).await?;
+            write_role(&mut http, "renewed", slow).await?;
             let renew = ("POST", "sys/leases/renew");
-            let hour = |user: &User| json!({"lease_id": user.lease, "increment": "1h"});
+            let one_hour_renewal = |user: &User| json!({"lease_id": user.lease, "increment": "1h"});
 
             // The lease is revoked while the database renews its user.
             let user = User::from_response(&http.request("GET", "db/creds/renewed", "").await?)?;
-            let call = spawn_call(&mut cluster, renew, hour(&user)).await?;
+            let call = spawn_call(&mut cluster, renew, one_hour_renewal(&user)).await?;
             wait_for_slow_statement(&database).await?;
             let path = format!("sys/leases/revoke/{}", user.lease);
             http.request("POST", &path, "").await?.must_be(204)?;
@@ -224,11 +224,11 @@ fn interrupted_renewal_leaves_no_user() {
             // The database extends the user by an hour after the requesting node has died. The lease's
             // original expiry still applies.
             let user = User::from_response(&http.request("GET", "db/creds/renewed", "").await?)?;
-            let call = spawn_call(&mut cluster, renew, hour(&user)).await?;
+            let call = spawn_call(&mut cluster, renew, one_hour_renewal(&user)).await?;
             let pid = wait_for_slow_statement(&database).await?;
-            database.signal(&pid, true)?;
+            database.set_backend_paused(&pid, true)?;
             let next = fail_over(&mut cluster).await;
-            database.signal(&pid, false)?;
+            database.set_backend_paused(&pid, false)?;
             ensure_fails(call).await?;
             wait_for_no_leases(&mut next?).await?;
             ensure(database.users()?.is_empty(), || {
@@ -248,14 +248,14 @@ fn interrupted_revocation_is_finished_after_failover() {
                 "creation_statements": CREATION,
                 "revocation_statements": "SELECT pg_sleep(4); DROP ROLE \"{{name}}\"",
             });
-            role(&mut http, "ended", slow).await?;
+            write_role(&mut http, "ended", slow).await?;
             let user = User::from_response(&http.request("GET", "db/creds/ended", "").await?)?;
             let lease = json!({"lease_id": user.lease});
-            let _asked =
+            let _revocation =
                 spawn_call(&mut cluster, ("POST", "sys/leases/revoke"), lease.clone()).await?;
             let pid = wait_for_slow_statement(&database).await?;
-            database.signal(&pid, true)?;
-            let meanwhile = async {
+            database.set_backend_paused(&pid, true)?;
+            let while_paused = async {
                 let mut http = fail_over(&mut cluster).await?;
                 ensure(!database.can_log_in(&user.name, &user.password), || {
                     "the user can still log in".into()
@@ -268,8 +268,8 @@ fn interrupted_revocation_is_finished_after_failover() {
                 database.sql(&format!("SELECT pg_terminate_backend({pid})"))?;
                 Ok::<_, String>(http)
             };
-            let next = meanwhile.await;
-            database.signal(&pid, false)?;
+            let next = while_paused.await;
+            database.set_backend_paused(&pid, false)?;
             wait_for_no_leases(&mut next?).await?;
             ensure(database.users()?.is_empty(), || {
                 "the user has outlived its lease".into()

@@ -99,7 +99,9 @@ fn user_exists_as_long_as_its_lease() {
             http.request("POST", "sys/leases/revoke", &revoke)
                 .await?
                 .must_be(204)?;
-            ensure(database.users()?.is_empty(), || "the user still exists".into())?;
+            ensure(database.users()?.is_empty(), || {
+                "the user still exists".into()
+            })?;
             for _ in 0..3 {
                 http.request("GET", "db/creds/app", "")
                     .await?
@@ -195,8 +197,8 @@ fn database_outage_does_not_block_other_databases() {
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             let mut failing = Postgres::start(&scenario.dir().join("away"))?;
-            failing.sql(ADMIN)?;
-            connect(&mut http, "away", &failing).await?;
+            failing.sql(CREATE_ADMIN_SQL)?;
+            configure_connection(&mut http, "away", &failing).await?;
             let role = json!({"db_name": "away", "creation_statements": CREATION}).to_string();
             let written = http.request("POST", "db/roles/away", &role).await?;
             written.must_be(204)?;

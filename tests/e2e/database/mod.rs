@@ -27,7 +27,7 @@ use crate::{ensure, text, three_nodes};
 const DB_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the connection's admin user, which can create roles but is not a superuser.
-const ADMIN: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
+const CREATE_ADMIN_SQL: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
     CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION;
     CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; \
@@ -58,14 +58,14 @@ async fn with_database(
     (ttl, max_ttl): (&str, &str),
 ) -> Outcome<(ServerCluster, Postgres, Http)> {
     let database = Postgres::start(&scenario.logs())?;
-    database.sql(ADMIN)?;
+    database.sql(CREATE_ADMIN_SQL)?;
     scenario.log("the database is up");
     let mut cluster = three_nodes(scenario).await?;
     let (standby, root) = (cluster.standby().await?, cluster.root());
     let mut http = Http::connect(&cluster, standby, root.expose()).await?;
     let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
     mounted.await?.must_be(204)?;
-    connect(&mut http, "pg", &database).await?;
+    configure_connection(&mut http, "pg", &database).await?;
     let slow = format!("{CREATION}; SELECT pg_sleep(4)");
     for (role, statements) in [("app", CREATION), ("slow", slow.as_str())] {
         let role_body = json!({
@@ -83,7 +83,7 @@ async fn with_database(
 }
 
 /// Configures a connection with this name.
-async fn connect(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()> {
+async fn configure_connection(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()> {
     let url = format!(
         "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
         database.address
@@ -101,7 +101,7 @@ async fn connect(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()
 }
 
 /// Writes a role of the connection `pg`.
-async fn role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> Outcome<()> {
+async fn write_role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> Outcome<()> {
     statements["db_name"] = json!("pg");
     let (path, statements) = (format!("db/roles/{name}"), statements.to_string());
     let written = http.request("POST", &path, &statements).await?;

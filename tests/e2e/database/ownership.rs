@@ -23,32 +23,32 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
         "ALTER ROLE admin {admin}; GRANT CREATE ON SCHEMA public TO app;
         CREATE TABLE payroll (amount int); ALTER TABLE payroll OWNER TO admin"
     ))?;
-    db.role("other", "", "").await?;
+    db.write_role("other", "", "").await?;
     let (author, other) = (db.issue("app").await?, db.issue("other").await?);
-    db.run_as(author.login(), OBJECTS)?;
-    db.run_as(other.login(), "CREATE TABLE private (id int)")?;
+    db.run_as(author.credentials(), OBJECTS)?;
+    db.run_as(other.credentials(), "CREATE TABLE private (id int)")?;
     let revoked = db.http.request("POST", "sys/leases/revoke-prefix/db", "");
     revoked.await?.must_be(204)?;
     ensure(db.database.users()?.is_empty(), || "users are left".into())?;
 
     let next = db.issue("app").await?;
-    let owner = db.run_as(next.login(), "SELECT run('SELECT current_user')")?;
+    let owner = db.run_as(next.credentials(), "SELECT run('SELECT current_user')")?;
     ensure(owner.starts_with("tenure_owner_"), || owner.clone())?;
     let privileges = format!(
         "SELECT rolcanlogin OR rolsuper OR rolcreaterole OR oid IN (SELECT member FROM pg_auth_members)
         OR has_schema_privilege(oid, 'public', 'CREATE') FROM pg_roles WHERE rolname = '{owner}'"
     );
-    db.expect(&privileges, "f")?;
+    db.expect_query(&privileges, "f")?;
     for query in [
         "SELECT FROM leak",
         "SELECT run('SELECT 1 FROM payroll')",
         "SELECT run('SELECT 1 FROM private')",
         "SELECT run('CREATE ROLE intruder')",
     ] {
-        expect_denied(db.run_as(next.login(), query))?;
+        expect_denied(db.run_as(next.credentials(), query))?;
     }
     // The data and its grants remain, and the admin can manage them.
-    let id = db.run_as(next.login(), "SELECT id FROM notes")?;
+    let id = db.run_as(next.credentials(), "SELECT id FROM notes")?;
     ensure(id == "7", || id.clone())?;
     db.run_as(
         ADMIN_LOGIN,
@@ -56,12 +56,12 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
     )?;
 
     // The users of one role share an owner, and a user without objects needs none.
-    db.run_as(next.login(), "CREATE TABLE more ()")?;
+    db.run_as(next.credentials(), "CREATE TABLE more ()")?;
     db.revoke_fully(&next).await?;
-    db.role("reader", "", "").await?;
+    db.write_role("reader", "", "").await?;
     let reader = db.issue("reader").await?;
     db.revoke_fully(&reader).await?;
-    db.expect(
+    db.expect_query(
         "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'tenure_owner_%'",
         "2",
     )
@@ -92,13 +92,13 @@ fn objects_are_reassigned_after_the_user_lost_access_to_the_schema() {
             db.database.sql(r#"CREATE SCHEMA "My App" AUTHORIZATION admin; GRANT ALL ON SCHEMA "My App" TO app"#)?;
             let user = db.issue("app").await?;
             db.run_as(
-                user.login(),
+                user.credentials(),
                 r#"CREATE FUNCTION "My App".one() RETURNS int RETURN 1"#,
             )?;
             db.database
                 .sql(r#"REVOKE CREATE ON SCHEMA "My App" FROM app"#)?;
             db.revoke_fully(&user).await?;
-            db.expect("SELECT has_schema_privilege(proowner, pronamespace, 'CREATE') FROM pg_proc WHERE proname = 'one'", "f")
+            db.expect_query("SELECT has_schema_privilege(proowner, pronamespace, 'CREATE') FROM pg_proc WHERE proname = 'one'", "f")
         },
     );
 }
@@ -123,7 +123,7 @@ fn the_admin_does_not_call_functions_of_users() {
                 let function = format!(
                     "CREATE FUNCTION public.{signature} RETURNS text LANGUAGE plpgsql AS '{body}'"
                 );
-                db.run_as(author.login(), &function)?;
+                db.run_as(author.credentials(), &function)?;
             }
             let user = db.issue("app").await?;
             let _session = db.open_session(&user, "").await?;

@@ -17,26 +17,28 @@ fn users_missing_from_the_snapshot_are_dropped() {
                 .request("GET", "db/creds/app", "")
                 .await?
                 .must_be(200)?;
-            let known = User::from_response(&response)?;
+            let user_in_snapshot = User::from_response(&response)?;
             let root = cluster.client()?;
             let file = save(&root).await?;
             let response = http
                 .request("GET", "db/creds/app", "")
                 .await?
                 .must_be(200)?;
-            let lost = User::from_response(&response)?;
+            let user_after_snapshot = User::from_response(&response)?;
             restore(&root, &file, false).await.map_err(text)?;
             cluster.wait_active().await?;
             // Nothing is dropped until an operator resumes expiration.
             tokio::time::sleep(Duration::from_secs(5)).await;
-            ensure(database.users()?.len() == 2, || "a user was dropped too early".into())?;
+            ensure(database.users()?.len() == 2, || {
+                "a user was dropped too early".into()
+            })?;
             root.resume_expiration().await.map_err(text)?;
             wait_until(
                 "the user created after the snapshot is dropped",
                 DB_TIMEOUT,
                 async || match database.users()? {
-                    users if users == [known.name.as_str()] => Ok(()),
-                    users => Err(format!("{users:?}, without {}", lost.name)),
+                    users if users == [user_in_snapshot.name.as_str()] => Ok(()),
+                    users => Err(format!("{users:?}, without {}", user_after_snapshot.name)),
                 },
             )
             .await
@@ -84,7 +86,7 @@ fn revocations_drop_users_while_expiration_is_held() {
 
             // An expired user remains, and its lease stays visible, until it is revoked explicitly.
             let short = json!({"creation_statements": CREATION, "default_ttl": "5s"});
-            role(&mut http, "short", short).await?;
+            write_role(&mut http, "short", short).await?;
             let user = User::from_response(&http.request("GET", "db/creds/short", "").await?)?;
             wait_until("the lease is reported as expired", DB_TIMEOUT, async || {
                 let lease = client.lookup_lease(&user.lease).await.map_err(text)?;

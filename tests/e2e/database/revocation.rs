@@ -1,6 +1,6 @@
 //! A revocation that succeeds leaves no login and no session, whatever the user does and however the admin is set up.
 
-use super::fixture::{DISABLE, Fixture, count_sessions, expect_error};
+use super::fixture::{DISABLE_LOGIN_SQL, Fixture, count_sessions_sql, expect_error};
 use super::*;
 use crate::run;
 
@@ -13,7 +13,7 @@ fn a_user_cannot_block_its_revocation() {
         "database::revocation::a_user_cannot_block_its",
         async |scenario| {
             let mut db = Fixture::start(scenario).await?;
-            db.role("kept", "", DISABLE).await?;
+            db.write_role("kept", "", DISABLE_LOGIN_SQL).await?;
             let own_objects = "CREATE TEMP TABLE t (); ALTER ROLE CURRENT_USER SET work_mem = 100";
             for role in ["app", "kept"] {
                 for statements in [TAKE_LOCK, LOCK_OWN_ROW, own_objects] {
@@ -22,7 +22,7 @@ fn a_user_cannot_block_its_revocation() {
                     db.revoke_fully(&user).await?;
                 }
             }
-            db.expect(
+            db.expect_query(
                 "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%-app-%'",
                 "0",
             )
@@ -39,7 +39,7 @@ fn a_user_cannot_block_other_users() {
             let holder = db.issue("app").await?;
             let _session = db.open_session(&holder, TAKE_LOCK).await?;
             let other = db.issue("app").await?;
-            db.expect(&count_sessions(&holder), "0")?;
+            db.expect_query(&count_sessions_sql(&holder), "0")?;
 
             // Tenure's application name does not protect a session.
             let disguised =
@@ -51,7 +51,7 @@ fn a_user_cannot_block_other_users() {
                 .map_err(text)?;
             let holders = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
             wait_until("the lock is held", DB_TIMEOUT, async || {
-                db.expect(holders, "1")
+                db.expect_query(holders, "1")
             })
             .await?;
             db.revoke_fully(&other).await?;
@@ -91,7 +91,7 @@ fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
                 http.request("POST", "sys/leases/revoke", &lease),
                 async {
                     wait_until("the user is locked out", DB_TIMEOUT, async || {
-                        let is_open = database.sql(&count_sessions(&user))? != "0";
+                        let is_open = database.sql(&count_sessions_sql(&user))? != "0";
                         let has_access = is_open || database.can_log_in(&user.name, &user.password);
                         ensure(!has_access, || "the user still has access".into())
                     })
@@ -116,15 +116,15 @@ fn an_admin_with_noinherit_terminates_sessions() {
             let mut db = Fixture::start(scenario).await?;
             db.database
                 .sql("ALTER ROLE admin NOINHERIT; GRANT CREATE ON SCHEMA public TO app")?;
-            db.role("kept", "", DISABLE).await?;
+            db.write_role("kept", "", DISABLE_LOGIN_SQL).await?;
             for role in ["app", "kept"] {
                 let user = db.issue(role).await?;
                 let function = format!("CREATE FUNCTION {role}() RETURNS int RETURN 1");
-                db.run_as(user.login(), &function)?;
+                db.run_as(user.credentials(), &function)?;
                 let _session = db.open_session(&user, "SELECT FROM orders").await?;
                 db.revoke_fully(&user).await?;
             }
-            db.expect(
+            db.expect_query(
                 "SELECT rolinherit FROM pg_roles WHERE rolname = 'admin'",
                 "f",
             )
@@ -154,7 +154,7 @@ fn sessions_that_remain_fail_the_revocation() {
                 ("default", Vec::new()),
             ] {
                 let statements = json!({"creation_statements": sudo(CREATION), "revocation_statements": revocation});
-                role(&mut db.http, name, statements).await?;
+                write_role(&mut db.http, name, statements).await?;
             }
             let user = db.issue("complete").await?;
             let _session = db.open_session(&user, "").await?;
@@ -208,12 +208,12 @@ fn a_login_in_progress_does_not_outlive_its_revocation() {
                 tenure_tests::Process::spawn(client, &scenario.logs(), "delayed").map_err(text)?;
             let starting = "SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass";
             wait_until("the login has begun", DB_TIMEOUT, async || {
-                db.expect(starting, "1")
+                db.expect_query(starting, "1")
             })
             .await?;
             db.revoke_fully(&user).await?;
             wait_until("the login is terminated", DB_TIMEOUT, async || {
-                db.expect(starting, "0")
+                db.expect_query(starting, "0")
             })
             .await
         },

@@ -5,8 +5,9 @@ use super::{interrupted::wait_for_slow_statement, *};
 use crate::run;
 
 /// A rotation statement that takes two seconds.
-const SLOW: &str = r#"ALTER ROLE "{{name}}" PASSWORD '{{password}}'; SELECT pg_sleep(2)"#;
-const ROTATE: &str = "db/rotate-root/pg";
+const SLOW_ROTATION_SQL: &str =
+    r#"ALTER ROLE "{{name}}" PASSWORD '{{password}}'; SELECT pg_sleep(2)"#;
+const ROTATE_ROOT_PATH: &str = "db/rotate-root/pg";
 
 /// Repeats a call until it returns `status`.
 async fn wait_for_status(
@@ -27,7 +28,9 @@ async fn wait_for_status(
 fn no_admin_password_is_lost() {
     run("database::rotation::no_admin_password", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-        http.request("POST", ROTATE, "").await?.must_be(204)?;
+        http.request("POST", ROTATE_ROOT_PATH, "")
+            .await?
+            .must_be(204)?;
         ensure(!database.can_log_in("admin", "admin-pw"), || {
             "the old password still works".into()
         })?;
@@ -36,7 +39,7 @@ fn no_admin_password_is_lost() {
             .must_be(200)?;
         let slow = json!({
             "plugin_name": "postgresql-database-plugin",
-            "root_rotation_statements": [SLOW],
+            "root_rotation_statements": [SLOW_ROTATION_SQL],
         });
         let written = http
             .request("POST", "db/config/pg", &slow.to_string())
@@ -47,20 +50,20 @@ fn no_admin_password_is_lost() {
         let root = cluster.root();
         let standby = cluster.standby().await?;
         let mut caller = Http::connect(&cluster, standby, root.expose()).await?;
-        let call = tokio::spawn(async move { caller.request("POST", ROTATE, "").await });
+        let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
         let pid = wait_for_slow_statement(&database).await?;
-        database.signal(&pid, true)?;
+        database.set_backend_paused(&pid, true)?;
         let response = call.await.map_err(text)??;
-        database.signal(&pid, false)?;
+        database.set_backend_paused(&pid, false)?;
         ensure(response.status == 503, || format!("{response:?}"))?;
         wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
         scenario.log("the old password is used after the database stalled");
-        wait_for_status(&mut http, ("POST", ROTATE), 204).await?;
+        wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
 
         // The active node dies during the rotation, and the database completes it.
         let active = cluster.wait_active().await?;
         let mut caller = Http::connect(&cluster, active, root.expose()).await?;
-        let call = tokio::spawn(async move { caller.request("POST", ROTATE, "").await });
+        let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
         wait_for_slow_statement(&database).await?;
         cluster.node_mut(active)?.kill();
         let response = call.await.map_err(text)?;
@@ -78,7 +81,7 @@ fn no_admin_password_is_lost() {
         let mut http = Http::connect(&cluster, next, root.expose()).await?;
         wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
         scenario.log("the new password is used after the active node died");
-        wait_for_status(&mut http, ("POST", ROTATE), 204).await?;
+        wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
         let created = http.request("GET", "db/creds/app", "").await?;
         created.must_be(200).map(drop)
     });
@@ -115,7 +118,7 @@ fn static_role_password_rotates_periodically() {
                 .to_string()
             };
             // A static role requires an existing user.
-            let unknown_user = role("nobody-knows", SLOW);
+            let unknown_user = role("nobody-knows", SLOW_ROTATION_SQL);
             let rejected = http
                 .request("POST", "db/static-roles/none", &unknown_user)
                 .await?;
@@ -123,7 +126,8 @@ fn static_role_password_rotates_periodically() {
             http.request("GET", "db/static-roles/none", "")
                 .await?
                 .must_be(404)?;
-            let recording = format!("{SLOW}; INSERT INTO rotations VALUES ('{{{{password}}}}')");
+            let recording =
+                format!("{SLOW_ROTATION_SQL}; INSERT INTO rotations VALUES ('{{{{password}}}}')");
             let written = http
                 .request(
                     "POST",
@@ -135,9 +139,9 @@ fn static_role_password_rotates_periodically() {
             ensure(!database.can_log_in("report", "first"), || {
                 "the first password still works".into()
             })?;
-            let known = http.request("GET", "db/static-creds/report", "").await?;
-            let known = known.must_be(200)?.text("/data/password")?;
-            ensure(database.can_log_in("report", &known), || {
+            let initial_password = http.request("GET", "db/static-creds/report", "").await?;
+            let initial_password = initial_password.must_be(200)?.text("/data/password")?;
+            ensure(database.can_log_in("report", &initial_password), || {
                 "the returned password is rejected".into()
             })?;
 
@@ -145,12 +149,12 @@ fn static_role_password_rotates_periodically() {
             wait_for_slow_statement(&database).await?;
             let mut http = fail_over(&mut cluster).await?;
             scenario.log("the active node died while a password was changed");
-            let last = "SELECT password FROM rotations ORDER BY at DESC LIMIT 1";
+            let last_password_query = "SELECT password FROM rotations ORDER BY at DESC LIMIT 1";
             let pending_password = wait_until(
                 "the database has finished the rotation",
                 DB_TIMEOUT,
-                async || match database.sql(last)? {
-                    password if password != known => Ok(password),
+                async || match database.sql(last_password_query)? {
+                    password if password != initial_password => Ok(password),
                     _ => Err("not yet".to_owned()),
                 },
             )

@@ -4,7 +4,7 @@
 use super::*;
 use crate::run;
 
-const PREFIX: &str = "sys/leases/revoke-prefix/db";
+const REVOKE_PREFIX_PATH: &str = "sys/leases/revoke-prefix/db";
 
 #[test]
 fn stuck_revocation_does_not_block_others() {
@@ -15,7 +15,7 @@ fn stuck_revocation_does_not_block_others() {
             database.sql("CREATE TABLE gate AS SELECT 1 AS shut; GRANT SELECT ON gate TO admin")?;
             let slow = "SELECT pg_sleep(60) FROM gate; DROP ROLE \"{{name}}\"";
             let hanging = json!({"creation_statements": CREATION, "revocation_statements": slow});
-            role(&mut http, "hanging", hanging).await?;
+            write_role(&mut http, "hanging", hanging).await?;
             let response = http.request("GET", "db/creds/hanging", "").await?;
             let stuck = User::from_response(&response.must_be(200)?)?;
             for _ in 0..5 {
@@ -23,7 +23,10 @@ fn stuck_revocation_does_not_block_others() {
                     .await?
                     .must_be(200)?;
             }
-            let rejected = http.request("POST", PREFIX, "").await?.must_be(400)?;
+            let rejected = http
+                .request("POST", REVOKE_PREFIX_PATH, "")
+                .await?
+                .must_be(400)?;
             scenario.log(format!("one user cannot be revoked: {rejected:?}"));
             wait_until("the others are gone", DB_TIMEOUT, async || {
                 match database.users()? {
@@ -42,7 +45,9 @@ fn stuck_revocation_does_not_block_others() {
             })
             .await?;
             database.sql("DELETE FROM gate")?;
-            http.request("POST", PREFIX, "").await?.must_be(204)?;
+            http.request("POST", REVOKE_PREFIX_PATH, "")
+                .await?
+                .must_be(204)?;
             ensure(database.users()?.is_empty(), || "users are left".into())
         },
     );
@@ -62,7 +67,7 @@ fn unusual_statements_leave_no_user() {
                 false => format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\""),
             };
             let member = json!({"creation_statements": member});
-            role(&mut http, "member", member).await?;
+            write_role(&mut http, "member", member).await?;
             let response = http
                 .request("GET", "db/creds/member", "")
                 .await?
@@ -79,8 +84,12 @@ fn unusual_statements_leave_no_user() {
                 ensure(found.contains("in"), || "not yet".into())
             })
             .await?;
-            http.request("POST", PREFIX, "").await?.must_be(204)?;
-            ensure(database.users()?.is_empty(), || "the user still exists".into())?;
+            http.request("POST", REVOKE_PREFIX_PATH, "")
+                .await?
+                .must_be(204)?;
+            ensure(database.users()?.is_empty(), || {
+                "the user still exists".into()
+            })?;
             let exit = wait_until("the session is terminated", DB_TIMEOUT, async || {
                 session
                     .try_wait()
@@ -113,12 +122,14 @@ fn unusual_statements_leave_no_user() {
                 .request("POST", "db/config/pg", &moved.to_string())
                 .await?;
             written.must_be(204)?;
-            http.request("POST", PREFIX, "").await?.must_be(204)?;
+            http.request("POST", REVOKE_PREFIX_PATH, "")
+                .await?
+                .must_be(204)?;
             wait_for_no_users(&database).await?;
 
             // PostgreSQL folds an unquoted name to lower case.
             let folded = json!({"creation_statements": CREATION.replace('"', "")});
-            role(&mut http, "folded", folded).await?;
+            write_role(&mut http, "folded", folded).await?;
             let rejected = http
                 .request("GET", "db/creds/folded", "")
                 .await?

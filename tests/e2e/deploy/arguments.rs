@@ -21,7 +21,7 @@ pub const SERVER_VARIABLES: [&str; 6] = [
 /// Parses a pod's arguments and returns the path given to `-config`.
 pub fn config_path(pod: &Pod) -> Outcome<PathBuf> {
     let args: Vec<&str> = pod.arguments.iter().map(String::as_str).collect();
-    let matches = command_line(&args)?;
+    let matches = parse_command_line(&args)?;
     let (command, matches) = matches.subcommand().ok_or("no command")?;
     if command != "server" {
         return Err(format!("the pods run `tenure {command}`"));
@@ -34,26 +34,26 @@ pub fn config_path(pod: &Pod) -> Outcome<PathBuf> {
 }
 
 /// Parses the arguments after `tenure` with the CLI's definition.
-fn command_line(args: &[&str]) -> Outcome<clap::ArgMatches> {
+fn parse_command_line(args: &[&str]) -> Outcome<clap::ArgMatches> {
     // The CLI accepts long flags with one dash, by adding the second.
-    let doubled = args.iter().map(|word| match word.strip_prefix('-') {
+    let normalized = args.iter().map(|word| match word.strip_prefix('-') {
         Some(rest) if rest.len() > 1 && !rest.starts_with('-') => format!("-{word}"),
         _ => (*word).to_owned(),
     });
-    let all = std::iter::once("tenure".to_owned()).chain(doubled);
+    let all = std::iter::once("tenure".to_owned()).chain(normalized);
     let parsed = tenure_cli::definition().try_get_matches_from(all);
     parsed.map_err(|error| format!("tenure {}: {error}", args.join(" ")))
 }
 
 /// Checks that every `TENURE_` or `VAULT_` variable appears in the help.
-pub fn environment(pod: &Pod, found: &mut Findings) {
+pub fn check_environment(pod: &Pod, findings: &mut Findings) {
     let mut definition = tenure_cli::definition();
     let mut help = definition.render_long_help().to_string();
     if let Some(server) = definition.find_subcommand_mut("server") {
         let server = server.render_long_help().to_string();
         for name in SERVER_VARIABLES {
             for prefix in ["TENURE_", "VAULT_"] {
-                found.expect(server.contains(&format!("{prefix}{name}")), || {
+                findings.expect(server.contains(&format!("{prefix}{name}")), || {
                     format!("`tenure server -help` does not mention {prefix}{name}")
                 });
             }
@@ -64,42 +64,42 @@ pub fn environment(pod: &Pod, found: &mut Findings) {
         .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .collect();
     for (name, _) in &pod.environment {
-        let ours = name.starts_with("TENURE_") || name.starts_with("VAULT_");
-        found.expect(!ours || known.contains(name.as_str()), || {
+        let is_tenure_variable = name.starts_with("TENURE_") || name.starts_with("VAULT_");
+        findings.expect(!is_tenure_variable || known.contains(name.as_str()), || {
             format!("environment: {name} is not a variable that tenure reads")
         });
     }
 }
 
 /// Checks that every `tenure` command in the README parses.
-pub fn manual(manual: &str, found: &mut Findings) {
-    let mut code = false;
+pub fn check_readme_commands(manual: &str, findings: &mut Findings) {
+    let mut in_code_block = false;
     let mut count = 0;
     for line in manual.replace("\\\n", " ").lines() {
         if line.starts_with("```") {
-            code = !code;
+            in_code_block = !in_code_block;
             continue;
         }
         let args: Vec<&str> = line.split_whitespace().collect();
-        let first = args.first() == Some(&"tenure");
-        let begin = match args.windows(2).position(|two| two == ["--", "tenure"]) {
+        let starts_with_tenure = args.first() == Some(&"tenure");
+        let args_start = match args.windows(2).position(|two| two == ["--", "tenure"]) {
             Some(at) => at + 2,
-            None if first => 1,
+            None if starts_with_tenure => 1,
             None => continue,
         };
-        if !code {
+        if !in_code_block {
             continue;
         }
-        let rest = args[begin..].iter().copied();
+        let rest = args[args_start..].iter().copied();
         let command: Vec<&str> = rest
             .take_while(|word| !["|", "<", ">", "#", "&&", ";"].contains(word))
             .collect();
         count += 1;
-        if let Err(error) = command_line(&command) {
-            found.0.push(format!("deploy/README.md: {error}"));
+        if let Err(error) = parse_command_line(&command) {
+            findings.0.push(format!("deploy/README.md: {error}"));
         }
     }
-    found.expect(count > 5, || {
+    findings.expect(count > 5, || {
         format!("deploy/README.md has {count} commands")
     });
 }

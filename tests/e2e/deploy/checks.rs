@@ -14,8 +14,8 @@ use tenure_server::ha::health::{SERVICE_LIVE, SERVICE_READY};
 use tenure_server::limits;
 use tenure_tests::server_cluster::Outcome;
 
-use super::arguments::{SERVER_VARIABLES, config_path, environment, manual};
-use super::files::{Files, Manifests, NAMESPACE, Pod, list, number, string};
+use super::arguments::{SERVER_VARIABLES, check_environment, check_readme_commands, config_path};
+use super::files::{Files, Manifests, NAMESPACE, Pod, array_at, number_at, string_at};
 use super::image;
 use super::network;
 use super::template;
@@ -39,42 +39,42 @@ impl Findings {
     }
 
     /// Records a finding if the values differ.
-    pub fn same<T: PartialEq + Debug + ?Sized>(&mut self, label: &str, one: &T, other: &T) {
+    pub fn expect_equal<T: PartialEq + Debug + ?Sized>(&mut self, label: &str, one: &T, other: &T) {
         self.expect(one == other, || format!("{label}: {one:?} and {other:?}"));
     }
 }
 
 /// Runs all checks and returns the findings.
 pub fn check(files: &Files) -> Vec<String> {
-    let mut found = Findings::default();
-    if let Err(reason) = check_all(files, &mut found) {
-        found.0.push(reason);
+    let mut findings = Findings::default();
+    if let Err(reason) = check_all(files, &mut findings) {
+        findings.0.push(reason);
     }
-    found.0
+    findings.0
 }
 
-fn check_all(files: &Files, found: &mut Findings) -> Outcome<()> {
+fn check_all(files: &Files, findings: &mut Findings) -> Outcome<()> {
     let manifests = Manifests::parse(files)?;
-    image::check(files, &manifests, found)?;
-    template::check(&manifests, found)?;
-    network::check(&manifests, found)?;
-    environment(&manifests.pod(0)?, found);
+    image::check(files, &manifests, findings)?;
+    template::check(&manifests, findings)?;
+    network::check(&manifests, findings)?;
+    check_environment(&manifests.pod(0)?, findings);
     let mut ports = BTreeSet::new();
     for ordinal in 0..manifests.replicas()? {
         let pod = manifests.pod(ordinal)?;
-        let config = load(&manifests, &pod)?;
-        ports = addresses(&manifests, &pod, &config, found)?;
-        paths(&manifests, &pod, &config, found)?;
-        grace(&manifests, &config, found)?;
+        let config = load_config(&manifests, &pod)?;
+        ports = check_addresses(&manifests, &pod, &config, findings)?;
+        check_paths(&manifests, &pod, &config, findings)?;
+        check_grace_period(&manifests, &config, findings)?;
     }
-    services(&manifests, &ports, found)?;
-    probes(&manifests, found)?;
-    manual(files.get("deploy/README.md")?, found);
+    check_services(&manifests, &ports, findings)?;
+    check_probes(&manifests, findings)?;
+    check_readme_commands(files.get("deploy/README.md")?, findings);
     Ok(())
 }
 
 /// Loads a pod's configuration as the server would.
-fn load(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
+fn load_config(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
     let path = config_path(pod)?;
     let dir = tempfile::tempdir().map_err(text)?;
     let file = dir.path().join(path.file_name().unwrap_or_default());
@@ -88,19 +88,19 @@ fn load(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
 }
 
 /// Checks a pod's names and ports against its configuration. Returns the named ports.
-fn addresses(
+fn check_addresses(
     manifests: &Manifests,
     pod: &Pod,
     config: &Config,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) -> Outcome<BTreeSet<(String, u64)>> {
     let [listener] = &config.listeners[..] else {
         return Err("the configuration must have exactly one listener".to_owned());
     };
     let port = |address: Option<std::net::SocketAddr>| address.map_or(0, |a| u64::from(a.port()));
-    let clients = listener.edge.address.tcp();
+    let client_address = listener.edge.address.tcp();
     let expected = BTreeSet::from([
-        ("grpc".to_owned(), port(clients)),
+        ("grpc".to_owned(), port(client_address)),
         ("peers".to_owned(), port(Some(config.cluster_listen))),
         ("health".to_owned(), port(listener.edge.health_address)),
         (
@@ -109,89 +109,109 @@ fn addresses(
         ),
     ]);
     let mut ports = BTreeSet::new();
-    for port in list(manifests.container(), "/ports") {
-        let named = (string(port, "/name")?, number(port, "/containerPort")?);
-        ports.insert((named.0.to_owned(), named.1));
+    for port in array_at(manifests.container(), "/ports") {
+        let name_and_port = (
+            string_at(port, "/name")?,
+            number_at(port, "/containerPort")?,
+        );
+        ports.insert((name_and_port.0.to_owned(), name_and_port.1));
     }
-    found.same("container ports vs. configuration", &ports, &expected);
-    let every = [
-        clients,
+    findings.expect_equal("container ports vs. configuration", &ports, &expected);
+    let listen_addresses = [
+        client_address,
         Some(config.cluster_listen),
         listener.edge.health_address,
     ];
-    for address in every.into_iter().flatten() {
-        found.expect(address.ip().is_unspecified(), || {
+    for address in listen_addresses.into_iter().flatten() {
+        findings.expect(address.ip().is_unspecified(), || {
             format!("{address}: unreachable from other pods")
         });
     }
 
-    let service = string(&manifests.set, "/spec/serviceName")?;
+    let service = string_at(&manifests.stateful_set, "/spec/serviceName")?;
     let name = &pod.name;
-    found.same("node_id, pod", config.storage.node_id.as_str(), name);
+    findings.expect_equal("node_id, pod", config.storage.node_id.as_str(), name);
     let peers = config.cluster_listen.port();
     let peer = format!("{name}.{service}:{peers}");
-    found.same("cluster_addr", &config.cluster_addr.to_string(), &peer);
-    let api = format!("https://{name}.{service}.{NAMESPACE}.svc:{}", port(clients));
-    found.same("api_addr", &config.api_addr.to_string(), &api);
+    findings.expect_equal("cluster_addr", &config.cluster_addr.to_string(), &peer);
+    let api = format!(
+        "https://{name}.{service}.{NAMESPACE}.svc:{}",
+        port(client_address)
+    );
+    findings.expect_equal("api_addr", &config.api_addr.to_string(), &api);
     let joins = config.storage.retry_join.iter();
     let joins: BTreeSet<String> = joins.map(|join| join.peer_addr.to_string()).collect();
-    let mut all = BTreeSet::new();
+    let mut expected_joins = BTreeSet::new();
     for ordinal in 0..manifests.replicas()? {
-        all.insert(format!(
+        expected_joins.insert(format!(
             "{}.{service}:{peers}",
             manifests.pod(ordinal)?.name
         ));
     }
-    found.same("retry_join, all pods", &joins, &all);
+    findings.expect_equal("retry_join, all pods", &joins, &expected_joins);
     let warnings = config.warnings.iter();
     let unexpected = warnings.filter(|warning| !warning.contains("prometheus_address"));
-    found.same("warnings", &unexpected.collect::<Vec<_>>(), &Vec::new());
+    findings.expect_equal("warnings", &unexpected.collect::<Vec<_>>(), &Vec::new());
     Ok(ports)
 }
 
 /// Checks that every configured path is in the right kind of volume.
-fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings) -> Outcome<()> {
-    let (volume, rest) = manifests.find_volume(&config.storage.path)?;
-    let claims = list(&manifests.set, "/spec/volumeClaimTemplates");
+fn check_paths(
+    manifests: &Manifests,
+    pod: &Pod,
+    config: &Config,
+    findings: &mut Findings,
+) -> Outcome<()> {
+    let (volume, relative_path) = manifests.find_volume(&config.storage.path)?;
+    let claims = array_at(&manifests.stateful_set, "/spec/volumeClaimTemplates");
     let claimed = claims
         .iter()
         .any(|claim| claim["metadata"]["name"] == volume.as_str());
-    found.expect(claimed, || {
+    findings.expect(claimed, || {
         format!("data is in {volume}, which is not a persistent volume claim")
     });
-    found.expect(rest.components().count() == 1, || {
-        format!("data is not in a directory directly below its volume: {rest:?}")
+    findings.expect(relative_path.components().count() == 1, || {
+        format!("data is not in a directory directly below its volume: {relative_path:?}")
     });
     let ListenerTls::Files(tls) = &config.listeners[0].edge.tls else {
         return Err("clients are served in plain text".to_owned());
     };
-    let authority = Path::new(pod.variable("TENURE_CACERT"));
+    let ca_file = Path::new(pod.variable("TENURE_CACERT"));
     let files = [
         (tls.cert_file.as_path(), "tls.crt"),
         (tls.key_file.as_path(), "tls.key"),
-        (authority, "ca.crt"),
+        (ca_file, "ca.crt"),
     ];
     for (path, key) in files {
-        let (volume, rest) = manifests.find_volume(path)?;
+        let (volume, relative_path) = manifests.find_volume(path)?;
         let secret = &manifests.volume(&volume)?["secret"]["secretName"];
-        found.expect(secret == "tenure-tls", || {
+        findings.expect(secret == "tenure-tls", || {
             format!("{} is not in the TLS secret", path.display())
         });
-        found.same("key of the secret", &rest, &PathBuf::from(key));
+        findings.expect_equal("key of the secret", &relative_path, &PathBuf::from(key));
     }
-    for mount in list(manifests.container(), "/volumeMounts") {
-        let data = mount["name"] == volume.as_str();
-        let readable = mount["readOnly"] == true;
-        found.expect(data != readable, || format!("readOnly is wrong: {mount}"));
+    for mount in array_at(manifests.container(), "/volumeMounts") {
+        let is_data_volume = mount["name"] == volume.as_str();
+        let is_read_only = mount["readOnly"] == true;
+        findings.expect(is_data_volume != is_read_only, || {
+            format!("readOnly is wrong: {mount}")
+        });
     }
-    let clients = config.listeners[0].edge.address.tcp();
-    let url = format!("https://127.0.0.1:{}", clients.map_or(0, |a| a.port()));
-    found.same("TENURE_ADDR", pod.variable("TENURE_ADDR"), &url);
+    let client_address = config.listeners[0].edge.address.tcp();
+    let url = format!(
+        "https://127.0.0.1:{}",
+        client_address.map_or(0, |a| a.port())
+    );
+    findings.expect_equal("TENURE_ADDR", pod.variable("TENURE_ADDR"), &url);
     Ok(())
 }
 
 /// Checks that the termination grace period exceeds the server's longest shutdown.
-fn grace(manifests: &Manifests, config: &Config, found: &mut Findings) -> Outcome<()> {
+fn check_grace_period(
+    manifests: &Manifests,
+    config: &Config,
+    findings: &mut Findings,
+) -> Outcome<()> {
     let drains = config
         .listeners
         .iter()
@@ -202,97 +222,109 @@ fn grace(manifests: &Manifests, config: &Config, found: &mut Findings) -> Outcom
         LOG_FLUSH_MS_MAX,
     ];
     let drain = drains.max().unwrap_or_default();
-    let least = timeouts.iter().sum::<u64>().div_ceil(1000) + drain.as_secs() + CLOSING_SECONDS;
+    let min_grace_seconds =
+        timeouts.iter().sum::<u64>().div_ceil(1000) + drain.as_secs() + CLOSING_SECONDS;
     let container = manifests.container();
-    let pause = number(container, "/lifecycle/preStop/sleep/seconds")?;
-    let grace = number(manifests.template(), "/spec/terminationGracePeriodSeconds")?;
-    found.expect(grace >= least + pause, || {
-        format!("a grace of {grace} s is shorter than {least} s after {pause} s of preStop")
+    let pause = number_at(container, "/lifecycle/preStop/sleep/seconds")?;
+    let grace = number_at(manifests.template(), "/spec/terminationGracePeriodSeconds")?;
+    findings.expect(grace >= min_grace_seconds + pause, || {
+        format!(
+            "a grace of {grace} s is shorter than {min_grace_seconds} s after {pause} s of preStop"
+        )
     });
     Ok(())
 }
 
 /// Checks that services, disruption budgets and scheduling rules select the pods and name existing
 /// ports.
-fn services(
+fn check_services(
     manifests: &Manifests,
     ports: &BTreeSet<(String, u64)>,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) -> Outcome<()> {
-    let named: BTreeMap<&str, u64> = ports.iter().map(|(k, v)| (k.as_str(), *v)).collect();
+    let ports_by_name: BTreeMap<&str, u64> = ports.iter().map(|(k, v)| (k.as_str(), *v)).collect();
     let labels = &manifests.template()["metadata"]["labels"];
-    let mut selectors = vec![&manifests.set["spec"]["selector"]["matchLabels"]];
+    let mut selectors = vec![&manifests.stateful_set["spec"]["selector"]["matchLabels"]];
     let affinity = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
-    let apart = list(manifests.template(), affinity);
-    let by_machine = apart
+    let anti_affinity_terms = array_at(manifests.template(), affinity);
+    let by_machine = anti_affinity_terms
         .iter()
         .any(|term| term["topologyKey"] == "kubernetes.io/hostname");
-    found.expect(by_machine, || {
+    findings.expect(by_machine, || {
         "podAntiAffinity: two pods may run on one machine".to_owned()
     });
-    let spreads = apart.iter();
-    let spreads = spreads.chain(list(
+    let spreads = anti_affinity_terms.iter();
+    let spreads = spreads.chain(array_at(
         manifests.template(),
         "/spec/topologySpreadConstraints",
     ));
     selectors.extend(spreads.map(|term| &term["labelSelector"]["matchLabels"]));
-    let budgets = manifests.kind("PodDisruptionBudget");
+    let budgets = manifests.resources_of_kind("PodDisruptionBudget");
     selectors.extend(budgets.map(|one| &one["spec"]["selector"]["matchLabels"]));
-    for service in manifests.kind("Service") {
+    for service in manifests.resources_of_kind("Service") {
         selectors.push(&service["spec"]["selector"]);
-        for port in list(service, "/spec/ports") {
-            let target = string(port, "/targetPort")?;
-            let number = number(port, "/port")?;
+        for port in array_at(service, "/spec/ports") {
+            let target = string_at(port, "/targetPort")?;
+            let number = number_at(port, "/port")?;
             // The service and container ports must be equal, because addresses refer to pods and
             // services interchangeably.
-            found.same(
+            findings.expect_equal(
                 "Service: port, targetPort",
                 &Some(&number),
-                &named.get(target),
+                &ports_by_name.get(target),
             );
         }
     }
     for selector in selectors {
-        found.same("selector, labels of the pods", selector, labels);
+        findings.expect_equal("selector, labels of the pods", selector, labels);
     }
-    let headless = manifests.resource("Service", string(&manifests.set, "/spec/serviceName")?)?;
-    found.same(
+    let headless = manifests.resource(
+        "Service",
+        string_at(&manifests.stateful_set, "/spec/serviceName")?,
+    )?;
+    findings.expect_equal(
         "clusterIP",
         &headless["spec"]["clusterIP"],
         &Value::from("None"),
     );
-    let early = &headless["spec"]["publishNotReadyAddresses"];
-    found.same("publishNotReadyAddresses", early, &Value::from(true));
-    let clients = manifests.resource("Service", "tenure")?;
-    found.expect(clients["spec"]["publishNotReadyAddresses"] != true, || {
-        "clients are sent to sealed pods".to_owned()
-    });
+    let publishes_not_ready = &headless["spec"]["publishNotReadyAddresses"];
+    findings.expect_equal(
+        "publishNotReadyAddresses",
+        publishes_not_ready,
+        &Value::from(true),
+    );
+    let client_service = manifests.resource("Service", "tenure")?;
+    findings.expect(
+        client_service["spec"]["publishNotReadyAddresses"] != true,
+        || "clients are sent to sealed pods".to_owned(),
+    );
     Ok(())
 }
 
 /// Checks that each probe queries the right health service, with a timeout longer than the server's
 /// disk check.
-fn probes(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
-    let ports = list(manifests.container(), "/ports").iter();
+fn check_probes(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+    let ports = array_at(manifests.container(), "/ports").iter();
     let mut health = ports.filter(|port| port["name"] == "health");
     let health = health.next().map(|port| &port["containerPort"]);
     for (probe, service) in PROBES {
-        let probe_at = &manifests.container()[probe];
-        found.same(
+        let probe_spec = &manifests.container()[probe];
+        findings.expect_equal(
             &format!("{probe}: port"),
-            &probe_at["grpc"].get("port"),
+            &probe_spec["grpc"].get("port"),
             &health,
         );
-        let actual_service = string(probe_at, "/grpc/service")?;
-        found.same(&format!("{probe}: service"), actual_service, service);
-        let timeout_ms = number(probe_at, "/timeoutSeconds")? * 1_000;
-        found.expect(timeout_ms > limits::DISK_PROBE_MS_MAX, || {
+        let actual_service = string_at(probe_spec, "/grpc/service")?;
+        findings.expect_equal(&format!("{probe}: service"), actual_service, service);
+        let timeout_ms = number_at(probe_spec, "/timeoutSeconds")? * 1_000;
+        findings.expect(timeout_ms > limits::DISK_PROBE_MS_MAX, || {
             format!("{probe}: its {timeout_ms} ms timeout expires before the disk check's")
         });
     }
     let liveness = &manifests.container()["livenessProbe"];
-    let tolerance = number(liveness, "/periodSeconds")? * number(liveness, "/failureThreshold")?;
-    found.expect(tolerance >= DISK_STALL_SECONDS, || {
+    let tolerance =
+        number_at(liveness, "/periodSeconds")? * number_at(liveness, "/failureThreshold")?;
+    findings.expect(tolerance >= DISK_STALL_SECONDS, || {
         format!("livenessProbe: restarts after {tolerance} s of a stalled disk")
     });
     Ok(())

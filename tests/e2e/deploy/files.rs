@@ -75,19 +75,19 @@ impl Files {
 }
 
 /// Returns the string at a JSON pointer.
-pub fn string<'a>(value: &'a Value, pointer: &str) -> Outcome<&'a str> {
+pub fn string_at<'a>(value: &'a Value, pointer: &str) -> Outcome<&'a str> {
     let found = value.pointer(pointer).and_then(Value::as_str);
     found.ok_or_else(|| format!("there is no string at {pointer}"))
 }
 
 /// Returns the number at a JSON pointer.
-pub fn number(value: &Value, pointer: &str) -> Outcome<u64> {
+pub fn number_at(value: &Value, pointer: &str) -> Outcome<u64> {
     let found = value.pointer(pointer).and_then(Value::as_u64);
     found.ok_or_else(|| format!("there is no number at {pointer}"))
 }
 
 /// Returns the array at a JSON pointer, or an empty slice.
-pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
+pub fn array_at<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     let found = value.pointer(pointer).and_then(Value::as_array);
     found.map_or(&[], Vec::as_slice)
 }
@@ -96,7 +96,7 @@ pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
 pub struct Manifests {
     documents: Vec<Value>,
     /// The `StatefulSet`.
-    pub set: Value,
+    pub stateful_set: Value,
 }
 
 impl Manifests {
@@ -105,25 +105,30 @@ impl Manifests {
         let documents = files.documents()?;
         let mut sets = documents.iter().filter(|one| one["kind"] == "StatefulSet");
         match (sets.next().cloned(), sets.next()) {
-            (Some(set), None) => Ok(Self { documents, set }),
+            (Some(set), None) => Ok(Self {
+                documents,
+                stateful_set: set,
+            }),
             _ => Err("expected exactly one StatefulSet".to_owned()),
         }
     }
 
     /// Returns all resources of a kind.
-    pub fn kind<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> {
+    pub fn resources_of_kind<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> {
         self.documents.iter().filter(move |one| one["kind"] == kind)
     }
 
     /// Returns the resource with this kind and name.
     pub fn resource(&self, kind: &str, name: &str) -> Outcome<&Value> {
-        let found = self.kind(kind).find(|one| one["metadata"]["name"] == name);
+        let found = self
+            .resources_of_kind(kind)
+            .find(|one| one["metadata"]["name"] == name);
         found.ok_or_else(|| format!("there is no {kind} {name}"))
     }
 
     /// Returns the pod template.
     pub fn template(&self) -> &Value {
-        &self.set["spec"]["template"]
+        &self.stateful_set["spec"]["template"]
     }
 
     /// Returns the pod's only container.
@@ -133,29 +138,31 @@ impl Manifests {
 
     /// Returns the number of pods.
     pub fn replicas(&self) -> Outcome<u64> {
-        number(&self.set, "/spec/replicas")
+        number_at(&self.stateful_set, "/spec/replicas")
     }
 
     /// Builds the pod with this ordinal, as the controller and the kubelet would.
     pub fn pod(&self, ordinal: u64) -> Outcome<Pod> {
-        let name = format!("{}-{ordinal}", string(&self.set, "/metadata/name")?);
+        let name = format!(
+            "{}-{ordinal}",
+            string_at(&self.stateful_set, "/metadata/name")?
+        );
         let mut environment: Vec<(String, String)> = Vec::new();
-        for variable in list(self.container(), "/env") {
-            let key = string(variable, "/name")?.to_owned();
+        for variable in array_at(self.container(), "/env") {
+            let key = string_at(variable, "/name")?.to_owned();
             let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
                 Some("metadata.name") => name.clone(),
                 Some("metadata.namespace") => NAMESPACE.to_owned(),
                 Some(other) => return Err(format!("{key}: {other} is not known here")),
                 // `$(NAME)` expands to an earlier variable.
-                None => environment
-                    .iter()
-                    .fold(string(variable, "/value")?.to_owned(), |value, (k, v)| {
-                        value.replace(&format!("$({k})"), v)
-                    }),
+                None => environment.iter().fold(
+                    string_at(variable, "/value")?.to_owned(),
+                    |value, (k, v)| value.replace(&format!("$({k})"), v),
+                ),
             };
             environment.push((key, value));
         }
-        let args = list(self.container(), "/args").iter();
+        let args = array_at(self.container(), "/args").iter();
         let arguments = args.filter_map(Value::as_str).map(str::to_owned).collect();
         Ok(Pod {
             name,
@@ -166,11 +173,11 @@ impl Manifests {
 
     /// Returns the volume names by mount path.
     pub fn mounts(&self) -> Outcome<BTreeMap<PathBuf, String>> {
-        let mounts = list(self.container(), "/volumeMounts").iter();
+        let mounts = array_at(self.container(), "/volumeMounts").iter();
         mounts
             .map(|mount| {
-                let path = PathBuf::from(string(mount, "/mountPath")?);
-                Ok((path, string(mount, "/name")?.to_owned()))
+                let path = PathBuf::from(string_at(mount, "/mountPath")?);
+                Ok((path, string_at(mount, "/name")?.to_owned()))
             })
             .collect()
     }
@@ -187,7 +194,7 @@ impl Manifests {
 
     /// Returns a pod volume that is not a claim.
     pub fn volume(&self, name: &str) -> Outcome<&Value> {
-        let volumes = list(self.template(), "/spec/volumes");
+        let volumes = array_at(self.template(), "/spec/volumes");
         let found = volumes.iter().find(|volume| volume["name"] == name);
         found.ok_or_else(|| format!("there is no volume {name}"))
     }
@@ -195,7 +202,7 @@ impl Manifests {
     /// Returns the contents of a file in a `ConfigMap` volume.
     pub fn config_text(&self, path: &Path) -> Outcome<&str> {
         let (volume, file) = self.find_volume(path)?;
-        let map = string(self.volume(&volume)?, "/configMap/name")?;
+        let map = string_at(self.volume(&volume)?, "/configMap/name")?;
         let data = &self.resource("ConfigMap", map)?["data"];
         let found = data[file.to_string_lossy().as_ref()].as_str();
         found.ok_or_else(|| format!("ConfigMap {map} holds no {}", file.display()))

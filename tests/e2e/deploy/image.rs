@@ -7,7 +7,7 @@ use std::fs;
 use tenure_tests::server_cluster::Outcome;
 
 use super::checks::Findings;
-use super::files::{Files, Manifests, list, repository, string};
+use super::files::{Files, Manifests, array_at, repository, string_at};
 use crate::text;
 
 /// The shared libraries in the image: glibc, libgcc and libstdc++.
@@ -24,7 +24,7 @@ pub const LIBRARIES: &[&str] = &[
 ];
 
 /// Parses the instructions, joining continued lines.
-fn instructions(dockerfile: &str) -> Vec<(String, String)> {
+fn parse_instructions(dockerfile: &str) -> Vec<(String, String)> {
     let lines = dockerfile
         .lines()
         .filter(|line| !line.trim_start().starts_with('#'));
@@ -36,66 +36,69 @@ fn instructions(dockerfile: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
-    let all = instructions(files.get("deploy/Dockerfile")?);
-    let stage = all.iter().rposition(|(word, _)| word == "FROM");
-    let (build, last) = all.split_at(stage.ok_or("the Dockerfile has no FROM")?);
+pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+    let dockerfile_instructions = parse_instructions(files.get("deploy/Dockerfile")?);
+    let final_stage_start = dockerfile_instructions
+        .iter()
+        .rposition(|(word, _)| word == "FROM");
+    let (build_stage, final_stage) =
+        dockerfile_instructions.split_at(final_stage_start.ok_or("the Dockerfile has no FROM")?);
     let arguments_of = |part: &[(String, String)], expected: &str| -> Vec<String> {
-        let same = part.iter().filter(|(word, _)| word == expected);
-        same.map(|(_, rest)| rest.clone()).collect()
+        let matching = part.iter().filter(|(word, _)| word == expected);
+        matching.map(|(_, rest)| rest.clone()).collect()
     };
-    same_debian(
-        &arguments_of(build, "FROM"),
-        &arguments_of(last, "FROM"),
-        found,
+    check_base_images(
+        &arguments_of(build_stage, "FROM"),
+        &arguments_of(final_stage, "FROM"),
+        findings,
     )?;
-    sources(files, found)?;
-    packages(files, &arguments_of(build, "RUN"), found)?;
+    check_build_context(files, findings)?;
+    check_packages(files, &arguments_of(build_stage, "RUN"), findings)?;
 
-    let user = arguments_of(last, "USER").join(" ");
+    let user = arguments_of(final_stage, "USER").join(" ");
     let security = &manifests.template()["spec"]["securityContext"];
     let expected = format!("{}:{}", security["runAsUser"], security["runAsGroup"]);
-    found.same("USER of the image, runAsUser:runAsGroup", &user, &expected);
-    let volumes = &security["fsGroup"];
-    found.same("fsGroup, runAsGroup", volumes, &security["runAsGroup"]);
+    findings.expect_equal("USER of the image, runAsUser:runAsGroup", &user, &expected);
+    let fs_group = &security["fsGroup"];
+    findings.expect_equal("fsGroup, runAsGroup", fs_group, &security["runAsGroup"]);
     let number = user.split(':').next().and_then(|id| id.parse::<u32>().ok());
-    found.expect(number.is_some_and(|id| id > 0), || {
+    findings.expect(number.is_some_and(|id| id > 0), || {
         format!("USER {user} is not a non-zero numeric ID")
     });
 
-    let ports: BTreeSet<String> = list(manifests.container(), "/ports")
+    let ports: BTreeSet<String> = array_at(manifests.container(), "/ports")
         .iter()
         .map(|port| port["containerPort"].to_string())
         .collect();
-    let exposed = arguments_of(last, "EXPOSE").join(" ");
+    let exposed = arguments_of(final_stage, "EXPOSE").join(" ");
     let exposed = exposed.split_whitespace().map(str::to_owned).collect();
-    found.same("EXPOSE, containerPort", &exposed, &ports);
+    findings.expect_equal("EXPOSE, containerPort", &exposed, &ports);
 
     let entry: Vec<String> =
-        serde_json::from_str(&arguments_of(last, "ENTRYPOINT").join(" ")).map_err(text)?;
+        serde_json::from_str(&arguments_of(final_stage, "ENTRYPOINT").join(" ")).map_err(text)?;
     let [entry] = &entry[..] else {
         return Err("the ENTRYPOINT must have exactly one element".to_owned());
     };
-    let copied = arguments_of(last, "COPY");
+    let copied = arguments_of(final_stage, "COPY");
     let copied = copied.iter().filter(|line| line.ends_with(entry.as_str()));
-    found.expect(copied.count() == 1, || {
+    findings.expect(copied.count() == 1, || {
         format!("no COPY puts the entry point {entry} there")
     });
     // `kubectl exec … -- tenure` needs the binary on the image's `PATH`.
-    found.expect(entry == "/usr/local/bin/tenure", || {
+    findings.expect(entry == "/usr/local/bin/tenure", || {
         format!("{entry} is not on PATH as tenure")
     });
-    found.expect(manifests.container().get("command").is_none(), || {
+    findings.expect(manifests.container().get("command").is_none(), || {
         "the manifest replaces the image's entry point".to_owned()
     });
     let args: Vec<String> =
-        serde_json::from_str(&arguments_of(last, "CMD").join(" ")).map_err(text)?;
+        serde_json::from_str(&arguments_of(final_stage, "CMD").join(" ")).map_err(text)?;
     let arguments = manifests.pod(0)?.arguments;
-    found.same("CMD of the image, args of the manifest", &args, &arguments);
+    findings.expect_equal("CMD of the image, args of the manifest", &args, &arguments);
 
     let version = env!("CARGO_PKG_VERSION");
-    let image = string(manifests.container(), "/image")?;
-    found.expect(image.ends_with(&format!("/tenure:{version}")), || {
+    let image = string_at(manifests.container(), "/image")?;
+    findings.expect(image.ends_with(&format!("/tenure:{version}")), || {
         format!("the image {image} is not of version {version}")
     });
     Ok(())
@@ -103,13 +106,17 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
 
 /// Checks that both stages use the same Debian release, and so the same glibc, and that the builder
 /// has the required Rust version.
-fn same_debian(build: &[String], last: &[String], found: &mut Findings) -> Outcome<()> {
-    let (Some(build), Some(last)) = (build.first(), last.first()) else {
+fn check_base_images(
+    build_stage: &[String],
+    final_stage: &[String],
+    findings: &mut Findings,
+) -> Outcome<()> {
+    let (Some(build_stage), Some(final_stage)) = (build_stage.first(), final_stage.first()) else {
         return Err("the Dockerfile must have two stages".to_owned());
     };
-    let is_expected = build.contains("-trixie") && last.contains("-debian13:");
-    found.expect(is_expected, || {
-        format!("{build} and {last} are not both Debian 13")
+    let is_expected = build_stage.contains("-trixie") && final_stage.contains("-debian13:");
+    findings.expect(is_expected, || {
+        format!("{build_stage} and {final_stage} are not both Debian 13")
     });
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).map_err(text)?;
     let expected = manifest
@@ -117,15 +124,20 @@ fn same_debian(build: &[String], last: &[String], found: &mut Findings) -> Outco
         .find_map(|line| line.strip_prefix("rust-version = \""))
         .map(|rest| rest.trim_end_matches('"'));
     let expected = expected.ok_or("Cargo.toml names no rust-version")?;
-    found.expect(build.starts_with(&format!("rust:{expected}-")), || {
-        format!("{build} is not Rust {expected}")
-    });
+    findings.expect(
+        build_stage.starts_with(&format!("rust:{expected}-")),
+        || format!("{build_stage} is not Rust {expected}"),
+    );
     Ok(())
 }
 
 /// Checks that the builder installs the same packages as `.ci/setup`, without those that only tests
 /// need.
-fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()> {
+fn check_packages(
+    files: &Files,
+    run_instructions: &[String],
+    findings: &mut Findings,
+) -> Outcome<()> {
     let setup = files.get(".ci/setup")?;
     let mut expected = BTreeSet::new();
     let mut tests_only = false;
@@ -137,19 +149,19 @@ fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()>
             expected.extend(rest.split_whitespace().next());
         }
     }
-    let installed = runs
+    let installed = run_instructions
         .iter()
         .find_map(|run| run.split_once("apt-get install"));
     let (_, installed) = installed.ok_or("the Dockerfile installs nothing")?;
     let (installed, _) = installed.split_once("&&").unwrap_or((installed, ""));
     let installed = installed.split_whitespace();
     let installed: BTreeSet<&str> = installed.filter(|word| !word.starts_with('-')).collect();
-    found.same("packages of the image, of .ci/setup", &installed, &expected);
+    findings.expect_equal("packages of the image, of .ci/setup", &installed, &expected);
     Ok(())
 }
 
 /// Checks that everything the build needs exists and is not in `.dockerignore`.
-fn sources(files: &Files, found: &mut Findings) -> Outcome<()> {
+fn check_build_context(files: &Files, findings: &mut Findings) -> Outcome<()> {
     let ignored: Vec<&str> = files.get(".dockerignore")?.lines().collect();
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).map_err(text)?;
     let members = manifest
@@ -166,10 +178,10 @@ fn sources(files: &Files, found: &mut Findings) -> Outcome<()> {
         ".ci/setup",
     ];
     for needed in members.iter().map(String::as_str).chain(others) {
-        found.expect(!ignored.contains(&needed), || {
+        findings.expect(!ignored.contains(&needed), || {
             format!(".dockerignore leaves out {needed}")
         });
-        found.expect(repository().join(needed).exists(), || {
+        findings.expect(repository().join(needed).exists(), || {
             format!("the build needs {needed}, which isn't there")
         });
     }

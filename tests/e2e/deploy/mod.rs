@@ -20,8 +20,8 @@ use pods::Pods;
 
 #[test]
 fn deploy_files_match_the_binary() {
-    let found = check(&Files::read().unwrap());
-    assert!(found.is_empty(), "{}", found.join("\n"));
+    let findings = check(&Files::read().unwrap());
+    assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 
 /// The checks detect each injected mistake, with a message that identifies it.
@@ -29,11 +29,11 @@ fn deploy_files_match_the_binary() {
 fn injected_mistakes_are_detected() {
     let files = Files::read().unwrap();
     for (file, from, to, expected) in MISTAKES {
-        let planted = files.with_replacement(file, from, to).unwrap();
-        let found = check(&planted).join("\n");
+        let with_mistake = files.with_replacement(file, from, to).unwrap();
+        let findings = check(&with_mistake).join("\n");
         assert!(
-            found.contains(expected),
-            "{file}: {from:?} → {to:?}: {found:?}"
+            findings.contains(expected),
+            "{file}: {from:?} → {to:?}: {findings:?}"
         );
     }
 }
@@ -69,7 +69,7 @@ fn the_pods_form_a_cluster() {
         for index in 0..pods.len() {
             // A sealed pod is live but not ready.
             pods.check_probes(index, false).await?;
-            let (code, output) = pods.tenure(index, &["status"], "")?;
+            let (code, output) = pods.run_cli(index, &["status"], "")?;
             ensure(code == Some(2), || format!("status: {code:?}: {output}"))?;
         }
         scenario.log("all pods are listening, live and sealed");
@@ -80,7 +80,7 @@ fn the_pods_form_a_cluster() {
         }
         scenario.log("all are ready");
         pods.wait_all_voters(&keys).await?;
-        restart_the_active(&mut pods, &keys).await?;
+        restart_active_pod(&mut pods, &keys).await?;
         scenario.log("the active node was restarted");
         Ok(())
     });
@@ -88,7 +88,7 @@ fn the_pods_form_a_cluster() {
 
 /// Simulates an upgrade. The active node exits within the grace period, another takes over, and the
 /// first restarts sealed.
-async fn restart_the_active(pods: &mut Pods, keys: &pods::Keys) -> Outcome<()> {
+async fn restart_active_pod(pods: &mut Pods, keys: &pods::Keys) -> Outcome<()> {
     let active = pods.active(keys)?;
     let exit = pods.stop(active)?;
     ensure(exit.success(), || format!("the pod exited with {exit}"))?;

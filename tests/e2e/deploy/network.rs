@@ -6,37 +6,44 @@ use serde_json::{Value, json};
 use tenure_tests::server_cluster::Outcome;
 
 use super::checks::Findings;
-use super::files::{Manifests, list, string};
+use super::files::{Manifests, array_at, string_at};
 
 /// Checks that there is one ingress policy, which allows exactly the expected traffic.
-pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
-    let policies: Vec<&Value> = manifests.kind("NetworkPolicy").collect();
+pub fn check(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+    let policies: Vec<&Value> = manifests.resources_of_kind("NetworkPolicy").collect();
     let [policy] = policies[..] else {
         return Err("expected exactly one NetworkPolicy".to_owned());
     };
     let spec = &policy["spec"];
-    found.same("policyTypes", &spec["policyTypes"], &json!(["Ingress"]));
-    let own = &manifests.template()["metadata"]["labels"];
-    let pods = json!({ "matchLabels": own });
-    found.same("NetworkPolicy: selector", &spec["podSelector"], &pods);
+    findings.expect_equal("policyTypes", &spec["policyTypes"], &json!(["Ingress"]));
+    let pod_labels = &manifests.template()["metadata"]["labels"];
+    let pod_selector = json!({ "matchLabels": pod_labels });
+    findings.expect_equal(
+        "NetworkPolicy: selector",
+        &spec["podSelector"],
+        &pod_selector,
+    );
     let mut allowed = BTreeSet::new();
-    for rule in list(policy, "/spec/ingress") {
+    for rule in array_at(policy, "/spec/ingress") {
         let from = match rule.get("from") {
             // A missing or empty `from` list allows every source.
             None => vec!["anybody".to_owned()],
             Some(from) if from.as_array().is_some_and(Vec::is_empty) => vec!["anybody".to_owned()],
-            Some(_) => list(rule, "/from").iter().map(Value::to_string).collect(),
+            Some(_) => array_at(rule, "/from")
+                .iter()
+                .map(Value::to_string)
+                .collect(),
         };
         // A rule without ports applies to all ports.
-        if list(rule, "/ports").is_empty() {
+        if array_at(rule, "/ports").is_empty() {
             allowed.extend(
                 from.iter()
                     .map(|from| ("every port".to_owned(), from.clone())),
             );
         }
-        for port in list(rule, "/ports") {
-            found.expect(port.get("endPort").is_none(), || format!("endPort: {port}"));
-            let name = string(port, "/port")?.to_owned();
+        for port in array_at(rule, "/ports") {
+            findings.expect(port.get("endPort").is_none(), || format!("endPort: {port}"));
+            let name = string_at(port, "/port")?.to_owned();
             allowed.extend(from.iter().map(|from| (name.clone(), from.clone())));
         }
     }
@@ -44,11 +51,11 @@ pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
         { "matchLabels": { "kubernetes.io/metadata.name": "monitoring" } } });
     let expected = [
         ("grpc", "anybody".to_owned()),
-        ("peers", json!({ "podSelector": pods }).to_string()),
+        ("peers", json!({ "podSelector": pod_selector }).to_string()),
         ("metrics", monitoring.to_string()),
     ];
     let expected = expected.map(|(port, from)| (port.to_owned(), from));
-    found.same(
+    findings.expect_equal(
         "NetworkPolicy: ports and sources",
         &allowed,
         &BTreeSet::from(expected),

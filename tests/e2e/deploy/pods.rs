@@ -19,7 +19,7 @@ use tenure_tests::{Process, Scenario};
 
 use super::arguments::config_path;
 use super::checks::PROBES;
-use super::files::{Files, Manifests, NAMESPACE, Pod, list, number, string};
+use super::files::{Files, Manifests, NAMESPACE, Pod, array_at, number_at, string_at};
 use crate::{ensure, run_with_input, text};
 
 /// The keys that initialization returned.
@@ -30,9 +30,9 @@ pub struct Keys {
 
 /// The user and group of the processes, and the group that owns the volumes.
 struct User {
-    user: u32,
-    group: u32,
-    volumes: u32,
+    uid: u32,
+    gid: u32,
+    fs_group: u32,
 }
 
 /// The running pods.
@@ -45,16 +45,16 @@ pub struct Pods {
     binary: PathBuf,
     dir: PathBuf,
     logs: PathBuf,
-    starts: usize,
+    start_count: usize,
 }
 
 /// Returns a pod's loopback address, which no other test process uses (see `tenure_tests::ports`).
-fn address(index: usize) -> IpAddr {
+fn pod_ip(index: usize) -> IpAddr {
     match loopback() {
-        IpAddr::V4(own) => {
-            let [a, b, c, d] = own.octets();
-            let quarter = [64, 128, 192][index % 3];
-            IpAddr::V4(Ipv4Addr::new(a, quarter | (b & 63), c, d))
+        IpAddr::V4(test_ip) => {
+            let [a, b, c, d] = test_ip.octets();
+            let high_bits = [64, 128, 192][index % 3];
+            IpAddr::V4(Ipv4Addr::new(a, high_bits | (b & 63), c, d))
         }
         other => other,
     }
@@ -68,12 +68,12 @@ impl Pods {
             .map(|i| manifests.pod(i))
             .collect();
         let security = &manifests.template()["spec"]["securityContext"];
-        let id = |key: &str| Ok::<_, String>(number(security, key)? as u32);
+        let id = |key: &str| Ok::<_, String>(number_at(security, key)? as u32);
         let user = match rustix::process::geteuid().is_root() {
             true => Some(User {
-                user: id("/runAsUser")?,
-                group: id("/runAsGroup")?,
-                volumes: id("/fsGroup")?,
+                uid: id("/runAsUser")?,
+                gid: id("/runAsGroup")?,
+                fs_group: id("/fsGroup")?,
             }),
             false => None,
         };
@@ -87,7 +87,7 @@ impl Pods {
             binary = copy;
         }
         let pods = pods?;
-        let mut all = Self {
+        let mut started = Self {
             processes: pods.iter().map(|_| None).collect(),
             manifests,
             pods,
@@ -95,16 +95,16 @@ impl Pods {
             binary,
             dir,
             logs: scenario.logs(),
-            starts: 0,
+            start_count: 0,
         };
-        let authority = TestCa::new()?;
-        for index in 0..all.len() {
-            all.fill_volumes(index, &authority)?;
+        let ca = TestCa::new()?;
+        for index in 0..started.len() {
+            started.fill_volumes(index, &ca)?;
         }
-        for index in 0..all.len() {
-            all.launch(index)?;
+        for index in 0..started.len() {
+            started.launch(index)?;
         }
-        Ok(all)
+        Ok(started)
     }
 
     /// Returns the number of pods.
@@ -118,19 +118,19 @@ impl Pods {
 
     /// Replaces the pod's addresses and paths in `text` with local ones.
     fn localize(&self, index: usize, text: &str) -> Outcome<String> {
-        let service = string(&self.manifests.set, "/spec/serviceName")?;
+        let service = string_at(&self.manifests.stateful_set, "/spec/serviceName")?;
         let mut text = text.to_owned();
         for (other, pod) in self.pods.iter().enumerate() {
             let name = format!("{}.{service}", pod.name);
             for name in [format!("{name}.{NAMESPACE}.svc"), name] {
-                text = text.replace(&name, &address(other).to_string());
+                text = text.replace(&name, &pod_ip(other).to_string());
             }
         }
-        for own in ["[::]", "127.0.0.1"] {
-            text = text.replace(own, &format!("<{own}>"));
+        for local_host in ["[::]", "127.0.0.1"] {
+            text = text.replace(local_host, &format!("<{local_host}>"));
         }
-        for own in ["<[::]>", "<127.0.0.1>"] {
-            text = text.replace(own, &address(index).to_string());
+        for local_host in ["<[::]>", "<127.0.0.1>"] {
+            text = text.replace(local_host, &pod_ip(index).to_string());
         }
         for (path, volume) in self.manifests.mounts()? {
             let dir = self.pod_dir(index).join(volume);
@@ -140,7 +140,7 @@ impl Pods {
     }
 
     /// Creates a pod's volumes: an empty claim, the TLS secret and the config map.
-    fn fill_volumes(&self, index: usize, authority: &TestCa) -> Outcome<()> {
+    fn fill_volumes(&self, index: usize, ca: &TestCa) -> Outcome<()> {
         for volume in self.manifests.mounts()?.into_values() {
             let dir = self.pod_dir(index).join(volume);
             fs::create_dir_all(&dir).map_err(text)?;
@@ -149,8 +149,8 @@ impl Pods {
         }
         let secret = self.pod_dir(index).join("tls");
         let staging = self.pod_dir(index).join("made");
-        let (certificate, key) = authority.server(&staging, address(index))?;
-        fs::write(secret.join("ca.crt"), authority.pem()).map_err(text)?;
+        let (certificate, key) = ca.issue_server_certificate(&staging, pod_ip(index))?;
+        fs::write(secret.join("ca.crt"), ca.pem()).map_err(text)?;
         fs::rename(certificate, secret.join("tls.crt")).map_err(text)?;
         fs::rename(key, secret.join("tls.key")).map_err(text)?;
         for file in ["ca.crt", "tls.crt", "tls.key"] {
@@ -165,7 +165,7 @@ impl Pods {
 
     fn set_ownership(&self, path: &Path, mode: u32) -> Outcome<()> {
         if let Some(user) = &self.user {
-            chown(path, None, Some(user.volumes)).map_err(text)?;
+            chown(path, None, Some(user.fs_group)).map_err(text)?;
         }
         fs::set_permissions(path, Permissions::from_mode(mode)).map_err(text)
     }
@@ -179,7 +179,7 @@ impl Pods {
         }
         if let Some(user) = &self.user {
             // No supplementary groups are set, because the volumes' group is the primary group.
-            command.uid(user.user).gid(user.group);
+            command.uid(user.uid).gid(user.gid);
         }
         Ok(command)
     }
@@ -190,8 +190,8 @@ impl Pods {
         for word in &self.pods[index].arguments {
             command.arg(self.localize(index, word)?);
         }
-        self.starts += 1;
-        let log = format!("{}.{}", self.pods[index].name, self.starts);
+        self.start_count += 1;
+        let log = format!("{}.{}", self.pods[index].name, self.start_count);
         let process = Process::spawn(command, &self.logs, &log).map_err(text)?;
         self.processes[index] = Some(process);
         Ok(())
@@ -199,11 +199,11 @@ impl Pods {
 
     /// Sends SIGTERM and waits as long as Kubernetes would.
     pub fn stop(&mut self, index: usize) -> Outcome<ExitStatus> {
-        let grace = number(
+        let grace = number_at(
             self.manifests.template(),
             "/spec/terminationGracePeriodSeconds",
         )?;
-        let pause = number(
+        let pause = number_at(
             self.manifests.container(),
             "/lifecycle/preStop/sleep/seconds",
         )?;
@@ -215,16 +215,16 @@ impl Pods {
     }
 
     /// Runs the CLI in a pod, like `kubectl exec`. Returns the exit code and the output.
-    pub fn tenure(
+    pub fn run_cli(
         &self,
         index: usize,
         args: &[&str],
         input: &str,
     ) -> Outcome<(Option<i32>, String)> {
-        self.tenure_as(index, args, input, None)
+        self.run_cli_with_token(index, args, input, None)
     }
 
-    fn tenure_as(
+    fn run_cli_with_token(
         &self,
         index: usize,
         args: &[&str],
@@ -245,24 +245,29 @@ impl Pods {
 
     /// Waits until every port in the manifests has a listener, and checks the metrics port.
     pub async fn check_ports(&mut self) -> Outcome<()> {
-        let ports = list(self.manifests.container(), "/ports").to_vec();
+        let ports = array_at(self.manifests.container(), "/ports").to_vec();
         for index in 0..self.len() {
             for port in &ports {
-                let at = SocketAddr::new(address(index), number(port, "/containerPort")? as u16);
-                wait_until(&format!("{at} listens"), WAIT_TIMEOUT, async || {
-                    if let Some(process) = self.processes[index].as_mut()
-                        && let Some(exit) = process.exited()
-                    {
-                        return Ok(Err(format!(
-                            "the pod exited: {exit}\n{}",
-                            process.log_tail(20)
-                        )));
-                    }
-                    TcpStream::connect(at).map(|_| Ok(()))
-                })
+                let socket_address =
+                    SocketAddr::new(pod_ip(index), number_at(port, "/containerPort")? as u16);
+                wait_until(
+                    &format!("{socket_address} listens"),
+                    WAIT_TIMEOUT,
+                    async || {
+                        if let Some(process) = self.processes[index].as_mut()
+                            && let Some(exit) = process.exited()
+                        {
+                            return Ok(Err(format!(
+                                "the pod exited: {exit}\n{}",
+                                process.log_tail(20)
+                            )));
+                        }
+                        TcpStream::connect(socket_address).map(|_| Ok(()))
+                    },
+                )
                 .await??;
                 if port["name"] == "metrics" {
-                    let metrics = get(at)?;
+                    let metrics = fetch_metrics(socket_address)?;
                     ensure(metrics.contains("tenure_unsealed"), || metrics)?;
                 }
             }
@@ -273,9 +278,13 @@ impl Pods {
     /// Waits until each probe in the manifests returns the expected status.
     pub async fn check_probes(&self, index: usize, ready: bool) -> Outcome<()> {
         for (probe, _) in PROBES {
-            let at = &self.manifests.container()[probe]["grpc"];
-            let service = string(at, "/service")?;
-            let url = format!("http://{}:{}", address(index), number(at, "/port")?);
+            let grpc_probe = &self.manifests.container()[probe]["grpc"];
+            let service = string_at(grpc_probe, "/service")?;
+            let url = format!(
+                "http://{}:{}",
+                pod_ip(index),
+                number_at(grpc_probe, "/port")?
+            );
             let client = Client::builder().address(url).build().map_err(text)?;
             let expected = match probe == "readinessProbe" && !ready {
                 true => Health::NotServing,
@@ -295,16 +304,16 @@ impl Pods {
 
     /// Initializes the cluster in the first pod.
     pub fn init(&self) -> Outcome<Keys> {
-        let (code, output) = self.tenure(0, &["operator", "init", "-format=json"], "")?;
+        let (code, output) = self.run_cli(0, &["operator", "init", "-format=json"], "")?;
         ensure(code == Some(0), || format!("init: {output}"))?;
         let created: Value = serde_json::from_str(&output).map_err(text)?;
-        let shares = list(&created, "/unseal_keys_b64").iter();
+        let shares = array_at(&created, "/unseal_keys_b64").iter();
         Ok(Keys {
             shares: shares
                 .filter_map(Value::as_str)
                 .map(str::to_owned)
                 .collect(),
-            root: string(&created, "/root_token")?.to_owned(),
+            root: string_at(&created, "/root_token")?.to_owned(),
         })
     }
 
@@ -316,10 +325,11 @@ impl Pods {
             WAIT_TIMEOUT,
             async || {
                 for share in &keys.shares[..3] {
-                    let (code, output) = self.tenure(index, &["operator", "unseal", "-"], share)?;
+                    let (code, output) =
+                        self.run_cli(index, &["operator", "unseal", "-"], share)?;
                     ensure(code == Some(0), || output)?;
                 }
-                let (code, output) = self.tenure(index, &["status"], "")?;
+                let (code, output) = self.run_cli(index, &["status"], "")?;
                 ensure(code == Some(0), || output)
             },
         )
@@ -328,7 +338,7 @@ impl Pods {
 
     fn peers(&self, keys: &Keys) -> Outcome<Value> {
         let args = ["operator", "raft", "list-peers", "-format=json"];
-        let (code, output) = self.tenure_as(0, &args, "", Some(&keys.root))?;
+        let (code, output) = self.run_cli_with_token(0, &args, "", Some(&keys.root))?;
         ensure(code == Some(0), || output.clone())?;
         serde_json::from_str(&output).map_err(text)
     }
@@ -336,8 +346,8 @@ impl Pods {
     /// Returns the index of the active pod.
     pub fn active(&self, keys: &Keys) -> Outcome<usize> {
         let peers = self.peers(keys)?;
-        let mut all = list(&peers, "/data/config/servers").iter();
-        let active = all
+        let mut servers = array_at(&peers, "/data/config/servers").iter();
+        let active = servers
             .find(|peer| peer["active"] == true)
             .ok_or("none is active")?;
         let found = self
@@ -351,16 +361,16 @@ impl Pods {
     pub async fn wait_all_voters(&self, keys: &Keys) -> Outcome<()> {
         wait_until::<_, String>("all pods are voters", WAIT_TIMEOUT, async || {
             let peers = self.peers(keys)?;
-            let peers = list(&peers, "/data/config/servers");
+            let peers = array_at(&peers, "/data/config/servers");
             ensure(peers.len() == self.len(), || format!("{peers:?}"))?;
             for (index, pod) in self.pods.iter().enumerate() {
-                let own = peers.iter().find(|peer| peer["node_id"] == *pod.name);
-                let own = own.ok_or_else(|| format!("{} is not a member", pod.name))?;
-                let at = self.localize(index, pod.variable("TENURE_CLUSTER_ADDR"))?;
-                let right = own["voter"] == true
-                    && own["sealed"] == false
-                    && at == format!("https://{}", string(own, "/address")?);
-                ensure(right, || own.to_string())?;
+                let member = peers.iter().find(|peer| peer["node_id"] == *pod.name);
+                let member = member.ok_or_else(|| format!("{} is not a member", pod.name))?;
+                let cluster_addr = self.localize(index, pod.variable("TENURE_CLUSTER_ADDR"))?;
+                let is_expected = member["voter"] == true
+                    && member["sealed"] == false
+                    && cluster_addr == format!("https://{}", string_at(member, "/address")?);
+                ensure(is_expected, || member.to_string())?;
             }
             Ok(())
         })
@@ -368,8 +378,8 @@ impl Pods {
     }
 }
 
-fn get(at: SocketAddr) -> Outcome<String> {
-    let mut stream = TcpStream::connect(at).map_err(text)?;
+fn fetch_metrics(socket_address: SocketAddr) -> Outcome<String> {
+    let mut stream = TcpStream::connect(socket_address).map_err(text)?;
     let wait = stream.set_read_timeout(Some(Duration::from_secs(5)));
     wait.map_err(text)?;
     let request = b"GET /metrics HTTP/1.1\r\nHost: tenure\r\nConnection: close\r\n\r\n";

@@ -5,7 +5,7 @@ use tenure_edge::limits;
 use tenure_tests::server_cluster::Outcome;
 
 use super::checks::Findings;
-use super::files::{Manifests, list, string};
+use super::files::{Manifests, array_at, string_at};
 
 /// The memory that a pod needs apart from request bodies, for storage, caches and connections.
 const BASE_BYTES: u64 = 512 << 20;
@@ -15,14 +15,17 @@ const COPIES_OF_BODIES: u64 = 2;
 const SECRET_WORDS: [&str; 5] = ["TOKEN", "SECRET", "PASSWORD", "SHARE", "PRIVATE"];
 
 /// Runs all checks of the pod template.
-pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
-    privileges(manifests, found);
-    pods(manifests, found)
+pub fn check(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+    check_privileges(manifests, findings);
+    check_required_settings(manifests, findings)
 }
 
 /// Checks the settings that must not be left at their defaults.
-fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
-    let (set, pod) = (&manifests.set["spec"], &manifests.template()["spec"]);
+fn check_required_settings(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+    let (set, pod) = (
+        &manifests.stateful_set["spec"],
+        &manifests.template()["spec"],
+    );
     let container = manifests.container();
     for (label, value, expected) in [
         (
@@ -42,7 +45,7 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
             "ALL",
         ),
     ] {
-        found.same(label, value, &Value::from(expected));
+        findings.expect_equal(label, value, &Value::from(expected));
     }
     for (label, value, expected) in [
         (
@@ -67,54 +70,54 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
         ),
         ("enableServiceLinks", &pod["enableServiceLinks"], false),
     ] {
-        found.same(label, value, &Value::from(expected));
+        findings.expect_equal(label, value, &Value::from(expected));
     }
-    found.same("replicas", &manifests.replicas()?, &3);
-    let account = manifests.resource("ServiceAccount", string(pod, "/serviceAccountName")?)?;
-    found.same(
+    findings.expect_equal("replicas", &manifests.replicas()?, &3);
+    let account = manifests.resource("ServiceAccount", string_at(pod, "/serviceAccountName")?)?;
+    findings.expect_equal(
         "automountServiceAccountToken of the account",
         &account["automountServiceAccountToken"],
         &Value::from(false),
     );
-    reviews(manifests, string(pod, "/serviceAccountName")?, found);
+    check_rbac(manifests, string_at(pod, "/serviceAccountName")?, findings);
     let memory = |part: &str| &container["resources"][part]["memory"];
-    found.same(
+    findings.expect_equal(
         "memory: request, limit",
         memory("requests"),
         memory("limits"),
     );
-    memory_holds_the_bodies(container, found)?;
-    let budgets: Vec<&Value> = manifests.kind("PodDisruptionBudget").collect();
-    found.expect(budgets.len() == 1, || {
+    check_memory_limit(container, findings)?;
+    let budgets: Vec<&Value> = manifests.resources_of_kind("PodDisruptionBudget").collect();
+    findings.expect(budgets.len() == 1, || {
         "expected exactly one PodDisruptionBudget".into()
     });
     for budget in budgets {
-        found.same(
+        findings.expect_equal(
             "maxUnavailable",
             &budget["spec"]["maxUnavailable"],
             &Value::from(1),
         );
-        let evicted = &budget["spec"]["unhealthyPodEvictionPolicy"];
-        found.expect(evicted != "AlwaysAllow", || {
+        let eviction_policy = &budget["spec"]["unhealthyPodEvictionPolicy"];
+        findings.expect(eviction_policy != "AlwaysAllow", || {
             "unhealthyPodEvictionPolicy: a sealed pod votes, and would be evicted".to_owned()
         });
     }
     let has_one_container = pod["containers"]
         .as_array()
         .is_some_and(|all| all.len() == 1);
-    found.expect(has_one_container, || {
+    findings.expect(has_one_container, || {
         "a pod must have exactly one container".to_owned()
     });
     Ok(())
 }
 
 /// Checks that the service account can only create token reviews.
-fn reviews(manifests: &Manifests, account: &str, found: &mut Findings) {
+fn check_rbac(manifests: &Manifests, account: &str, findings: &mut Findings) {
     let bindings: Vec<_> = ["ClusterRoleBinding", "RoleBinding", "ClusterRole", "Role"]
         .into_iter()
-        .flat_map(|kind| manifests.kind(kind))
+        .flat_map(|kind| manifests.resources_of_kind(kind))
         .map(|binding| {
-            let (role, subjects) = (&binding["roleRef"], list(binding, "/subjects"));
+            let (role, subjects) = (&binding["roleRef"], array_at(binding, "/subjects"));
             let subjects = subjects
                 .iter()
                 .map(|subject| [&subject["kind"], &subject["name"]]);
@@ -126,11 +129,11 @@ fn reviews(manifests: &Manifests, account: &str, found: &mut Findings) {
         "system:auth-delegator",
         [["ServiceAccount", account]]
     ]);
-    found.same("RBAC bindings", &bindings, &vec![expected]);
+    findings.expect_equal("RBAC bindings", &bindings, &vec![expected]);
 }
 
 /// Checks that no pod has host privileges and that no secret is written in a manifest.
-fn privileges(manifests: &Manifests, found: &mut Findings) {
+fn check_privileges(manifests: &Manifests, findings: &mut Findings) {
     let (pod, container) = (&manifests.template()["spec"], manifests.container());
     let security = &container["securityContext"];
     for (label, value) in [
@@ -139,28 +142,28 @@ fn privileges(manifests: &Manifests, found: &mut Findings) {
         ("hostPID", &pod["hostPID"]),
         ("hostIPC", &pod["hostIPC"]),
     ] {
-        found.expect(value.is_null() || value == false, || {
+        findings.expect(value.is_null() || value == false, || {
             format!("{label} is {value}")
         });
     }
     let added = &security["capabilities"]["add"];
-    found.expect(added.is_null(), || format!("capabilities.add: {added}"));
-    for volume in list(pod, "/volumes") {
-        found.expect(volume.get("hostPath").is_none(), || {
+    findings.expect(added.is_null(), || format!("capabilities.add: {added}"));
+    for volume in array_at(pod, "/volumes") {
+        findings.expect(volume.get("hostPath").is_none(), || {
             format!("hostPath: {volume}")
         });
     }
-    for variable in list(container, "/env") {
+    for variable in array_at(container, "/env") {
         let name = variable["name"].as_str().unwrap_or_default();
         let secret = SECRET_WORDS.iter().any(|word| name.contains(word));
-        found.expect(!secret || variable.get("value").is_none(), || {
+        findings.expect(!secret || variable.get("value").is_none(), || {
             format!("{name}: a secret is written in the manifest")
         });
     }
 }
 
 /// Parses a Kubernetes quantity of bytes.
-fn bytes(size: &str) -> Outcome<u64> {
+fn parse_quantity(size: &str) -> Outcome<u64> {
     let units = [("Gi", 30), ("Mi", 20), ("Ki", 10), ("", 0)];
     let (number, power) = units
         .iter()
@@ -173,13 +176,13 @@ fn bytes(size: &str) -> Outcome<u64> {
 }
 
 /// Checks that the memory limit covers the request bodies that unauthenticated clients can send.
-fn memory_holds_the_bodies(container: &Value, found: &mut Findings) -> Outcome<()> {
-    let limit = bytes(string(container, "/resources/limits/memory")?)?;
+fn check_memory_limit(container: &Value, findings: &mut Findings) -> Outcome<()> {
+    let limit = parse_quantity(string_at(container, "/resources/limits/memory")?)?;
     let bodies = COPIES_OF_BODIES * limits::REQUEST_BODIES_BYTES_MAX as u64;
     let calls = limits::INFLIGHT_REQUESTS_MAX + limits::ARRIVING_REQUESTS_MAX;
-    let listeners = calls * limits::REQUEST_BYTES_FREE;
-    let needed = BASE_BYTES + bodies + listeners as u64;
-    found.expect(needed <= limit, || {
+    let per_request_bytes = calls * limits::REQUEST_BYTES_FREE;
+    let needed = BASE_BYTES + bodies + per_request_bytes as u64;
+    findings.expect(needed <= limit, || {
         format!(
             "a memory limit of {limit} bytes is less than the {needed} that request bodies \
              can use"

@@ -48,7 +48,7 @@ impl Service {
 
     /// Returns a new client with the root token, which knows only this service's address.
     pub fn client(&self, cluster: &ServerCluster) -> Outcome<Client> {
-        let builder = Client::builder().ca_pem(cluster.authority.pem());
+        let builder = Client::builder().ca_pem(cluster.ca.pem());
         let builder = builder.address(self.url()).token(cluster.root());
         builder.build().map_err(text)
     }

@@ -15,7 +15,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::service::Service;
 use crate::http_client::Http;
-use crate::{ensure, others, raw, run, single_node, text, three_nodes};
+use crate::{ensure, other_nodes_of, raw, run, single_node, text, three_nodes};
 
 const LOOKUP: &str = "auth/token/lookup-self";
 
@@ -131,7 +131,7 @@ fn lost_quorum_sheds_clients_but_an_election_does_not() {
     run("failover::lost_quorum_sheds_clients", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
-        let [survivor, other] = others(active);
+        let [survivor, other] = other_nodes_of(active);
         let service = Service::start(&cluster, &[survivor]).await?;
         let client = service.client(&cluster)?.with_deadline(WAIT_TIMEOUT);
         let timed_read = async || {

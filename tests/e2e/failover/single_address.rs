@@ -11,7 +11,9 @@ use tokio::task::JoinSet;
 
 use super::service::Service;
 use crate::agent::{Agent, wait_for_new_content};
-use crate::{ALL, ensure, others, run, stable_cluster, text, three_nodes, token_request};
+use crate::{
+    ALL_NODES, ensure, other_nodes_of, run, stable_cluster, text, three_nodes, token_request,
+};
 
 /// A client's progress, and the signal to stop it.
 #[derive(Default)]
@@ -49,15 +51,15 @@ impl Writer {
 fn rolling_restart_fails_no_request() {
     run("failover::rolling_restart_fails_no", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
-        let service = Service::start(&cluster, &ALL).await?;
+        let service = Service::start(&cluster, &ALL_NODES).await?;
         let writer = Arc::<Writer>::default();
         let mut clients = JoinSet::new();
-        for _ in ALL {
+        for _ in ALL_NODES {
             let client = service.client(&cluster)?.with_deadline(WAIT_TIMEOUT);
             clients.spawn(Arc::clone(&writer).run(client));
         }
         let active = cluster.wait_active().await?;
-        for index in others(active).into_iter().chain([active]) {
+        for index in other_nodes_of(active).into_iter().chain([active]) {
             let goal = writer.written.load(Ordering::SeqCst) + 20;
             wait_until("the clients write", WAIT_TIMEOUT, async || {
                 let written = writer.written.load(Ordering::SeqCst);
@@ -67,15 +69,15 @@ fn rolling_restart_fails_no_request() {
             let process = cluster.node_mut(index)?.process()?;
             process.terminate();
             process.wait_exit(WAIT_TIMEOUT)?;
-            service.route_to(&cluster, &others(index));
+            service.route_to(&cluster, &other_nodes_of(index));
             cluster.restart(index).await?;
             cluster.unseal(index).await?;
-            service.route_to(&cluster, &ALL);
+            service.route_to(&cluster, &ALL_NODES);
         }
         writer.stop.store(true, Ordering::SeqCst);
         let longest: Outcome<Vec<_>> = clients.join_all().await.into_iter().collect();
         scenario.log(format!("each client's longest write: {:?}", longest?));
-        ensure(service.connections().0 > ALL.len(), || {
+        ensure(service.connections().0 > ALL_NODES.len(), || {
             "no client had to reconnect".into()
         })
     });
@@ -101,7 +103,7 @@ fn clients_leave_a_node_that_cannot_serve() {
     run("failover::clients_leave_a_node", async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
-        let [sealed, frozen] = others(active);
+        let [sealed, frozen] = other_nodes_of(active);
         let service = Service::start(&cluster, &[sealed]).await?;
         let client = service.client(&cluster)?.with_deadline(WAIT_TIMEOUT);
         let set_password = async |password: &str| {

@@ -58,8 +58,8 @@ impl Call {
         encoder.write_all(message).unwrap();
         Self {
             grpc_path,
-            message: framed(0, message),
-            gzipped: framed(1, &encoder.finish().unwrap()),
+            message: grpc_frame(0, message),
+            gzipped: grpc_frame(1, &encoder.finish().unwrap()),
             ..Self::default()
         }
     }
@@ -94,12 +94,12 @@ impl Call {
         body.slice(..body.len() - usize::from(self.incomplete))
     }
 
-    fn verb(&self) -> &'static str {
+    fn http_method(&self) -> &'static str {
         if self.json.is_empty() { "GET" } else { "POST" }
     }
 }
 
-fn framed(flag: u8, payload: &[u8]) -> Bytes {
+fn grpc_frame(flag: u8, payload: &[u8]) -> Bytes {
     let length = (payload.len() as u32).to_be_bytes();
     [&[flag][..], &length, payload].concat().into()
 }
@@ -215,7 +215,7 @@ impl Client {
         let mut connection = connect(self.source, self.server).await?;
         let head = format!(
             "{} /v1/{} HTTP/1.1\r\nhost: a\r\nx-vault-token: {}\r\ncontent-length: {}\r\n\r\n",
-            call.verb(),
+            call.http_method(),
             call.http_path,
             self.token,
             call.json.len()
@@ -246,7 +246,7 @@ impl Client {
                 )
             }
             Protocol::Http1 | Protocol::Http2 => {
-                let request = http::Request::builder().method(call.verb());
+                let request = http::Request::builder().method(call.http_method());
                 (request.uri(format!("/v1/{}", call.http_path)), &call.json)
             }
         };

@@ -6,7 +6,7 @@ use tenure_proto::Rpc;
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::client::{Call, Protocol};
-use super::{INFLIGHT, Node, WINDOW, lookup_self, start_all};
+use super::{INFLIGHT, Node, WINDOW, lookup_self, spawn_requests};
 use crate::ensure;
 use crate::streams::grant_lease;
 
@@ -37,7 +37,7 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         // left.
         wait_until("a request is rejected", WAIT_TIMEOUT, async || {
             if pending.len() <= limit / SIZE {
-                pending.push(start_all(std::slice::from_ref(&client), &stalled, 1));
+                pending.push(spawn_requests(std::slice::from_ref(&client), &stalled, 1));
             }
             ensure(node.metric(SHED).await? > before, || "none yet".into())
         })
@@ -52,23 +52,23 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
             async || {
                 // Several requests may have been rejected at once, which frees part of the budget.
                 // Fill it again.
-                pending.push(start_all(std::slice::from_ref(&client), &stalled, 1));
+                pending.push(spawn_requests(std::slice::from_ref(&client), &stalled, 1));
                 probe.expect_overloaded(&large).await
             },
         )
         .await?;
         client.expect_ok(&lookup_self()).await?;
-        node.serves_others(protocol, &large).await?;
+        node.check_serves_other_clients(protocol, &large).await?;
         // Wait until all requests are gone. Otherwise a late rejection would be counted for the
         // next protocol.
         drop(pending);
         node.wait_for_metric(INFLIGHT, 0).await?;
     }
-    idle_streams_hold_no_bytes(node, limit).await
+    check_idle_streams_release_memory(node, limit).await
 }
 
 /// Opens streams whose first messages add up to twice the limit.
-async fn idle_streams_hold_no_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
+async fn check_idle_streams_release_memory(node: &mut Node, limit: usize) -> Outcome<()> {
     const SIZE: usize = 2 << 20;
     let owner = node
         .cluster

@@ -23,7 +23,7 @@ use crate::crowds::raise_file_limit;
 use crate::ready::metric_value;
 use crate::{create_token, ensure, run, text, token_request};
 
-const PAGE: &str = include_str!("../../../docs/limits.md");
+const LIMITS_DOC: &str = include_str!("../../../docs/limits.md");
 /// The node aborts if it allocates more than this.
 const MEMORY_CAP_KIB: usize = 1 << 20;
 /// One client at its limit must leave the node's peak resident memory below this.
@@ -59,7 +59,7 @@ rows! {
     "Unread response bytes" => memory::response_bytes,
     "Watch and KeepAlive streams" => streams::open_streams,
     "Tokens named by watches" => streams::watched_tokens,
-    "Health watches" => streams::health_watches,
+    "Health watches beyond four per connection" => streams::health_watches,
     "Key shares waiting for a cluster" => slots::early_key_shares,
     "Peer port handshakes" => peers::peer_handshakes,
     "Peer port connections of non-members" => peers::non_member_connections,
@@ -85,7 +85,7 @@ fn documented_limits() -> impl Iterator<Item = (&'static str, usize)> {
             _ => panic!("unknown unit in {cell:?}"),
         })
     };
-    PAGE.lines().filter_map(move |line| {
+    LIMITS_DOC.lines().filter_map(move |line| {
         let mut cells = line.strip_prefix('|')?.split('|').map(str::trim);
         Some((cells.next()?, cells.map_while(number).last()?))
     })
@@ -167,7 +167,7 @@ impl Node {
     }
 
     /// Checks that a client with another address and token is served.
-    async fn serves_others(&mut self, protocol: Protocol, call: &Call) -> Outcome<()> {
+    async fn check_serves_other_clients(&mut self, protocol: Protocol, call: &Call) -> Outcome<()> {
         let mut other = self.new_client(protocol);
         other.token = self.new_token().await?;
         other.expect_ok(call).await.map(drop)
@@ -205,7 +205,7 @@ fn lookup_self() -> Call {
 type Pending = JoinSet<Outcome<Reply>>;
 
 /// Starts `count` requests, spread over `clients`.
-fn start_all(clients: &[Client], call: &Call, count: usize) -> Pending {
+fn spawn_requests(clients: &[Client], call: &Call, count: usize) -> Pending {
     let requests = clients.iter().cycle().take(count).map(|client| {
         let (client, call) = (client.clone(), call.clone());
         async move { client.send(&call).await }

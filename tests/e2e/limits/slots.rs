@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 use tokio::io::AsyncWriteExt;
 
 use super::client::{Call, Protocol, connect};
-use super::{INFLIGHT, Node, WINDOW, expect_rejections, lookup_self, start_all};
+use super::{INFLIGHT, Node, WINDOW, expect_rejections, lookup_self, spawn_requests};
 use crate::{ensure, text};
 
 /// How far the tests exceed a limit.
@@ -36,7 +36,8 @@ pub async fn connections(node: &mut Node, limit: usize) -> Outcome<()> {
             idle.push(connection);
         }
         node.wait_for_metric(EVICTED, before + EXCESS).await?;
-        node.serves_others(protocol, &lookup_self()).await?;
+        node.check_serves_other_clients(protocol, &lookup_self())
+            .await?;
         let same_address = node.client_at(protocol, source, WINDOW);
         same_address.expect_ok(&lookup_self()).await?;
         node.wait_for_metric(EVICTED, before + EXCESS + 1).await?;
@@ -56,7 +57,7 @@ pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> O
         let (source, before) = (node.new_address(), node.metric(SHED).await?);
         let clients =
             (0..=limit / PER_CONNECTION).map(|_| node.client_at(protocol, source, WINDOW));
-        let mut pending = start_all(&clients.collect::<Vec<_>>(), &call, limit + EXCESS);
+        let mut pending = spawn_requests(&clients.collect::<Vec<_>>(), &call, limit + EXCESS);
         expect_rejections(&mut pending, EXCESS).await?;
         // The waiting requests are not in progress, so even the same client is served.
         let same_address = node.client_at(protocol, source, WINDOW);
@@ -76,7 +77,7 @@ pub async fn requests_in_progress(node: &mut Node, limit: usize) -> Outcome<()> 
     let stalled = Call::grpc(&RestoreSnapshotRequest::default()).incomplete();
     let source = node.new_address();
     let clients = [(); 4].map(|()| node.client_at(Protocol::Grpc, source, WINDOW));
-    let mut pending = start_all(&clients, &stalled, limit + EXCESS);
+    let mut pending = spawn_requests(&clients, &stalled, limit + EXCESS);
     expect_rejections(&mut pending, EXCESS).await?;
     node.wait_for_metric(INFLIGHT, limit).await?;
     for protocol in Protocol::ALL {
@@ -87,7 +88,8 @@ pub async fn requests_in_progress(node: &mut Node, limit: usize) -> Outcome<()> 
         same_address.expect_ok(&lookup_self()).await?;
         let same_token = node.new_client(protocol);
         same_token.expect_overloaded(&lookup_self()).await?;
-        node.serves_others(protocol, &lookup_self()).await?;
+        node.check_serves_other_clients(protocol, &lookup_self())
+            .await?;
     }
     Ok(())
 }
@@ -103,7 +105,7 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
         let client = node.client_at(*protocol, source, 0);
         // An unauthenticated connection would be closed to admit new requests.
         unread.push(client.expect_ok(&lookup_self()).await?);
-        for reply in start_all(&[client], &seal_status, PER_CONNECTION - 1)
+        for reply in spawn_requests(&[client], &seal_status, PER_CONNECTION - 1)
             .join_all()
             .await
         {
@@ -116,7 +118,8 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
     for protocol in Protocol::ALL {
         let same_address = node.client_at(protocol, source, WINDOW);
         same_address.expect_overloaded(&lookup_self()).await?;
-        node.serves_others(protocol, &lookup_self()).await?;
+        node.check_serves_other_clients(protocol, &lookup_self())
+            .await?;
     }
     drop(unread);
     node.wait_for_metric(INFLIGHT, 0).await?;
@@ -139,7 +142,7 @@ pub async fn early_key_shares(node: &mut Node, limit: usize) -> Outcome<()> {
     };
     let call = Call::grpc(&request).post("sys/unseal", &json!({ "key": hex::encode(share) }));
     for protocol in Protocol::ALL {
-        let mut pending = start_all(&[node.new_client(protocol)], &call, limit + EXCESS);
+        let mut pending = spawn_requests(&[node.new_client(protocol)], &call, limit + EXCESS);
         expect_rejections(&mut pending, EXCESS).await?;
         node.wait_for_metric(INFLIGHT, limit).await?;
         drop(pending);

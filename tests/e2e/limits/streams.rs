@@ -34,7 +34,7 @@ pub async fn open_streams(node: &mut Node, limit: usize) -> Outcome<()> {
         let code = open.swap_remove(0).final_code().await?;
         ensure(code == Code::ResourceExhausted, || format!("{code:?}"))?;
         client.expect_overloaded(&watch).await?;
-        node.serves_others(protocol, &watch).await?;
+        node.check_serves_other_clients(protocol, &watch).await?;
         let mut root = client;
         root.token = node.cluster.root().expose().to_owned();
         root.expect_ok(&watch).await?;
@@ -61,7 +61,8 @@ pub async fn watched_tokens(node: &mut Node, limit: usize) -> Outcome<()> {
     }
     for client in &clients {
         client.expect_overloaded(&single).await?;
-        node.serves_others(client.protocol, &full).await?;
+        node.check_serves_other_clients(client.protocol, &full)
+            .await?;
     }
     open.pop();
     let reopen = async || clients[0].expect_ok(&full).await.map(drop);
@@ -69,18 +70,21 @@ pub async fn watched_tokens(node: &mut Node, limit: usize) -> Outcome<()> {
 }
 
 pub async fn health_watches(node: &mut Node, limit: usize) -> Outcome<()> {
+    const PER_CONNECTION: usize = 4;
     let request = HealthCheckRequest::default().encode_to_vec();
     let watch = Call::raw("/grpc.health.v1.Health/Watch", &request);
     for protocol in Protocol::GRPC {
         let client = node.new_client(protocol);
         let mut open = Vec::new();
-        for _ in 0..=limit {
+        for _ in 0..PER_CONNECTION + limit {
             let mut stream = client.expect_ok(&watch).await?;
             stream.next_message().await?;
             open.push(stream);
         }
-        open.swap_remove(0).final_code().await?;
-        node.wait_for_metric(INFLIGHT, limit).await?;
+        client
+            .expect_error(&watch, Code::ResourceExhausted, 429)
+            .await?;
+        node.wait_for_metric(INFLIGHT, open.len()).await?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{
 };
 use tenure_tests::{Process, Scenario};
 
-use crate::{ALL, create_token, ensure, seconds, start, text, token_request};
+use crate::{ALL_NODES, create_token, ensure, seconds, start, text, token_request};
 
 /// How long a healthy majority may take to serve. The guarantee is five seconds, which a separate
 /// test checks on an idle machine. The extra time allows for other tests that share the cores.
@@ -59,7 +59,7 @@ impl<'a> Checker<'a> {
         let lease = crate::streams::grant_lease(&client, "job", TTL_SECONDS).await?;
 
         let ca = scenario.dir().join("ca.pem");
-        std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
         let addresses: Vec<String> = cluster.nodes.iter().map(|node| node.url()).collect();
         let mut command = tenure_tests::command(tenure_binary()?);
         command
@@ -69,7 +69,7 @@ impl<'a> Checker<'a> {
             .env("TENURE_TOKEN", token.expose());
         Ok(Self {
             _renewer: Process::spawn(command, &scenario.logs(), "renewer").map_err(text)?,
-            traffic: Traffic::paced(&cluster, &ALL, 2, Duration::from_millis(50))?,
+            traffic: Traffic::paced(&cluster, &ALL_NODES, 2, Duration::from_millis(50))?,
             first_served: Instant::now(),
             scenario,
             cluster,
@@ -79,23 +79,25 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks that each of `nodes` is ready, and writes and reads back a secret of `bytes` there.
-    pub async fn serves(&mut self, nodes: &[usize], bytes: usize) -> Outcome<()> {
+    pub async fn check_serves(&mut self, nodes: &[usize], bytes: usize) -> Outcome<()> {
         let began = Instant::now();
         for index in nodes {
             let client = self
                 .cluster
                 .root_at(*index)?
                 .with_retry_window(Duration::ZERO);
-            let what = format!("node {index} serves");
-            wait_until(&what, SERVES_WITHIN, async || {
-                round_trip(&client, bytes).await
+            let description = format!("node {index} serves");
+            wait_until(&description, SERVES_WITHIN, async || {
+                write_and_read_back(&client, bytes).await
             })
             .await?;
             if nodes.first() == Some(index) {
                 self.first_served = Instant::now();
             }
-            self.scenario
-                .log(format!("{what} after {} ms", began.elapsed().as_millis()));
+            self.scenario.log(format!(
+                "{description} after {} ms",
+                began.elapsed().as_millis()
+            ));
         }
         for index in nodes {
             let node = self.cluster.node(*index)?;
@@ -106,17 +108,20 @@ impl<'a> Checker<'a> {
 
     /// Checks that every node serves reads while nothing is written. Only responses to heartbeats
     /// confirm the leader then.
-    pub async fn serves_while_idle(&self) -> Outcome<()> {
+    pub async fn check_serves_while_idle(&self) -> Outcome<()> {
         self.traffic.set_suspended(true);
         let began = Instant::now();
         while began.elapsed() < IDLE_PERIOD {
-            for index in ALL {
+            for index in ALL_NODES {
                 let client = self
                     .cluster
                     .root_at(index)?
                     .with_retry_window(Duration::ZERO);
-                let what = format!("idle node {index} serves a read");
-                wait_until(&what, IDLE_READ_WITHIN, async || client.lookup_self().await).await?;
+                let description = format!("idle node {index} serves a read");
+                wait_until(&description, IDLE_READ_WITHIN, async || {
+                    client.lookup_self().await
+                })
+                .await?;
             }
         }
         self.traffic.set_suspended(false);
@@ -125,8 +130,8 @@ impl<'a> Checker<'a> {
 
     /// Checks that nothing acknowledged was lost and that the renewed lease survived.
     pub async fn finish(self) -> Outcome<()> {
-        let notes = self.traffic.finish().await?;
-        notes.verify(&self.cluster, &ALL).await?;
+        let ledger = self.traffic.finish().await?;
+        ledger.verify(&self.cluster, &ALL_NODES).await?;
         let client = self
             .cluster
             .client()?
@@ -139,7 +144,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-async fn round_trip(client: &Client, bytes: usize) -> Outcome<()> {
+async fn write_and_read_back(client: &Client, bytes: usize) -> Outcome<()> {
     let path = "kv/probe".to_owned();
     let marker = format!("{:?}", Instant::now());
     let data = serde_json::json!({"marker": marker, "padding": "x".repeat(bytes)});
@@ -157,7 +162,7 @@ async fn round_trip(client: &Client, bytes: usize) -> Outcome<()> {
 }
 
 /// Waits until a node is not ready and names `kind` as the cause.
-pub async fn has_problem(cluster: &ServerCluster, index: usize, kind: &str) -> Outcome<()> {
+pub async fn wait_for_problem(cluster: &ServerCluster, index: usize, kind: &str) -> Outcome<()> {
     let node = cluster.node(index)?;
     wait_until(kind, WAIT_TIMEOUT, async || {
         let problems = node.status().await.map_err(text)?.problems;

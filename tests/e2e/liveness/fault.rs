@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tenure_tests::server_cluster::{Link, Outcome, WAIT_TIMEOUT, wait_until};
 
-use super::check::{Checker, has_problem};
-use crate::{ALL, ensure, others, text};
+use super::check::{Checker, wait_for_problem};
+use crate::{ALL_NODES, ensure, other_nodes_of, text};
 
 /// The fsync delay of a disk that hangs.
 pub const HANG: Duration = Duration::MAX;
@@ -63,15 +63,19 @@ impl Fault {
 
     /// Applies the fault, checks that the healthy nodes serve, and repairs it. For the faults that
     /// stop a leader, returns how long it took until a node served again.
-    pub async fn survive(self, checker: &mut Checker<'_>, target: Target) -> Outcome<Duration> {
+    pub async fn apply_and_check(
+        self,
+        checker: &mut Checker<'_>,
+        target: Target,
+    ) -> Outcome<Duration> {
         let leader = checker.cluster.wait_active().await?;
         let victims = match target {
             Target::Leader => vec![leader],
-            Target::Follower => vec![others(leader)[0]],
-            Target::All => ALL.to_vec(),
+            Target::Follower => vec![other_nodes_of(leader)[0]],
+            Target::All => ALL_NODES.to_vec(),
         };
         let (victim, cluster) = (victims[0], &mut checker.cluster);
-        let (link, sync_delay) = self.hardware();
+        let (link, sync_delay) = self.link_and_sync_delay();
         for index in &victims {
             cluster.hardware(*index)?.set_link(link);
             cluster.hardware(*index)?.set_sync_delay(sync_delay);
@@ -79,18 +83,22 @@ impl Fault {
         let mut began = Instant::now();
         match self {
             Self::Latency => {
-                checker.serves_while_idle().await?;
+                checker.check_serves_while_idle().await?;
                 serve_elect_and_catch_up(checker, leader, SMALL_BYTES).await?;
             }
             Self::SlowDisk => serve_elect_and_catch_up(checker, leader, SMALL_BYTES).await?,
             Self::Bandwidth => serve_elect_and_catch_up(checker, leader, LARGE_BYTES).await?,
             Self::HungDisk => {
-                has_problem(cluster, victim, "disk_stalled").await?;
-                checker.serves(&others(victim), SMALL_BYTES).await?;
+                wait_for_problem(cluster, victim, "disk_stalled").await?;
+                checker
+                    .check_serves(&other_nodes_of(victim), SMALL_BYTES)
+                    .await?;
             }
             Self::LargePacketLoss => {
                 let term = cluster.members().await?.term;
-                checker.serves(&others(victim), 100_000).await?;
+                checker
+                    .check_serves(&other_nodes_of(victim), 100_000)
+                    .await?;
                 // A split vote may cost a term, but the same leader must not win again.
                 let leader_log = checker
                     .cluster
@@ -105,7 +113,9 @@ impl Fault {
             }
             Self::Pause => {
                 cluster.node_mut(victim)?.process()?.pause();
-                checker.serves(&others(victim), SMALL_BYTES).await?;
+                checker
+                    .check_serves(&other_nodes_of(victim), SMALL_BYTES)
+                    .await?;
                 checker.cluster.node_mut(victim)?.process()?.resume();
             }
             Self::Seal => {
@@ -114,7 +124,9 @@ impl Fault {
                     client.seal().await
                 })
                 .await?;
-                checker.serves(&others(victim), SMALL_BYTES).await?;
+                checker
+                    .check_serves(&other_nodes_of(victim), SMALL_BYTES)
+                    .await?;
                 checker.cluster.unseal(victim).await?;
             }
             Self::StepDown => {
@@ -132,11 +144,11 @@ impl Fault {
             hardware.set_link(Link::default());
             hardware.set_sync_delay(Duration::ZERO);
         }
-        checker.serves(&ALL, SMALL_BYTES).await?;
+        checker.check_serves(&ALL_NODES, SMALL_BYTES).await?;
         Ok(outage)
     }
 
-    fn hardware(self) -> (Link, Duration) {
+    fn link_and_sync_delay(self) -> (Link, Duration) {
         let (mut link, mut sync_delay) = (Link::default(), Duration::ZERO);
         match self {
             Self::Latency => link.round_trip = Duration::from_millis(100),
@@ -157,22 +169,22 @@ async fn serve_elect_and_catch_up(
     leader: usize,
     bytes: usize,
 ) -> Outcome<()> {
-    checker.serves(&ALL, bytes).await?;
+    checker.check_serves(&ALL_NODES, bytes).await?;
     let active = checker.cluster.wait_active().await?;
     ensure(active == leader, || {
         format!("node {active} replaced a healthy leader")
     })?;
     checker.cluster.node_mut(leader)?.kill();
-    checker.serves(&others(leader), bytes).await?;
+    checker.check_serves(&other_nodes_of(leader), bytes).await?;
     checker.cluster.restart(leader).await?;
     checker.cluster.unseal(leader).await?;
-    checker.serves(&[leader], SMALL_BYTES).await
+    checker.check_serves(&[leader], SMALL_BYTES).await
 }
 
 /// Kills the target of a leadership transfer during the transfer, and checks that the leader serves
 /// again. Returns the time of the kill.
 async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<Instant> {
-    let ([dead, sealed], cluster) = (others(leader), &mut checker.cluster);
+    let ([dead, sealed], cluster) = (other_nodes_of(leader), &mut checker.cluster);
     cluster.restart(sealed).await?;
     let name = cluster.node(sealed)?.name.clone();
     wait_until(
@@ -208,7 +220,7 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
     cluster.node_mut(dead)?.kill();
     let killed = Instant::now();
     cluster.hardware(dead)?.set_link(Link::default());
-    checker.serves(&[leader], SMALL_BYTES).await?;
+    checker.check_serves(&[leader], SMALL_BYTES).await?;
     checker.cluster.restart(dead).await?;
     checker.cluster.unseal(dead).await?;
     checker.cluster.unseal(sealed).await?;

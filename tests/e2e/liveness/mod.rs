@@ -8,7 +8,7 @@ use std::time::Duration;
 use tenure_tests::server_cluster::{Link, Outcome, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tenure_tests::{Random, Scenario};
 
-use self::check::{Checker, has_problem};
+use self::check::{Checker, wait_for_problem};
 use self::fault::{Fault, HANG, Target};
 use crate::{create_token, ensure, run, start, text, token_request};
 
@@ -17,7 +17,7 @@ async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> Outcome<()>
     let mut checker = Checker::start(scenario).await?;
     for (fault, target) in rounds {
         scenario.log(format!("{fault:?} on {target:?}"));
-        fault.survive(&mut checker, *target).await?;
+        fault.apply_and_check(&mut checker, *target).await?;
     }
     checker.finish().await
 }
@@ -78,7 +78,7 @@ fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
             Fault::HungDisk,
             Fault::LargePacketLoss,
         ] {
-            let outage = fault.survive(&mut checker, Target::Leader).await?;
+            let outage = fault.apply_and_check(&mut checker, Target::Leader).await?;
             let report = format!("{fault:?}: an outage of {} ms", outage.as_millis());
             scenario.log(report.clone());
             ensure(outage <= Duration::from_secs(5), || report)?;
@@ -107,7 +107,7 @@ fn a_single_node_reports_its_hung_disk() {
             is_prompt && error.applied() == tenure_client::Applied::Maybe,
             || text(&error),
         )?;
-        has_problem(&cluster, 0, "disk_stalled").await?;
+        wait_for_problem(&cluster, 0, "disk_stalled").await?;
         // The node recovers, and it also becomes active again after a restart on a slow disk.
         cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
         cluster.wait_writable(WAIT_TIMEOUT).await?;

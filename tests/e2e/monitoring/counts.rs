@@ -7,7 +7,7 @@ use tenure_core::state::{Leases, TAG, Table, Tokens};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::{metric, wait_for_metric};
-use crate::backup::{records, restore, save};
+use crate::backup::{restore, save, snapshot_records};
 use crate::{create_token, ensure, run, seconds, single_node, text, token_request};
 
 const KEYS_READ: &str = "tenure_record_count_keys_read_total";
@@ -16,7 +16,7 @@ const KEYS_READ: &str = "tenure_record_count_keys_read_total";
 pub async fn wait_for_exact_counts(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node(index)?;
     wait_until("the gauges match a snapshot", WAIT_TIMEOUT, async || {
-        let stored = records(&save(&cluster.client()?).await?)?;
+        let stored = snapshot_records(&save(&cluster.client()?).await?)?;
         for (series, table) in [("tenure_tokens", Tokens::ID), ("tenure_leases", Leases::ID)] {
             let keys = stored.keys().filter(|key| key.starts_with(&[TAG, table]));
             let (expected, found) = (keys.count() as u64, metric(node, series).await?);

@@ -12,9 +12,9 @@ use super::{
     metric, wait_for_exact_counts, wait_for_metric, wait_for_problem, wait_ready_with_problem,
     wait_until_resolved,
 };
-use crate::auto_unseal::{init_auto_unsealed, with_key_file};
+use crate::auto_unseal::{init_auto_unsealed, static_seal_options};
 use crate::http_client::Http;
-use crate::{ensure, others, run, single_node, text, three_nodes};
+use crate::{ensure, other_nodes_of, run, single_node, text, three_nodes};
 
 /// The node's own certificate stays valid, so that the test can still connect.
 #[test]
@@ -59,12 +59,12 @@ fn dead_voter_is_reported_until_it_returns() {
         wait_for_metric(cluster.node(dead)?, tolerance, Some(1)).await?;
         cluster.node_mut(dead)?.kill();
         cluster.wait_active_except(&[dead]).await?;
-        let root = cluster.client_for_nodes(&others(dead))?;
+        let root = cluster.client_for_nodes(&other_nodes_of(dead))?;
         wait_until("a lease is granted", WAIT_TIMEOUT, async || {
             root.grant_lease(lease("jobs", 3600)).await
         })
         .await?;
-        for index in others(dead) {
+        for index in other_nodes_of(dead) {
             let node = cluster.node(index)?;
             wait_ready_with_problem(node, "dead_voter", &cluster.node(dead)?.name).await?;
             wait_for_metric(node, "tenure_raft_dead_voters", Some(1)).await?;
@@ -72,7 +72,7 @@ fn dead_voter_is_reported_until_it_returns() {
         }
         // The node stays sealed, which is enough to vote.
         cluster.restart(dead).await?;
-        for index in others(dead) {
+        for index in other_nodes_of(dead) {
             wait_until_resolved(cluster.node(index)?, "dead_voter").await?;
             wait_for_metric(cluster.node(index)?, tolerance, Some(1)).await?;
             wait_for_exact_counts(&cluster, index).await?;
@@ -84,7 +84,7 @@ fn dead_voter_is_reported_until_it_returns() {
 #[test]
 fn failing_auto_unseal_is_reported() {
     run("monitoring::failing_auto_unseal", async |scenario| {
-        let options = with_key_file(scenario.dir(), 1)?;
+        let options = static_seal_options(scenario.dir(), 1)?;
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         init_auto_unsealed(&mut cluster).await?;
         let series = "tenure_seal_provider_failures_total{operation=\"unseal\"}";

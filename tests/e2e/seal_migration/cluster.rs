@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::{
 use super::{approve, disabled, expect_reason, expect_seal, expect_unseals_with, restart_with};
 use crate::auto_unseal::init_auto_unsealed;
 use crate::transit_seal::TransitServer;
-use crate::{backup::seals::static_seal, ensure, others, run, text, three_nodes};
+use crate::{backup::seals::static_seal, ensure, other_nodes_of, run, text, three_nodes};
 
 /// Replaces the cluster's shares.
 pub async fn rekey(cluster: &mut ServerCluster, target: RekeyTarget) -> Outcome<()> {
@@ -67,7 +67,7 @@ fn a_standby_that_was_down_unseals_after_each_migration() {
         let mut cluster = three_nodes(scenario).await?;
         let stanza = static_seal(1, None);
         let old = cluster.wait_active().await?;
-        let [first, down] = others(old);
+        let [first, down] = other_nodes_of(old);
         cluster.node_mut(down)?.kill();
         restart_with(&mut cluster, first, &stanza).await?;
         approve(&cluster, first).await?;
@@ -119,7 +119,7 @@ fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
         server.rotate().await?;
         let (old_seal, new_seal) = (server.stanza("unseal")?, server.stanza("unseal-new")?);
         let options = ServerOptions {
-            top: old_seal.clone(),
+            extra_config: old_seal.clone(),
             ..ServerOptions::new(2)?
         };
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;

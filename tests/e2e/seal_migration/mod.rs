@@ -17,7 +17,7 @@ pub fn disabled(stanza: &str) -> String {
 
 /// Kills a node and starts it with these seal stanzas.
 pub async fn restart_with(cluster: &mut ServerCluster, index: usize, seals: &str) -> Outcome<()> {
-    cluster.options.top = seals.to_owned();
+    cluster.options.extra_config = seals.to_owned();
     cluster.restart(index).await
 }
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::{CLOSE_TIMEOUT, grant_lease, open_watch, wait_for_close, watch};
 use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
-const WATCHER: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
+const WATCHER_POLICY: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }"#;
 
 struct Streams {
@@ -21,7 +21,7 @@ struct Streams {
     lease: String,
 }
 
-async fn open(cluster: &ServerCluster, node: usize, token: &Secret) -> Outcome<Streams> {
+async fn open_streams(cluster: &ServerCluster, node: usize, token: &Secret) -> Outcome<Streams> {
     let client = cluster.node(node)?.client_with_token(token);
     let lease = grant_lease(&client, &format!("ends/{node}"), 3600).await?;
     let mut keep_alive = client.keep_alive();
@@ -50,15 +50,17 @@ async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> 
     // Emit an event so that the streams have work to do. It belongs to another token, so they may
     // not be allowed to see it.
     grant_lease(root, "ends/after", 60).await?;
-    for mut open in streams {
-        let node = open.node;
-        let error = wait_for_close(&mut open.watch, CLOSE_TIMEOUT).await;
+    for mut node_streams in streams {
+        let node = node_streams.node;
+        let error = wait_for_close(&mut node_streams.watch, CLOSE_TIMEOUT).await;
         let error = error.map_err(|cause| format!("node {node}: {cause}"))?;
         ensure(error.reason() == Some(reason), || {
             format!("node {node}: {error}")
         })?;
         if reason == "INVALID_TOKEN" {
-            let error = renew(&mut open.keep_alive, &open.lease).await.err();
+            let error = renew(&mut node_streams.keep_alive, &node_streams.lease)
+                .await
+                .err();
             let error =
                 error.ok_or_else(|| format!("node {node}: a keep-alive stream is still open"))?;
             ensure(error.reason() == Some(reason), || {
@@ -80,7 +82,9 @@ fn streams_close_with_their_token() {
         async |scenario| {
             let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
-            root.write_policy("ends", WATCHER).await.map_err(text)?;
+            root.write_policy("ends", WATCHER_POLICY)
+                .await
+                .map_err(text)?;
             let request = |ttl| CreateTokenRequest {
                 policies: vec!["ends".into()],
                 ttl: seconds(ttl),
@@ -89,7 +93,7 @@ fn streams_close_with_their_token() {
             let open_on_all_nodes = async |token: &Secret| -> Outcome<Vec<Streams>> {
                 let mut streams = Vec::new();
                 for node in 0..3 {
-                    streams.push(open(&cluster, node, token).await?);
+                    streams.push(open_streams(&cluster, node, token).await?);
                 }
                 Ok(streams)
             };
@@ -110,19 +114,19 @@ fn streams_close_with_their_token() {
                 .map_err(|reason| format!("tree: {reason}"))?;
 
             // The TTL is long enough to open all streams on a busy machine.
-            let (brief, _) = create_token(&root, request(15)).await?;
-            let streams = open_on_all_nodes(&brief).await?;
+            let (short_lived, _) = create_token(&root, request(15)).await?;
+            let streams = open_on_all_nodes(&short_lived).await?;
             tokio::time::sleep(Duration::from_secs(15)).await;
             check_all_close(streams, &root, "INVALID_TOKEN")
                 .await
                 .map_err(|reason| format!("expiry: {reason}"))?;
 
             // The `default` policy would still allow watching the token's own leases.
-            let without = CreateTokenRequest {
+            let no_default_request = CreateTokenRequest {
                 no_default_policy: true,
                 ..request(3600)
             };
-            let (restricted, _) = create_token(&root, without).await?;
+            let (restricted, _) = create_token(&root, no_default_request).await?;
             let streams = open_on_all_nodes(&restricted).await?;
             root.delete_policy("ends").await.map_err(text)?;
             check_all_close(streams, &root, "PERMISSION_DENIED")
@@ -142,7 +146,7 @@ fn streams_close_when_their_node_is_sealed() {
             let standby = cluster.standby().await?;
             let third = 3 - standby - cluster.wait_active().await?;
             let mut pinned = open_watch(watch(&cluster.root_at(standby)?, "node", None)).await?;
-            let mut moving = open_watch(watch(
+            let mut failover_watch = open_watch(watch(
                 &cluster.client_for_nodes(&[standby, third])?,
                 "node",
                 None,
@@ -155,7 +159,7 @@ fn streams_close_when_their_node_is_sealed() {
             let id = grant_lease(&cluster.root_at(third)?, "node/moved", 60).await?;
             let actual = timeout(Duration::from_secs(10), async {
                 loop {
-                    let message = moving.next().await.map_err(text)?;
+                    let message = failover_watch.next().await.map_err(text)?;
                     if !message.events.is_empty() {
                         return Ok::<_, String>(super::summaries(&message.events));
                     }

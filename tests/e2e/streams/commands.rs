@@ -22,7 +22,7 @@ fn command(
     arguments: &[&str],
 ) -> Outcome<Command> {
     let ca = scenario.dir().join("ca.pem");
-    std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+    std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
     let urls: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
     let mut command = tenure_tests::command(tenure_binary()?);
     command
@@ -44,12 +44,12 @@ fn describe(output: &Output) -> String {
 }
 
 /// Parses each complete output line of a process as JSON.
-fn lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
+fn json_lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
     let written = std::fs::read_to_string(process.stdout()).map_err(text)?;
-    let whole = written
+    let complete_lines = written
         .split_inclusive('\n')
         .filter(|line| line.ends_with('\n'));
-    whole
+    complete_lines
         .map(|line| serde_json::from_str(line).map_err(|error| format!("{line}: {error}")))
         .collect()
 }
@@ -88,12 +88,12 @@ fn cli_watch_prints_each_event_once() {
                         watch.log_tail(9)
                     )));
                 }
-                let word = |line: &serde_json::Value, key: &str| {
+                let field = |line: &serde_json::Value, key: &str| {
                     line[key].as_str().unwrap_or_default().to_owned()
                 };
-                let actual: Vec<_> = lines(&watch)?
+                let actual: Vec<_> = json_lines(&watch)?
                     .iter()
-                    .map(|line| format!("{} {}", word(line, "event"), word(line, "lease_id")))
+                    .map(|line| format!("{} {}", field(line, "event"), field(line, "lease_id")))
                     .collect();
                 if actual == expected {
                     return Ok(Ok(()));
@@ -105,11 +105,11 @@ fn cli_watch_prints_each_event_once() {
             let exit = watch.wait_exit(WAIT_TIMEOUT)?;
             ensure(exit.code() == Some(INTERRUPTED), || exit.to_string())?;
             // A token without permission makes the command fail.
-            let without = tenure_client::proto::CreateTokenRequest {
+            let no_default_request = tenure_client::proto::CreateTokenRequest {
                 no_default_policy: true,
                 ..token_request("watcher")
             };
-            let (token, _) = create_token(&client, without).await?;
+            let (token, _) = create_token(&client, no_default_request).await?;
             client.delete_policy("service").await.map_err(text)?;
             let mut denied = command(scenario, &cluster, &token, &["lease", "watch", "cli"])?;
             let output = run_with_input(&mut denied, "")?;
@@ -126,15 +126,15 @@ fn cli_keep_alive_renews_across_failover() {
         async |scenario| {
             let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
-            let brief = tenure_client::proto::CreateTokenRequest {
+            let short_lived = tenure_client::proto::CreateTokenRequest {
                 ttl: seconds(10),
                 ..token_request("keeper")
             };
-            let (token, accessor) = create_token(&root, brief).await?;
-            let own = cluster.client()?.with_token(token.clone()).map_err(text)?;
+            let (token, accessor) = create_token(&root, short_lived).await?;
+            let token_client = cluster.client()?.with_token(token.clone()).map_err(text)?;
             let (first, second) = (
-                grant_lease(&own, "kept/first", 10).await?,
-                grant_lease(&own, "kept/second", 10).await?,
+                grant_lease(&token_client, "kept/first", 10).await?,
+                grant_lease(&token_client, "kept/second", 10).await?,
             );
             let args = [
                 "lease",
@@ -159,7 +159,7 @@ fn cli_keep_alive_renews_across_failover() {
             root.revoke_token(&token).await.map_err(text)?;
             let exit = keep_alive.wait_exit(WAIT_TIMEOUT)?;
             ensure(exit.code() == Some(2), || exit.to_string())?;
-            let mut gone: Vec<_> = lines(&keep_alive)?
+            let mut gone: Vec<_> = json_lines(&keep_alive)?
                 .into_iter()
                 .filter(|line| line["event"] == "gone")
                 .map(|line| line["lease_id"].as_str().unwrap_or("token").to_owned())

@@ -24,7 +24,7 @@ fn renewals(ids: &[String]) -> Vec<LeaseRenewal> {
     ids.iter().map(renewal).collect()
 }
 
-async fn fill(cluster: &ServerCluster, token: &Secret) -> Outcome<Vec<String>> {
+async fn grant_leases(cluster: &ServerCluster, token: &Secret) -> Outcome<Vec<String>> {
     let ids = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
     let client = cluster.client()?.with_token(token.clone()).map_err(text)?;
     in_parallel((0..LEASES).collect(), 32, |number| {
@@ -49,7 +49,7 @@ fn thousands_of_leases_survive_failover() {
         async |scenario| {
             let mut cluster = three_nodes(scenario).await?;
             let (token, _) = create_token(&cluster.client()?, token_request("fleet")).await?;
-            let ids = fill(&cluster, &token).await?;
+            let ids = grant_leases(&cluster, &token).await?;
             let active = cluster.wait_active().await?;
             let client = cluster.client()?.with_token(token.clone()).map_err(text)?;
             let mut keep_alive = client.with_deadline(Duration::from_secs(30)).keep_alive();
@@ -111,22 +111,26 @@ fn errors_are_reported_per_lease() {
             let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let (owner, _) = create_token(&root, token_request("owner")).await?;
-            let own = cluster.node(1)?.client_with_token(&owner);
-            let valid = grant_lease(&own, "one/good", 3600).await?;
-            let revoked = grant_lease(&own, "one/over", 3600).await?;
-            own.revoke_lease(&revoked).await.map_err(text)?;
+            let owner_client = cluster.node(1)?.client_with_token(&owner);
+            let valid = grant_lease(&owner_client, "one/good", 3600).await?;
+            let revoked = grant_lease(&owner_client, "one/over", 3600).await?;
+            owner_client.revoke_lease(&revoked).await.map_err(text)?;
             let foreign = grant_lease(&root, "one/foreign", 3600).await?;
-            let fixed = GrantLeaseRequest {
+            let non_renewable = GrantLeaseRequest {
                 path: "one/fixed".into(),
                 renewable: Some(false),
                 ..GrantLeaseRequest::default()
             };
-            let fixed = own.grant_lease(fixed).await.map_err(text)?.lease_id;
+            let non_renewable = owner_client
+                .grant_lease(non_renewable)
+                .await
+                .map_err(text)?
+                .lease_id;
             let ids = [
                 valid.clone(),
                 revoked,
                 foreign,
-                fixed,
+                non_renewable,
                 "nothing".into(),
                 valid.clone(),
             ];
@@ -146,8 +150,8 @@ fn errors_are_reported_per_lease() {
                     "INVALID_ARGUMENT",
                 ];
                 ensure(reasons == expected, || format!("node {index}: {reasons:?}"))?;
-                let left = results[0].lease_duration.map(|left| left.seconds);
-                ensure(left == Some(TTL), || format!("{left:?}"))?;
+                let ttl = results[0].lease_duration.map(|ttl| ttl.seconds);
+                ensure(ttl == Some(TTL), || format!("{ttl:?}"))?;
             }
             let limited = CreateTokenRequest {
                 num_uses: Some(3),

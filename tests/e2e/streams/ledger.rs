@@ -26,7 +26,7 @@ struct LeaseHistory {
     maybe_revoked: bool,
 }
 
-async fn work(
+async fn run_lease_client(
     client: Client,
     number: usize,
     stop: Arc<AtomicBool>,
@@ -60,7 +60,7 @@ async fn work(
     histories
 }
 
-fn read(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
+fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
     let mut watch = watch(
         &client.with_deadline(Duration::from_secs(60)),
         "ledger",
@@ -70,11 +70,11 @@ fn read(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
         let mut seen = Vec::new();
         loop {
             let message = watch.next().await.map_err(text)?;
-            let end = message.events.iter().any(|event| {
+            let is_final = message.events.iter().any(|event| {
                 matches!(&event.subject, Some(Subject::LeaseId(id)) if id.starts_with("ledger/end/"))
             });
             seen.extend(message.events);
-            if end {
+            if is_final {
                 return Ok(seen);
             }
         }
@@ -96,12 +96,15 @@ fn no_event_is_lost_or_duplicated() {
             let mut watches = Vec::new();
             for first in 0..3 {
                 let order = [first, (first + 1) % 3, (first + 2) % 3];
-                watches.push(read(&cluster.client_for_nodes(&order)?, start));
+                watches.push(spawn_event_collector(
+                    &cluster.client_for_nodes(&order)?,
+                    start,
+                ));
             }
             let stop = Arc::new(AtomicBool::new(false));
             let workers: Outcome<Vec<_>> = (0..4)
                 .map(|number| {
-                    Ok(tokio::spawn(work(
+                    Ok(tokio::spawn(run_lease_client(
                         cluster.client()?,
                         number,
                         Arc::clone(&stop),
@@ -134,7 +137,8 @@ fn no_event_is_lost_or_duplicated() {
                 );
             }
             for (number, seen) in delivered.iter().enumerate() {
-                compare(seen, &histories).map_err(|reason| format!("watch {number}: {reason}"))?;
+                check_events_match_histories(seen, &histories)
+                    .map_err(|reason| format!("watch {number}: {reason}"))?;
                 ensure(*seen == delivered[0], || {
                     format!("watch {number} delivered different events")
                 })?;
@@ -149,7 +153,10 @@ fn no_event_is_lost_or_duplicated() {
     );
 }
 
-fn compare(seen: &[LeaseEvent], histories: &BTreeMap<String, LeaseHistory>) -> Outcome<()> {
+fn check_events_match_histories(
+    seen: &[LeaseEvent],
+    histories: &BTreeMap<String, LeaseHistory>,
+) -> Outcome<()> {
     ensure(seen.is_sorted_by_key(|event| event.revision), || {
         "not in order".into()
     })?;

@@ -53,7 +53,7 @@ pub async fn open_watch(mut watch: Watch) -> Outcome<Watch> {
 }
 
 /// Reads until at least `count` events have arrived.
-pub async fn events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>> {
+pub async fn read_events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>> {
     let mut seen = Vec::new();
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while seen.len() < count {

@@ -18,9 +18,9 @@ use crate::{audit, create_token, ensure, run, stable_cluster, start, text, token
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Allows granting leases. The `default` policy allows everything else that the tests need.
-const GRANTER: &str = r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#;
+const GRANTER_POLICY: &str = r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#;
 
-fn granter() -> CreateTokenRequest {
+fn granter_request() -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["granter".into()],
         ..token_request("named")
@@ -78,20 +78,23 @@ fn revocations_of_named_tokens_are_reported() {
     run(name, async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
-        root.write_policy("granter", GRANTER).await.map_err(text)?;
+        root.write_policy("granter", GRANTER_POLICY)
+            .await
+            .map_err(text)?;
         for index in 0..3 {
             let client_at = |token: &Secret, node: usize| -> Outcome<Client> {
                 Ok(cluster.node((index + node) % 3)?.client_with_token(token))
             };
-            let (opener, _) = create_token(&root, granter()).await?;
-            let (gone, _) = create_token(&root, granter()).await?;
-            let (one, _) = create_token(&root, granter()).await?;
-            let (two, _) = create_token(&root, granter()).await?;
-            let blind = CreateTokenRequest {
+            let (stream_token, _) = create_token(&root, granter_request()).await?;
+            let (revoked, _) = create_token(&root, granter_request()).await?;
+            let (one, _) = create_token(&root, granter_request()).await?;
+            let (two, _) = create_token(&root, granter_request()).await?;
+            let without_watch_permission = CreateTokenRequest {
                 no_default_policy: true,
-                ..granter()
+                ..granter_request()
             };
-            let (blind, _) = create_token(&root, blind).await?;
+            let (without_watch_permission, _) =
+                create_token(&root, without_watch_permission).await?;
             let (child, _) = create_token(
                 &root,
                 CreateTokenRequest {
@@ -106,22 +109,22 @@ fn revocations_of_named_tokens_are_reported() {
                     .await?
                     .0,
             );
-            root.revoke_token(&gone).await.map_err(text)?;
+            root.revoke_token(&revoked).await.map_err(text)?;
             let prefix = format!("named/{index}");
             let mut leases = Vec::new();
             for (owner, name) in [
                 (&one, "one"),
                 (&two, "two"),
                 (&two, "other"),
-                (&opener, "no"),
+                (&stream_token, "no"),
             ] {
                 leases.push(
                     grant_lease(&client_at(owner, 0)?, &format!("{prefix}/{name}"), 3600).await?,
                 );
             }
 
-            let named = [&gone, &one, &two, &blind, &child];
-            let mut watch = client_at(&opener, 0)?.watch(watch_request_for(&named));
+            let watched_tokens = [&revoked, &one, &two, &without_watch_permission, &child];
+            let mut watch = client_at(&stream_token, 0)?.watch(watch_request_for(&watched_tokens));
             let (_, first) = read_until(&mut watch, "the first message", |_| true).await?;
             let expected = [
                 (0, "INVALID_TOKEN".to_owned()),
@@ -142,13 +145,16 @@ fn revocations_of_named_tokens_are_reported() {
                 summaries(&events) == [format!("revoked {}", leases[1])],
                 || format!("{:?}", summaries(&events)),
             )?;
-            let through = cluster.root_at((index + 2) % 3)?;
-            through.revoke_token(&one).await.map_err(text)?;
+            let revoker = cluster.root_at((index + 2) % 3)?;
+            revoker.revoke_token(&one).await.map_err(text)?;
             let (events, _) = read_until(&mut watch, "a token", reports_invalid(1)).await?;
             ensure(events.is_empty(), || format!("{:?}", summaries(&events)))?;
-            through.revoke_token(&blind).await.map_err(text)?;
+            revoker
+                .revoke_token(&without_watch_permission)
+                .await
+                .map_err(text)?;
             read_until(&mut watch, "a token that may not watch", reports_invalid(3)).await?;
-            through.revoke_token(&parent).await.map_err(text)?;
+            revoker.revoke_token(&parent).await.map_err(text)?;
             read_until(&mut watch, "a child", reports_invalid(4)).await?;
 
             // The watch continues for the remaining token.
@@ -160,7 +166,7 @@ fn revocations_of_named_tokens_are_reported() {
             ensure(events.len() == 1 && tokens.is_empty(), || {
                 format!("{:?} {tokens:?}", summaries(&events))
             })?;
-            through.revoke_prefix(&prefix).await.map_err(text)?;
+            revoker.revoke_prefix(&prefix).await.map_err(text)?;
             let deadline = Instant::now() + WAIT_TIMEOUT;
             let mut revocations = Vec::new();
             while revocations.len() < 2 && Instant::now() < deadline {
@@ -198,49 +204,51 @@ fn keep_alive_acts_for_named_tokens() {
     run(name, async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
-        root.write_policy("granter", GRANTER).await.map_err(text)?;
+        root.write_policy("granter", GRANTER_POLICY)
+            .await
+            .map_err(text)?;
         for index in 0..3 {
             let node = cluster.node(index)?;
-            let (opener, _) = create_token(&root, granter()).await?;
-            let (gone, _) = create_token(&root, granter()).await?;
-            root.revoke_token(&gone).await.map_err(text)?;
-            let (good, _) = create_token(&root, granter()).await?;
+            let (stream_token, _) = create_token(&root, granter_request()).await?;
+            let (revoked, _) = create_token(&root, granter_request()).await?;
+            root.revoke_token(&revoked).await.map_err(text)?;
+            let (good, _) = create_token(&root, granter_request()).await?;
             let lease = grant_lease(&node.client_with_token(&good), "acts/good", 3600).await?;
             let limited = CreateTokenRequest {
                 num_uses: Some(4),
-                ..granter()
+                ..granter_request()
             };
             let (limited, _) = create_token(&root, limited).await?;
-            let fixed = GrantLeaseRequest {
+            let non_renewable = GrantLeaseRequest {
                 path: "acts/fixed".into(),
                 renewable: Some(false),
                 ..GrantLeaseRequest::default()
             };
-            let fixed = node
+            let non_renewable = node
                 .client_with_token(&limited)
-                .grant_lease(fixed)
+                .grant_lease(non_renewable)
                 .await
                 .map_err(text)?;
             let batch = CreateTokenRequest {
                 r#type: TokenType::Batch.into(),
-                ..granter()
+                ..granter_request()
             };
             let (batch, _) = create_token(&root, batch).await?;
             let batch_lease =
                 grant_lease(&node.client_with_token(&batch), "acts/batch", 600).await?;
-            let nonsense = Secret::new("no token\n");
+            let malformed = Secret::new("no token\n");
             let message = KeepAliveRequest {
                 renewals: Vec::new(),
                 tokens: vec![
-                    acting_for(&gone, &[&lease]),
+                    acting_for(&revoked, &[&lease]),
                     acting_for(&good, &[&lease]),
-                    acting_for(&limited, &[&fixed.lease_id, &lease]),
+                    acting_for(&limited, &[&non_renewable.lease_id, &lease]),
                     acting_for(&batch, &[&batch_lease]),
-                    acting_for(&nonsense, &[]),
+                    acting_for(&malformed, &[]),
                     acting_for(&good, &[]),
                 ],
             };
-            let mut stream = node.client_with_token(&opener).keep_alive();
+            let mut stream = node.client_with_token(&stream_token).keep_alive();
             let response = stream
                 .exchange(&message, WAIT_TIMEOUT)
                 .await
@@ -272,10 +280,10 @@ fn keep_alive_acts_for_named_tokens() {
                 tokens: vec![acting_for(&limited, &[]), acting_for(&limited, &[])],
             };
             let response = stream.exchange(&again, WAIT_TIMEOUT).await.map_err(text)?;
-            let mut left = reasons(&response);
-            left.sort();
-            ensure(left == ["INVALID_TOKEN:", "LAST_USE:"], || {
-                format!("{left:?}")
+            let mut sorted_reasons = reasons(&response);
+            sorted_reasons.sort();
+            ensure(sorted_reasons == ["INVALID_TOKEN:", "LAST_USE:"], || {
+                format!("{sorted_reasons:?}")
             })?;
 
             let many = KeepAliveRequest {
@@ -288,7 +296,7 @@ fn keep_alive_acts_for_named_tokens() {
                 format!("{rejection:?}")
             })?;
             let many = node
-                .client_with_token(&opener)
+                .client_with_token(&stream_token)
                 .watch(watch_request_for(&vec![&good; 1_001]));
             let rejection = open_watch(many).await.err();
             ensure(
@@ -307,15 +315,15 @@ fn no_named_token_is_written_anywhere() {
     run(name, async |scenario| {
         let options = tenure_tests::server_cluster::ServerOptions {
             log_level: "trace".to_owned(),
-            ..audit::with_file(3)?.with_stable_leader()
+            ..audit::options_with_file_device(3)?.with_stable_leader()
         };
         let mut cluster = start(scenario, options).await?;
         let root = cluster.client()?;
-        let (opener, _) = create_token(&root, token_request("opener")).await?;
+        let (stream_token, _) = create_token(&root, token_request("opener")).await?;
         let (named, _) = create_token(&root, token_request("named")).await?;
         let unknown = Secret::new("hvs.QZJXKunknownVWPTGH");
         for index in 0..3 {
-            let client = cluster.node(index)?.client_with_token(&opener);
+            let client = cluster.node(index)?.client_with_token(&stream_token);
             let lease = grant_lease(
                 &cluster.node(index)?.client_with_token(&named),
                 "named/a",
@@ -332,7 +340,7 @@ fn no_named_token_is_written_anywhere() {
             ensure(result.tokens[0].reason.is_empty(), || format!("{result:?}"))?;
         }
         let canary = |token: &Secret| ("a token", token.expose().as_bytes().to_vec());
-        let canaries = [canary(&named), canary(&unknown), canary(&opener)];
+        let canaries = [canary(&named), canary(&unknown), canary(&stream_token)];
         let (mut renewed, searched) = (0, Canaries::new(&canaries));
         for index in 0..3 {
             let log = audit::audit_log_path(&cluster, index)?;
@@ -342,7 +350,7 @@ fn no_named_token_is_written_anywhere() {
                     && record["auth"]["display_name"] == "token-named"
                     && record["request"]["path"] == "auth/token/renew-self"
             };
-            renewed += audit::records(&log)?
+            renewed += audit::read_records(&log)?
                 .iter()
                 .filter(is_named_renewal)
                 .count();
@@ -386,31 +394,32 @@ fn a_watch_of_a_thousand_tokens_is_cheap() {
         })
         .await?;
         let tokens = tokens.lock().map_err(text)?.clone();
-        let (opener, _) = create_token(&root, token_request("opener")).await?;
-        let opener = cluster.node(standby)?.client_with_token(&opener);
+        let (stream_token, _) = create_token(&root, token_request("opener")).await?;
+        let stream_token = cluster.node(standby)?.client_with_token(&stream_token);
         let period = Duration::from_secs(10);
-        let mut took = Vec::new();
+        let mut cpu_used = Vec::new();
         let mut watches = tokio::task::JoinSet::new();
         for round in 0..2 {
             let before = cpu_time(&mut cluster, standby)?;
             tokio::time::sleep(period).await;
-            took.push(cpu_time(&mut cluster, standby)? - before);
+            cpu_used.push(cpu_time(&mut cluster, standby)? - before);
             for _ in 0..WATCHES * (1 - round) {
-                let mut watch =
-                    open_watch(opener.watch(watch_request_for(&tokens.iter().collect::<Vec<_>>())))
-                        .await?;
+                let mut watch = open_watch(
+                    stream_token.watch(watch_request_for(&tokens.iter().collect::<Vec<_>>())),
+                )
+                .await?;
                 watches.spawn(async move { while watch.next().await.is_ok() {} });
             }
         }
-        let more = took[1].saturating_sub(took[0]);
+        let extra_cpu = cpu_used[1].saturating_sub(cpu_used[0]);
         // Hundredths of a second per ten seconds are thousandths of a core.
         scenario.log(format!(
-            "{took:?}: {WATCHES} watches take {more} thousandths of a core"
+            "{cpu_used:?}: {WATCHES} watches take {extra_cpu} thousandths of a core"
         ));
         ensure(
             watches.len() == WATCHES as usize && watches.try_join_next().is_none(),
             || "a watch was closed".into(),
         )?;
-        ensure(more < 30 * WATCHES, || format!("{took:?}"))
+        ensure(extra_cpu < 30 * WATCHES, || format!("{cpu_used:?}"))
     });
 }

@@ -63,7 +63,7 @@ fn renews_across_failover_until_dropped() {
                 }
             })
             .await?;
-            let alive = async |when: &str| {
+            let check_all_alive = async |when: &str| {
                 let count = root.count_leases("renewer").await.map_err(text)?;
                 ensure(count == LEASES, || format!("{when}: {count} leases remain"))
             };
@@ -74,18 +74,18 @@ fn renews_across_failover_until_dropped() {
                     scenario.log("the active node is killed");
                 }
                 sleep(Duration::from_secs(5)).await;
-                alive(&format!("round {round}")).await?;
+                check_all_alive(&format!("round {round}")).await?;
             }
             root.lookup_accessor(&accessor).await.map_err(text)?;
             // The events were not read, so the latest one for each item is waiting. None may be
             // terminal.
             for _ in 0..=LEASES {
                 let (item, event) = timeout(WAIT_TIMEOUT, renewer.next()).await.map_err(text)?;
-                let good = matches!(
+                let is_not_terminal = matches!(
                     event,
                     RenewalEvent::Renewed { .. } | RenewalEvent::Failing { .. }
                 );
-                ensure(good, || format!("{item:?}: {event:?}"))?;
+                ensure(is_not_terminal, || format!("{item:?}: {event:?}"))?;
             }
             let renewer =
                 std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
@@ -117,8 +117,8 @@ fn renewer_reports_status_changes() {
         async |scenario| {
             let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
-            let at_root = root.renewer().and_token(None);
-            wait_for_event(&at_root, "a root token", |valid, event| {
+            let root_renewer = root.renewer().and_token(None);
+            wait_for_event(&root_renewer, "a root token", |valid, event| {
                 let found = (
                     valid,
                     matches!(event, RenewalEvent::NotRenewable { ends_at: None }),
@@ -143,11 +143,12 @@ fn renewer_reports_status_changes() {
                 .await?;
             }
             root.revoke_lease(&revoked).await.map_err(text)?;
-            let gone = |valid: &Renewable, event: &RenewalEvent| match event {
+            let match_gone = |valid: &Renewable, event: &RenewalEvent| match event {
                 RenewalEvent::Gone { reason } => Some((valid.clone(), reason.clone())),
                 _ => None,
             };
-            let (label, reason) = wait_for_event(&renewer, "a revoked lease is gone", gone).await?;
+            let (label, reason) =
+                wait_for_event(&renewer, "a revoked lease is gone", match_gone).await?;
             ensure(
                 label == Renewable::Lease(revoked) && reason == "LEASE_NOT_FOUND",
                 || format!("{label:?}: {reason}"),
@@ -155,7 +156,10 @@ fn renewer_reports_status_changes() {
             root.revoke_token(&token).await.map_err(text)?;
             let mut all = Vec::new();
             for _ in 0..2 {
-                all.push(wait_for_event(&renewer, "the token and its lease are gone", gone).await?);
+                all.push(
+                    wait_for_event(&renewer, "the token and its lease are gone", match_gone)
+                        .await?,
+                );
             }
             all.sort();
             let reason = "INVALID_TOKEN".to_owned();
@@ -175,17 +179,18 @@ fn renewer_reports_status_changes() {
                 .client_with_token(&token)
                 .renewer()
                 .and_token(None);
-            let left = wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
-                RenewalEvent::ReachedMax { ends_at } => {
-                    Some(ends_at.saturating_duration_since(std::time::Instant::now()))
-                }
-                _ => None,
-            })
-            .await?;
-            ensure(left > Duration::from_secs(2), || {
-                format!("reported only {left:?} before expiry")
+            let time_left =
+                wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
+                    RenewalEvent::ReachedMax { ends_at } => {
+                        Some(ends_at.saturating_duration_since(std::time::Instant::now()))
+                    }
+                    _ => None,
+                })
+                .await?;
+            ensure(time_left > Duration::from_secs(2), || {
+                format!("reported only {time_left:?} before expiry")
             })?;
-            wait_for_event(&renewer, "the token's expiry", gone)
+            wait_for_event(&renewer, "the token's expiry", match_gone)
                 .await
                 .map(drop)
         },

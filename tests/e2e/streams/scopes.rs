@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tenure_client::proto::WatchRequest;
 use tenure_client::proto::lease_event::Subject;
 
-use super::{events, grant_lease, open_watch, summaries, summarize, watch};
+use super::{grant_lease, open_watch, read_events, summaries, summarize, watch};
 use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 /// Allows a token to watch and manage its own leases.
@@ -32,14 +32,17 @@ fn watch_delivers_only_authorized_events() {
                 policies: vec!["watcher".into()],
                 ..token_request("one")
             };
-            let (one, accessor) = create_token(&root, request.clone()).await?;
-            let (two, _) = create_token(&root, request).await?;
+            let (owner, accessor) = create_token(&root, request.clone()).await?;
+            let (other_owner, _) = create_token(&root, request).await?;
             for index in 0..3 {
                 let base = format!("scopes/{index}");
                 let node = cluster.node(index)?;
-                let (one, two) = (node.client_with_token(&one), node.client_with_token(&two));
-                let mut own = open_watch(watch(&one, &base, None)).await?;
-                let mut all =
+                let (owner, other_owner) = (
+                    node.client_with_token(&owner),
+                    node.client_with_token(&other_owner),
+                );
+                let mut own_watch = open_watch(watch(&owner, &base, None)).await?;
+                let mut root_watch =
                     open_watch(watch(&cluster.root_at((index + 1) % 3)?, &base, None)).await?;
                 let by_token = WatchRequest {
                     accessor: accessor.clone(),
@@ -47,7 +50,7 @@ fn watch_delivers_only_authorized_events() {
                 };
                 let mut token_watch =
                     open_watch(cluster.root_at((index + 2) % 3)?.watch(by_token.clone())).await?;
-                let error = two
+                let error = other_owner
                     .watch(by_token)
                     .next()
                     .await
@@ -57,31 +60,32 @@ fn watch_delivers_only_authorized_events() {
                     error.to_string()
                 })?;
 
-                let mine = grant_lease(&one, &format!("{base}/mine"), 3600).await?;
-                let theirs = grant_lease(&two, &format!("{base}/theirs"), 3600).await?;
-                let sibling = grant_lease(&one, &format!("{base}-beside"), 3600).await?;
-                one.renew_lease(&mine, None).await.map_err(text)?;
-                one.revoke_lease(&mine).await.map_err(text)?;
-                let brief = grant_lease(&one, &format!("{base}/brief"), 1).await?;
-                let own_events = events(&mut own, 5).await?;
+                let own_lease = grant_lease(&owner, &format!("{base}/mine"), 3600).await?;
+                let other_lease =
+                    grant_lease(&other_owner, &format!("{base}/theirs"), 3600).await?;
+                let sibling = grant_lease(&owner, &format!("{base}-beside"), 3600).await?;
+                owner.renew_lease(&own_lease, None).await.map_err(text)?;
+                owner.revoke_lease(&own_lease).await.map_err(text)?;
+                let expiring_lease = grant_lease(&owner, &format!("{base}/brief"), 1).await?;
+                let own_events = read_events(&mut own_watch, 5).await?;
                 for event in [0, 1, 3].map(|at| &own_events[at]) {
                     ensure(event.owner_accessor == accessor, || format!("{event:?}"))?;
                 }
                 let expected = [
-                    format!("granted {mine}"),
-                    format!("renewed {mine}"),
-                    format!("revoked {mine}"),
-                    format!("granted {brief}"),
-                    format!("expired {brief}"),
+                    format!("granted {own_lease}"),
+                    format!("renewed {own_lease}"),
+                    format!("revoked {own_lease}"),
+                    format!("granted {expiring_lease}"),
+                    format!("expired {expiring_lease}"),
                 ];
                 ensure(summaries(&own_events) == expected, || {
                     format!("{:?}", summaries(&own_events))
                 })?;
-                let all_events = summaries(&events(&mut all, 6).await?);
-                ensure(all_events[1] == format!("granted {theirs}"), || {
+                let all_events = summaries(&read_events(&mut root_watch, 6).await?);
+                ensure(all_events[1] == format!("granted {other_lease}"), || {
                     format!("{all_events:?}")
                 })?;
-                let token_events = summaries(&events(&mut token_watch, 6).await?);
+                let token_events = summaries(&read_events(&mut token_watch, 6).await?);
                 ensure(token_events[1] == format!("granted {sibling}"), || {
                     format!("{token_events:?}")
                 })?;
@@ -112,7 +116,7 @@ fn delivered_event_is_readable_on_every_node() {
                 });
                 let mut received = 0;
                 while received < GRANTS {
-                    let seen = events(&mut grant_watch, 1).await?;
+                    let seen = read_events(&mut grant_watch, 1).await?;
                     received += seen.len();
                     for event in &seen {
                         let Some(Subject::LeaseId(id)) = &event.subject else {
@@ -160,8 +164,8 @@ fn tombstones_are_reported_once() {
                 cluster.node(1)?.client_with_token(&child),
                 cluster.node(2)?.client_with_token(&owner),
             );
-            let mut all = open_watch(watch(&cluster.root_at(1)?, "", None)).await?;
-            let mut own = open_watch(watch(&owner, "fleet", None)).await?;
+            let mut root_watch = open_watch(watch(&cluster.root_at(1)?, "", None)).await?;
+            let mut own_watch = open_watch(watch(&owner, "fleet", None)).await?;
             let (mut fleet, mut tree) = (Vec::new(), Vec::new());
             for number in 0..300 {
                 fleet.push(grant_lease(&owner, &format!("fleet/{number}"), 3600).await?);
@@ -173,7 +177,7 @@ fn tombstones_are_reported_once() {
             root.revoke_token(&parent).await.map_err(text)?;
             // Expect 340 grants, 2 tombstones and 340 removals. The owner's watch sees 300 grants
             // and 300 removals.
-            let seen = summaries(&events(&mut all, 682).await?);
+            let seen = summaries(&read_events(&mut root_watch, 682).await?);
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             seen.iter()
                 .for_each(|event| *counts.entry(event).or_default() += 1);
@@ -196,11 +200,12 @@ fn tombstones_are_reported_once() {
                 prefix.is_some() && token.is_some() && prefix < first_removal,
                 || format!("{prefix:?} {token:?} {first_removal:?}"),
             )?;
-            let own = summaries(&events(&mut own, 600).await?);
-            ensure(own.iter().all(|event| event.contains(" fleet/")), || {
-                "a foreign event".into()
-            })?;
-            let removals = own
+            let own_watch = summaries(&read_events(&mut own_watch, 600).await?);
+            ensure(
+                own_watch.iter().all(|event| event.contains(" fleet/")),
+                || "a foreign event".into(),
+            )?;
+            let removals = own_watch
                 .iter()
                 .filter(|event| event.starts_with("revoked "))
                 .count();

@@ -30,7 +30,7 @@ fn watch_request(token: &str, start: Option<u64>) -> Outcome<Request<WatchReques
 }
 
 /// Reads until the stream closes or `seen` has `count` events.
-async fn read(
+async fn read_events(
     stream: &mut tonic::Streaming<tenure_client::proto::WatchResponse>,
     seen: &mut Vec<LeaseEvent>,
     last_revision: &mut u64,
@@ -61,7 +61,7 @@ fn slow_consumer_is_disconnected_and_can_resume() {
             }
             let token = root_token(&cluster);
             let mut service = LeaseServiceClient::new(raw::channel(&cluster, 1)?);
-            let mut lazy = service
+            let mut unread_stream = service
                 .watch(watch_request(&token, None)?)
                 .await
                 .map_err(text)?
@@ -79,22 +79,31 @@ fn slow_consumer_is_disconnected_and_can_resume() {
             }
             // Longer than the node waits for buffer space.
             tokio::time::sleep(Duration::from_secs(13)).await;
-            let (mut seen, mut last_revision, all) = (Vec::new(), 0, LEASES * ROUNDS);
-            let result = read(&mut lazy, &mut seen, &mut last_revision, all + 1).await;
+            let (mut seen, mut last_revision, total_events) = (Vec::new(), 0, LEASES * ROUNDS);
+            let result = read_events(
+                &mut unread_stream,
+                &mut seen,
+                &mut last_revision,
+                total_events + 1,
+            )
+            .await;
             let status = result.err().ok_or("all events were buffered")?;
             let details = status.get_error_details();
             let reason = details.error_info().map(|info| info.reason.clone());
             ensure(reason.as_deref() == Some("SLOW_CONSUMER"), || {
                 format!("{status:?}")
             })?;
-            scenario.log(format!("closed after {} of {all} events", seen.len()));
+            scenario.log(format!(
+                "closed after {} of {total_events} events",
+                seen.len()
+            ));
             // Resume through another node.
             let mut service = LeaseServiceClient::new(raw::channel(&cluster, 2)?);
-            let again = service
+            let resumed = service
                 .watch(watch_request(&token, Some(last_revision + 1))?)
                 .await;
-            let mut again = again.map_err(text)?.into_inner();
-            read(&mut again, &mut seen, &mut last_revision, all)
+            let mut resumed = resumed.map_err(text)?.into_inner();
+            read_events(&mut resumed, &mut seen, &mut last_revision, total_events)
                 .await
                 .map_err(text)?;
             let distinct: BTreeSet<(u64, String)> = seen
@@ -104,9 +113,10 @@ fn slow_consumer_is_disconnected_and_can_resume() {
                     _ => (0, String::new()),
                 })
                 .collect();
-            ensure(distinct.len() == all && seen.len() == all, || {
-                format!("{} events, {} distinct", seen.len(), distinct.len())
-            })
+            ensure(
+                distinct.len() == total_events && seen.len() == total_events,
+                || format!("{} events, {} distinct", seen.len(), distinct.len()),
+            )
         },
     );
 }

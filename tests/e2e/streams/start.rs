@@ -5,11 +5,11 @@ use std::time::Duration;
 use tenure_tests::server_cluster::{Outcome, ServerOptions, wait_until};
 use tonic::Code;
 
-use super::{events, grant_lease, summaries, watch};
+use super::{grant_lease, read_events, summaries, watch};
 use crate::{ensure, run, start, text};
 
-const MINUTES_2: i64 = 2 * 60_000;
-const HOURS_2: i64 = 2 * 3_600_000;
+const TWO_MINUTES_MS: i64 = 2 * 60_000;
+const TWO_HOURS_MS: i64 = 2 * 3_600_000;
 /// Cluster time follows each clock shift within this time.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -21,26 +21,26 @@ fn compacted_watch_restarts_from_a_list() {
         "streams::start::compacted_watch_restarts",
         async |scenario| {
             let options = ServerOptions {
-                clocks: true,
+                adjustable_clocks: true,
                 ..ServerOptions::new(3)?
             };
             let mut cluster = start(scenario, options).await?;
             let root = cluster.client()?;
             let old_lease = grant_lease(&root, "start/kept", 10 * 3600).await?;
-            let first = root
+            let first_revision = root
                 .list_leases("start", 0, "")
                 .await
                 .map_err(text)?
                 .revision;
-            let again = events(&mut watch(&root, "start", Some(1)), 1).await?;
+            let replayed = read_events(&mut watch(&root, "start", Some(1)), 1).await?;
             ensure(
-                summaries(&again) == [format!("granted {old_lease}")],
-                || format!("{again:?}"),
+                summaries(&replayed) == [format!("granted {old_lease}")],
+                || format!("{replayed:?}"),
             )?;
             // Events are deleted in batches. A batch is closed after a minute and deleted an hour
             // later, so the clock must advance twice.
-            for shift in [MINUTES_2, MINUTES_2 + HOURS_2] {
-                if shift == MINUTES_2 {
+            for shift in [TWO_MINUTES_MS, TWO_MINUTES_MS + TWO_HOURS_MS] {
+                if shift == TWO_MINUTES_MS {
                     // Running nodes accept a clock jump only after it has persisted for a while.
                     for node in &cluster.nodes {
                         node.shift_clock(shift)?;
@@ -68,7 +68,7 @@ fn compacted_watch_restarts_from_a_list() {
                 let error = wait_until("the events are gone", CLOCK_TIMEOUT, async || match watch(
                     &client,
                     "start",
-                    Some(first),
+                    Some(first_revision),
                 )
                 .next()
                 .await
@@ -83,7 +83,9 @@ fn compacted_watch_restarts_from_a_list() {
                 )?;
                 let oldest = error.metadata().get("oldest_revision").cloned();
                 let oldest: u64 = oldest.unwrap_or_default().parse().map_err(text)?;
-                ensure(oldest > first, || format!("oldest {oldest}, asked {first}"))?;
+                ensure(oldest > first_revision, || {
+                    format!("oldest {oldest}, asked {first_revision}")
+                })?;
                 let listed = client.list_leases("start", 0, "").await.map_err(text)?;
                 ensure(
                     listed
@@ -93,8 +95,8 @@ fn compacted_watch_restarts_from_a_list() {
                     || "the list lacks a lease".into(),
                 )?;
                 let missed = grant_lease(&client, &format!("start/{index}"), 3600).await?;
-                let mut rest = watch(&client, "start", Some(listed.revision + 1));
-                let seen = summaries(&events(&mut rest, 1).await?);
+                let mut resumed_watch = watch(&client, "start", Some(listed.revision + 1));
+                let seen = summaries(&read_events(&mut resumed_watch, 1).await?);
                 ensure(seen == [format!("granted {missed}")], || {
                     format!("{seen:?}")
                 })?;

@@ -31,7 +31,7 @@ fn a_raise_needs_every_member_and_reaches_sealed_ones() {
         expect_version(&cluster, 1, CURRENT).await?;
 
         let active = cluster.wait_active().await?;
-        let [standby, sealed] = crate::others(active);
+        let [standby, sealed] = crate::other_nodes_of(active);
         let client = cluster.root_at(standby)?;
         cluster.node_mut(sealed)?.kill();
         let error = expect_error(client.raise_cluster_version().await, "MEMBERS_NOT_READY")?;

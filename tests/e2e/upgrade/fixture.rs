@@ -63,8 +63,8 @@ impl Fixture {
     async fn spawn(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
         let mut options = ServerOptions::new(1)?;
         options.tls = false;
-        options.clocks = true;
-        options.top = self.manifest["seal"].as_str().unwrap_or("").to_owned();
+        options.adjustable_clocks = true;
+        options.extra_config = self.manifest["seal"].as_str().unwrap_or("").to_owned();
         let (dir, logs) = (scenario.dir(), scenario.logs());
         let (dir, logs) = (dir.join(&self.name), logs.join(&self.name));
         let cluster = ServerCluster::spawn(&dir, &logs, options).await?;

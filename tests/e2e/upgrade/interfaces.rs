@@ -71,9 +71,9 @@ fn released_configuration_keys_exist() {
     let mut collect = |program: &str, tables: &[&KeyTable]| {
         for table in tables {
             // A key that is ignored with a warning must not become an error either.
-            let foreign = table.unsupported.iter();
+            let unsupported = table.unsupported.iter();
             let accepted =
-                foreign.filter(|(_, effect)| !matches!(effect, UnsupportedKey::Rejected(_)));
+                unsupported.filter(|(_, effect)| !matches!(effect, UnsupportedKey::Rejected(_)));
             let names = table.keys.iter().map(|key| key.name);
             for name in names.chain(accepted.map(|(name, _)| *name)) {
                 current.insert(match table.stanza {

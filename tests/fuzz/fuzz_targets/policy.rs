@@ -1,7 +1,7 @@
 #![no_main]
 
 #[path = "../targets.rs"]
-#[allow(dead_code)]
+#[authorize_watch(dead_code)]
 mod targets;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::policy_text(bytes));

@@ -207,8 +207,8 @@ async fn run(arguments: Arguments) -> ExitCode {
                 }
             }
             _ = terminate.recv() => {
-                let handed = service.node.hand_over(None).await;
-                tracing::info!(?handed, "SIGTERM");
+                let transfer_result = service.node.transfer_leadership(None).await;
+                tracing::info!(?transfer_result, "SIGTERM");
                 service.node.shutdown().await;
                 return ExitCode::SUCCESS;
             }
@@ -224,14 +224,18 @@ async fn run(arguments: Arguments) -> ExitCode {
 async fn activate_when_leader(service: Arc<Service>) {
     let node = &service.node;
     let mut leadership = node.leadership();
-    let mut traced = 0;
+    let mut last_logged_term = 0;
     loop {
-        let now = *leadership.borrow_and_update();
-        if now.is_leader && now.term != traced {
-            traced = now.term;
-            eprintln!("leading term={} id={}", now.term, node.id().unwrap_or(0));
+        let current = *leadership.borrow_and_update();
+        if current.is_leader && current.term != last_logged_term {
+            last_logged_term = current.term;
+            eprintln!(
+                "leading term={} id={}",
+                current.term,
+                node.id().unwrap_or(0)
+            );
         }
-        if now.is_leader
+        if current.is_leader
             && service.unsealed.load(Ordering::Acquire)
             && !node.is_active()
             && let Err(error) = node.activate().await
@@ -264,7 +268,7 @@ fn storage_key(name: &str) -> Bytes {
     key.into()
 }
 
-fn number(text: &str) -> Result<u64, String> {
+fn parse_number(text: &str) -> Result<u64, String> {
     text.parse()
         .map_err(|_| format!("refused not a number: {text}"))
 }
@@ -290,7 +294,7 @@ impl Service {
             ["cas", key, expected, new] => self.cas(key, expected, new).await,
             ["get", key] => self.get(key, Consistency::Lease).await,
             ["getri", key] => self.get(key, Consistency::Quorum).await,
-            ["getlocal", key] => record(&self.node.view().map_err(read_error)?, key),
+            ["getlocal", key] => format_record(&self.node.view().map_err(read_error)?, key),
             ["dump"] => self.dump().await,
             ["status"] => Ok(self.status()),
             ["time"] => {
@@ -306,7 +310,7 @@ impl Service {
                 self.apply_seal_state().await
             }
             ["mint", ttl_ms] => {
-                let ttl = Duration::from_millis(number(ttl_ms)?);
+                let ttl = Duration::from_millis(parse_number(ttl_ms)?);
                 let token = self.node.mint_join_token(ttl, deadline()).await;
                 token
                     .map(|token| token.to_string())
@@ -314,17 +318,20 @@ impl Service {
             }
             ["join", address, token] => self.join(address, token).await,
             ["transfer"] => self.transfer(None).await,
-            ["transfer", id] => self.transfer(Some(number(id)?)).await,
+            ["transfer", id] => self.transfer(Some(parse_number(id)?)).await,
             ["remove", id] => {
-                self.node.remove(number(id)?).await.map_err(rejected)?;
+                self.node
+                    .remove(parse_number(id)?)
+                    .await
+                    .map_err(rejected)?;
                 Ok(String::new())
             }
             ["snapshot"] => {
                 self.node.snapshot().await;
                 Ok(String::new())
             }
-            ["fill", count, bytes] => self.fill(number(count)?, number(bytes)?).await,
-            ["entries", count] => self.entries(number(count)?).await,
+            ["fill", count, bytes] => self.fill(parse_number(count)?, parse_number(bytes)?).await,
+            ["entries", count] => self.write_entries(parse_number(count)?).await,
             ["seal"] => {
                 self.unsealed.store(false, Ordering::Release);
                 self.node.set_unsealed(false).await;
@@ -432,7 +439,7 @@ impl Service {
             .read(consistency, deadline())
             .await
             .map_err(read_error)?;
-        record(&view, key)
+        format_record(&view, key)
     }
 
     /// Returns all records under `k/`, read through ReadIndex.
@@ -498,7 +505,11 @@ impl Service {
     }
 
     async fn transfer(&self, target: Option<u64>) -> Result<String, String> {
-        let target = self.node.hand_over(target).await.map_err(rejected)?;
+        let target = self
+            .node
+            .transfer_leadership(target)
+            .await
+            .map_err(rejected)?;
         Ok(target.to_string())
     }
 
@@ -548,21 +559,21 @@ impl Service {
         let mut restore = self.node.begin_restore().await.map_err(rejected)?;
         restore.push(&file).await.map_err(rejected)?;
         let verified = restore.verify(|_| {}).await.map_err(rejected)?;
-        let held = Op::Put {
+        let marker_write = Op::Put {
             key: storage_key("held"),
             value: Bytes::from_static(b"x"),
             create_revision: None,
         };
         let extra_writes = Txn {
-            ops: vec![held],
+            ops: vec![marker_write],
             ..Txn::default()
         };
-        let swapped = restore.swap_in(&verified, extra_writes, deadline()).await;
-        Ok(swapped.map_err(rejected)?.to_string())
+        let activated = restore.activate(&verified, extra_writes, deadline()).await;
+        Ok(activated.map_err(rejected)?.to_string())
     }
 
     /// Writes `count` small entries, one transaction each.
-    async fn entries(&self, count: u64) -> Result<String, String> {
+    async fn write_entries(&self, count: u64) -> Result<String, String> {
         for n in 0..count {
             let key = storage_key(&format!("e/{}", n % 100));
             let op = Op::Put {
@@ -580,7 +591,7 @@ impl Service {
     }
 }
 
-fn record(view: &View, key: &str) -> Result<String, String> {
+fn format_record(view: &View, key: &str) -> Result<String, String> {
     let found = view.get(&storage_key(key)).map_err(rejected)?;
     Ok(found.map_or(String::new(), |record| {
         format!(
@@ -597,5 +608,5 @@ fn memory_kib() -> Result<u64, String> {
     let word = line
         .and_then(|rest| rest.split_whitespace().next())
         .unwrap_or_default();
-    number(word)
+    parse_number(word)
 }

@@ -46,7 +46,7 @@ impl TestCa {
     }
 
     /// Issues a certificate for `ip`, and writes it and its key to `dir`. Returns both paths.
-    pub fn server(&self, dir: &Path, ip: IpAddr) -> Outcome<(PathBuf, PathBuf)> {
+    pub fn issue_server_certificate(&self, dir: &Path, ip: IpAddr) -> Outcome<(PathBuf, PathBuf)> {
         let failed = |error: String| format!("failed to create a server certificate: {error}");
         let (chain, key) = self.sign(ip).map_err(|error| failed(error.to_string()))?;
         fs::create_dir_all(dir).map_err(|error| failed(error.to_string()))?;

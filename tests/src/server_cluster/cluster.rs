@@ -6,7 +6,7 @@ use std::time::Duration;
 use tenure_client::proto::{GetClusterStatusResponse, Member, MemberRole};
 use tenure_client::{Client, Health, Secret};
 
-use super::node::builder;
+use super::node::client_builder;
 use super::{
     Host, Outcome, ServerNode, SlowHardware, TestCa, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
@@ -27,11 +27,11 @@ pub struct ServerOptions {
     /// Extra lines for the `storage` stanza.
     pub storage: String,
     /// Extra top-level configuration. `{dir}` is replaced with the node's directory.
-    pub top: String,
+    pub extra_config: String,
     /// A wrapper command, which must `exec` the server.
     pub launcher: Vec<String>,
     /// Whether the nodes' wall clocks can be set (`ServerNode::shift_clock`).
-    pub clocks: bool,
+    pub adjustable_clocks: bool,
     /// Whether the nodes' disks and links can be slowed down (`ServerCluster::hardware`).
     pub slow_hardware: bool,
     /// The network namespace of each node. If empty, nodes run in the test's namespace.
@@ -48,9 +48,9 @@ impl ServerOptions {
             log_level: "debug".to_owned(),
             listener: String::new(),
             storage: String::new(),
-            top: String::new(),
+            extra_config: String::new(),
             launcher: Vec::new(),
-            clocks: false,
+            adjustable_clocks: false,
             slow_hardware: false,
             hosts: Vec::new(),
         })
@@ -89,7 +89,7 @@ pub struct ServerCluster {
     /// Settings shared by all nodes.
     pub options: ServerOptions,
     /// The CA that issued the nodes' certificates.
-    pub authority: TestCa,
+    pub ca: TestCa,
     dir: PathBuf,
     logs: PathBuf,
     hardware: Vec<SlowHardware>,
@@ -104,7 +104,7 @@ impl ServerCluster {
         let mut cluster = Self {
             nodes: Vec::new(),
             options,
-            authority: TestCa::new()?,
+            ca: TestCa::new()?,
             dir: dir.to_owned(),
             logs: logs.to_owned(),
             hardware: Vec::new(),
@@ -142,8 +142,8 @@ impl ServerCluster {
     fn new_node(&self) -> Outcome<ServerNode> {
         let index = self.nodes.len();
         let (name, host) = (format!("node-{}", index + 1), self.options.hosts.get(index));
-        let node = ServerNode::new(&self.dir, &name, &self.authority, self.options.tls, host)?;
-        if self.options.clocks {
+        let node = ServerNode::new(&self.dir, &name, &self.ca, self.options.tls, host)?;
+        if self.options.adjustable_clocks {
             node.with_clock()
         } else {
             Ok(node)
@@ -152,12 +152,12 @@ impl ServerCluster {
 
     /// Writes a node's configuration from the options, and starts it without waiting.
     pub fn launch(&mut self, index: usize) -> Outcome<()> {
-        let own = self.node(index)?.peer;
+        let own_peer = self.node(index)?.peer;
         let others: Vec<_> = self
             .nodes
             .iter()
             .map(|node| node.peer)
-            .filter(|peer| *peer != own)
+            .filter(|peer| *peer != own_peer)
             .collect();
         let (options, logs) = (self.options.clone(), self.logs.clone());
         let node = self.node_mut(index)?;
@@ -212,7 +212,7 @@ impl ServerCluster {
         let node = self.nodes.get_mut(index);
         let node = node.ok_or_else(|| format!("there is no node {index}"))?;
         node.kill();
-        node.change_addresses(&self.authority)
+        node.change_addresses(&self.ca)
     }
 
     /// Starts a new node, waits until it responds, and returns its index.
@@ -269,7 +269,7 @@ impl ServerCluster {
     /// Returns a client for all nodes, with the root token.
     pub fn client(&self) -> Outcome<Client> {
         let urls = self.nodes.iter().map(ServerNode::url);
-        let client = builder(&self.authority)
+        let client = client_builder(&self.ca)
             .addresses(urls)
             .token(self.root())
             .build();
@@ -282,7 +282,7 @@ impl ServerCluster {
             .iter()
             .map(|index| Ok(self.node(*index)?.url()))
             .collect();
-        let client = builder(&self.authority)
+        let client = client_builder(&self.ca)
             .addresses(urls?)
             .token(self.root())
             .build();
@@ -381,8 +381,11 @@ impl ServerCluster {
                     return Err(format!("{name} is not a voter"));
                 }
                 if state.sealed || state.applied_index < goal {
-                    let at = state.applied_index;
-                    return Err(format!("{name}: sealed {}, {at} of {goal}", state.sealed));
+                    let applied_index = state.applied_index;
+                    return Err(format!(
+                        "{name}: sealed {}, {applied_index} of {goal}",
+                        state.sealed
+                    ));
                 }
             }
             Ok(())

@@ -58,35 +58,41 @@ impl Network {
     }
 
     fn build(&mut self, hosts: usize) -> Outcome<()> {
-        let hub = format!("{}-hub", self.name);
-        ip(&format!("netns add {hub}"))?;
-        ip(&format!("-n {hub} link add br0 type bridge"))?;
-        ip(&format!("-n {hub} link set br0 up"))?;
+        let bridge_namespace = format!("{}-hub", self.name);
+        run_ip(&format!("netns add {bridge_namespace}"))?;
+        run_ip(&format!("-n {bridge_namespace} link add br0 type bridge"))?;
+        run_ip(&format!("-n {bridge_namespace} link set br0 up"))?;
         for index in 0..hosts {
             let namespace = format!("{}-{index}", self.name);
-            ip(&format!("netns add {namespace}"))?;
+            run_ip(&format!("netns add {namespace}"))?;
             let address = self.address(index as u8 + 1);
             self.hosts.push(Host {
                 ip: IpAddr::V4(address),
                 namespace: namespace.clone(),
             });
-            ip(&format!(
-                "-n {hub} link add p{index} type veth peer name eth0 netns {namespace}"
+            run_ip(&format!(
+                "-n {bridge_namespace} link add p{index} type veth peer name eth0 netns {namespace}"
             ))?;
-            ip(&format!("-n {hub} link set p{index} master br0 up"))?;
-            ip(&format!("-n {namespace} address add {address}/24 dev eth0"))?;
-            ip(&format!("-n {namespace} link set eth0 up"))?;
-            ip(&format!("-n {namespace} link set lo up"))?;
+            run_ip(&format!(
+                "-n {bridge_namespace} link set p{index} master br0 up"
+            ))?;
+            run_ip(&format!("-n {namespace} address add {address}/24 dev eth0"))?;
+            run_ip(&format!("-n {namespace} link set eth0 up"))?;
+            run_ip(&format!("-n {namespace} link set lo up"))?;
         }
         // The clients' interface, in the test's own namespace.
-        let (outer, host_address) = (&self.name, self.address(254));
-        ip(&format!(
-            "-n {hub} link add clients type veth peer name {outer} netns {}",
+        let (client_interface, host_address) = (&self.name, self.address(254));
+        run_ip(&format!(
+            "-n {bridge_namespace} link add clients type veth peer name {client_interface} netns {}",
             std::process::id()
         ))?;
-        ip(&format!("-n {hub} link set clients master br0 up"))?;
-        ip(&format!("address add {host_address}/24 dev {outer}"))?;
-        ip(&format!("link set {outer} up")).map(drop)
+        run_ip(&format!(
+            "-n {bridge_namespace} link set clients master br0 up"
+        ))?;
+        run_ip(&format!(
+            "address add {host_address}/24 dev {client_interface}"
+        ))?;
+        run_ip(&format!("link set {client_interface} up")).map(drop)
     }
 
     fn address(&self, host: u8) -> Ipv4Addr {
@@ -102,7 +108,7 @@ impl Network {
     /// Drops all packets from `from` to `to`.
     pub fn cut(&self, from: usize, to: usize) -> Outcome<()> {
         let (namespace, to) = self.link(from, to)?;
-        ip(&format!(
+        run_ip(&format!(
             "-n {namespace} neighbour replace {to} lladdr {UNUSED_MAC} dev eth0 nud permanent"
         ))
         .map(drop)
@@ -111,7 +117,7 @@ impl Network {
     /// Restores the link from `from` to `to`.
     pub fn heal(&self, from: usize, to: usize) -> Outcome<()> {
         let (namespace, to) = self.link(from, to)?;
-        ip(&format!("-n {namespace} neighbour delete {to} dev eth0")).map(drop)
+        run_ip(&format!("-n {namespace} neighbour delete {to} dev eth0")).map(drop)
     }
 
     fn link(&self, from: usize, to: usize) -> Outcome<(&str, IpAddr)> {
@@ -126,11 +132,11 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         // Links are deleted with their namespace, which exists until its last process exits.
-        let _ = ip(&format!("link delete {}", self.name));
+        let _ = run_ip(&format!("link delete {}", self.name));
         for host in &self.hosts {
-            let _ = ip(&format!("netns delete {}", host.namespace));
+            let _ = run_ip(&format!("netns delete {}", host.namespace));
         }
-        let _ = ip(&format!("netns delete {}-hub", self.name));
+        let _ = run_ip(&format!("netns delete {}-hub", self.name));
     }
 }
 
@@ -139,7 +145,7 @@ impl Drop for Network {
 fn free_subnet(pid: u32) -> Outcome<[u8; 3]> {
     for number in pid..pid + 512 {
         let [a, b, c] = [198, 18 | (number >> 8) as u8 & 1, number as u8];
-        if ip(&format!("route show {a}.{b}.{c}.0/24"))?.is_empty() {
+        if run_ip(&format!("route show {a}.{b}.{c}.0/24"))?.is_empty() {
             return Ok([a, b, c]);
         }
     }
@@ -147,7 +153,7 @@ fn free_subnet(pid: u32) -> Outcome<[u8; 3]> {
 }
 
 /// Runs `ip` with these arguments and returns its output.
-fn ip(arguments: &str) -> Outcome<String> {
+fn run_ip(arguments: &str) -> Outcome<String> {
     let output = crate::command("ip").args(arguments.split(' ')).output();
     let output =
         output.map_err(|error| format!("failed to run `ip` (install iproute2): {error}"))?;

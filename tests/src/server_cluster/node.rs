@@ -36,7 +36,7 @@ pub struct ServerNode {
     /// Environment variables for the next start.
     pub environment: Vec<(String, String)>,
     tls: bool,
-    /// The adjustable wall clock, if `ServerOptions::clocks` is set.
+    /// The adjustable wall clock, if `ServerOptions::adjustable_clocks` is set.
     pub clock: Option<ClockShift>,
     /// The command prefix that enters the node's network namespace, if it has one.
     launcher: Vec<String>,
@@ -51,17 +51,17 @@ impl ServerNode {
     pub(super) fn new(
         dir: &Path,
         name: &str,
-        authority: &TestCa,
+        ca: &TestCa,
         tls: bool,
         host: Option<&Host>,
     ) -> Outcome<Self> {
         let node = dir.join(name);
-        authority.server(&node, host.map_or_else(loopback, |host| host.ip))?;
+        ca.issue_server_certificate(&node, host.map_or_else(loopback, |host| host.ip))?;
         // In a dedicated namespace, all ports are free.
         let address = |port| host.map_or_else(free_address, |host| (host.ip, port).into());
         let (api, peer, health) = (address(8200), address(8201), address(8202));
         let metrics = address(9200);
-        let client = builder(authority).address(url(tls, api)).build();
+        let client = client_builder(ca).address(url(tls, api)).build();
         let health_client = Client::builder()
             .address(format!("http://{health}"))
             .deadline(PROBE_TIMEOUT)
@@ -105,9 +105,9 @@ impl ServerNode {
     }
 
     /// Assigns new client and peer addresses for the next start.
-    pub(super) fn change_addresses(&mut self, authority: &TestCa) -> Outcome<()> {
+    pub(super) fn change_addresses(&mut self, ca: &TestCa) -> Outcome<()> {
         (self.api, self.peer) = (free_address(), free_address());
-        let client = builder(authority).address(self.url()).build();
+        let client = client_builder(ca).address(self.url()).build();
         self.client = client.map_err(|error| error.to_string())?;
         Ok(())
     }
@@ -153,7 +153,7 @@ impl ServerNode {
             metrics = self.metrics,
             listener = options.listener,
             storage = options.storage,
-            top = options.top.replace("{dir}", &dir.to_string()),
+            top = options.extra_config.replace("{dir}", &dir.to_string()),
         );
         written
             .map_err(|error| error.to_string())
@@ -358,6 +358,6 @@ fn url(tls: bool, api: SocketAddr) -> String {
     format!("{scheme}://{api}")
 }
 
-pub(super) fn builder(authority: &TestCa) -> tenure_client::Builder {
-    Client::builder().ca_pem(authority.pem())
+pub(super) fn client_builder(ca: &TestCa) -> tenure_client::Builder {
+    Client::builder().ca_pem(ca.pem())
 }

@@ -56,7 +56,7 @@ impl TokenLedger {
             in_parallel(live.chain(revoked).collect(), CHECKERS, |(token, valid)| {
                 let (root, name) = (root.clone(), name.clone());
                 async move {
-                    check(&root, &token, valid)
+                    check_token(&root, &token, valid)
                         .await
                         .map_err(|reason| format!("{name}: {reason}"))
                 }
@@ -69,7 +69,7 @@ impl TokenLedger {
 
 // Checks that a node accepts or rejects `token`, as `valid` requires. This cannot use `wait_until`,
 // because the future of a borrowing `async` closure is not known to be `Send`.
-async fn check(root: &Client, token: &Secret, valid: bool) -> Outcome<()> {
+async fn check_token(root: &Client, token: &Secret, valid: bool) -> Outcome<()> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         match (root.lookup_token(token).await, valid) {
@@ -94,7 +94,7 @@ pub struct Traffic {
     stop: Arc<AtomicBool>,
     suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
-    times: Arc<Mutex<Vec<Instant>>>,
+    ack_times: Arc<Mutex<Vec<Instant>>>,
     tasks: Vec<JoinHandle<TokenLedger>>,
 }
 
@@ -114,7 +114,7 @@ impl Traffic {
         let stop = Arc::new(AtomicBool::new(false));
         let suspended = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
-        let times = Arc::new(Mutex::new(Vec::new()));
+        let ack_times = Arc::new(Mutex::new(Vec::new()));
         let mut tasks = Vec::new();
         for number in 0..writers {
             let mut order = indexes.to_vec();
@@ -134,7 +134,7 @@ impl Traffic {
                 stop: Arc::clone(&stop),
                 suspended: Arc::clone(&suspended),
                 acked: Arc::clone(&acked),
-                times: Arc::clone(&times),
+                ack_times: Arc::clone(&ack_times),
                 ledger: TokenLedger::default(),
             };
             tasks.push(tokio::spawn(writer.run()));
@@ -143,7 +143,7 @@ impl Traffic {
             stop,
             suspended,
             acked,
-            times,
+            ack_times,
             tasks,
         })
     }
@@ -174,15 +174,15 @@ impl Traffic {
 
     /// Returns the longest interval without an acknowledged write since `from`.
     pub fn longest_gap(&self, from: Instant) -> Duration {
-        let mut times = self
-            .times
+        let mut ack_times = self
+            .ack_times
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        times.sort();
+        ack_times.sort();
         let mut last = from;
         let mut longest = Duration::ZERO;
-        for time in times.into_iter().filter(|time| *time >= from) {
+        for time in ack_times.into_iter().filter(|time| *time >= from) {
             longest = longest.max(time - last);
             last = time;
         }
@@ -220,7 +220,7 @@ struct Writer {
     stop: Arc<AtomicBool>,
     suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
-    times: Arc<Mutex<Vec<Instant>>>,
+    ack_times: Arc<Mutex<Vec<Instant>>>,
     ledger: TokenLedger,
 }
 
@@ -247,12 +247,12 @@ impl Writer {
             let token = match self.client.create_token(request).await {
                 Ok(auth) => Secret::new(auth.client_token),
                 Err(error) => {
-                    self.failed("create", &error);
+                    self.record_failure("create", &error);
                     sleep(PAUSE).await;
                     continue;
                 }
             };
-            self.acknowledged();
+            self.record_ack();
             match count % 6 {
                 0 => self.revoke(token, count).await,
                 3 => self.renew(token, count).await,
@@ -270,15 +270,15 @@ impl Writer {
         format!("{:p}-{}", Arc::as_ptr(&self.stop), self.number)
     }
 
-    fn acknowledged(&self) {
+    fn record_ack(&self) {
         self.acked.fetch_add(1, Ordering::Relaxed);
-        self.times
+        self.ack_times
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .push(Instant::now());
     }
 
-    fn failed(&mut self, operation: &str, error: &Error) {
+    fn record_failure(&mut self, operation: &str, error: &Error) {
         if error.applied() == Applied::Maybe {
             self.ledger.unknown += 1;
         }
@@ -292,9 +292,9 @@ impl Writer {
 
     async fn revoke(&mut self, token: Secret, count: usize) {
         match self.client.revoke_token(&token).await {
-            Ok(_) => self.acknowledged(),
+            Ok(_) => self.record_ack(),
             Err(error) => {
-                self.failed("revoke", &error);
+                self.record_failure("revoke", &error);
                 if error.applied() == Applied::No {
                     self.ledger.live.push(token);
                 }
@@ -315,7 +315,7 @@ impl Writer {
         let renewed = self.client.renew_token(&token, Some(2 * HOUR)).await;
         match renewed {
             Ok(_) => {
-                self.acknowledged();
+                self.record_ack();
                 let reader = self.reader(count);
                 if let Ok(info) = reader.lookup_token(&token).await
                     && info.ttl.is_none_or(|ttl| ttl.seconds <= 3600)
@@ -326,7 +326,7 @@ impl Writer {
                     self.ledger.violations.push(text);
                 }
             }
-            Err(error) => self.failed("renew", &error),
+            Err(error) => self.record_failure("renew", &error),
         }
         self.ledger.live.push(token);
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use tenure_client::{Client, Secret};
-use tenure_edge::config::keys::{KeyTable, PATH, ValueType, key, needed, none};
+use tenure_edge::config::keys::{KeyTable, PATH, ValueType, key, no_default, required};
 use tenure_edge::config::{ConfigError, Section, as_bool, as_string};
 use zeroize::Zeroizing;
 
@@ -18,13 +18,13 @@ pub const APPROLE: KeyTable = KeyTable {
         key(
             "role_id_file_path",
             PATH,
-            needed,
+            required,
             "Path to a file that contains the role ID.",
         ),
         key(
             "secret_id_file_path",
             PATH,
-            none,
+            no_default,
             "Path to a file that contains the secret ID, if the role requires one. It is \
              read for each login. If it is missing, the last value read is used.",
         ),
@@ -37,7 +37,7 @@ pub const APPROLE: KeyTable = KeyTable {
         key(
             "secret_id_response_wrapping_path",
             ValueType::Text("path"),
-            none,
+            no_default,
             "If set, the file contains a wrapping token for the secret ID, which must have \
              been created at this path (such as `auth/approle/role/app/secret-id`). Other \
              wrapping tokens are not unwrapped.",
@@ -70,7 +70,7 @@ impl Eq for Approle {}
 
 impl Approle {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&APPROLE);
+        let mut section = section.with_table(&APPROLE);
         let mut path = |key| section.parse(key, |value| as_string(value).map(PathBuf::from));
         let role_id = path("role_id_file_path")?;
         let secret_id = path("secret_id_file_path")?;
@@ -79,17 +79,18 @@ impl Approle {
         };
         let remove_after_reading = section.parse("remove_secret_id_file_after_reading", as_bool)?;
         let wrapping_path = section.parse("secret_id_response_wrapping_path", as_string)?;
-        if let (Some(set), None) = (&wrapping_path, &secret_id) {
+        if let (Some(configured), None) = (&wrapping_path, &secret_id) {
             let problem = "requires secret_id_file_path, the file that contains the wrapping token";
             let key = "secret_id_response_wrapping_path";
-            return Err(section.error_at(set.origin.clone(), key, problem));
+            return Err(section.error_at(configured.origin.clone(), key, problem));
         }
         section.finish(warnings)?;
         Ok(Self {
             role_id: SecretFile::new(role_id.value),
-            secret_id: secret_id.map(|set| SecretFile::new(set.value)),
-            remove_after_reading: remove_after_reading.is_none_or(|set| set.value),
-            wrapping_path: wrapping_path.map(|set| set.value.trim_matches('/').to_owned()),
+            secret_id: secret_id.map(|configured| SecretFile::new(configured.value)),
+            remove_after_reading: remove_after_reading.is_none_or(|configured| configured.value),
+            wrapping_path: wrapping_path
+                .map(|configured| configured.value.trim_matches('/').to_owned()),
             unwrapped: None,
         })
     }

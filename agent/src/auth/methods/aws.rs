@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use tenure_edge::config::defaults::{HOUR, SECOND};
 use tenure_edge::config::keys::UnsupportedKey::Ignored;
-use tenure_edge::config::keys::{KeyTable, TEXT, ValueType, duration, key, needed, none};
+use tenure_edge::config::keys::{
+    KeyTable, TEXT, ValueType, format_duration, key, no_default, required,
+};
 use tenure_edge::config::{ConfigError, Section, as_string};
 use tenure_outbound::aws::{AwsKeys, keys::CredentialChain, login};
 use tokio::time::sleep;
@@ -14,7 +16,7 @@ use super::common::{LoginCredentials, ROLE, required_string};
 use crate::wait::jitter;
 
 /// Default interval for checking for new credentials, as in Vault.
-const POLL: Duration = Duration::from_secs(60);
+const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Keys of `method "aws"`.
 pub const AWS: KeyTable = KeyTable {
@@ -26,45 +28,45 @@ pub const AWS: KeyTable = KeyTable {
         key(
             "type",
             ValueType::Text("`iam`"),
-            needed,
+            required,
             "AWS authentication type.",
         ),
         ROLE,
         key(
             "region",
             TEXT,
-            none,
+            no_default,
             "Region of the STS endpoint, if the server uses a regional one (`sts_region`).",
         ),
         key(
             "header_value",
             TEXT,
-            none,
+            no_default,
             "Server ID header value that the server requires (`iam_server_id_header_value`).",
         ),
         key(
             "credential_poll_interval",
             ValueType::Duration(SECOND, HOUR),
-            || duration(POLL),
+            || format_duration(DEFAULT_POLL_INTERVAL),
             "Interval for checking for new credentials, if \
              `enable_reauth_on_new_credentials` is set.",
         ),
         key(
             "access_key",
             TEXT,
-            none,
+            no_default,
             "Access key ID to use instead of the discovered credentials.",
         ),
         key(
             "secret_key",
             TEXT,
-            none,
+            no_default,
             "Secret key for `access_key`. Prefer one of the standard AWS credential sources.",
         ),
         key(
             "session_token",
             TEXT,
-            none,
+            no_default,
             "Session token, for temporary credentials.",
         ),
     ],
@@ -77,9 +79,9 @@ pub struct Aws {
     role: String,
     region: String,
     header_value: String,
-    poll: Duration,
+    poll_interval: Duration,
     static_keys: Option<AwsKeys>,
-    finder: Arc<CredentialChain>,
+    credential_chain: Arc<CredentialChain>,
     /// The access key ID of the last login. It is not a secret.
     last_key_id: Option<String>,
 }
@@ -99,7 +101,7 @@ impl PartialEq for Aws {
         self.role == other.role
             && self.region == other.region
             && self.header_value == other.header_value
-            && self.poll == other.poll
+            && self.poll_interval == other.poll_interval
             && self.static_keys == other.static_keys
     }
 }
@@ -108,7 +110,7 @@ impl Eq for Aws {}
 
 impl Aws {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&AWS);
+        let mut section = section.with_table(&AWS);
         let kind = section.parse("type", as_string)?;
         match kind {
             Some(kind) if kind.value == "iam" => {}
@@ -124,7 +126,7 @@ impl Aws {
             None => return Err(section.error("type", "is required: set type = \"iam\"")),
         }
         let role = required_string(&mut section, "role")?;
-        let poll = section.duration("credential_poll_interval")?;
+        let poll_interval = section.duration("credential_poll_interval")?;
         let mut optional = |key| -> Result<Option<String>, ConfigError> {
             Ok(section
                 .parse(key, as_string)?
@@ -144,9 +146,10 @@ impl Aws {
             role,
             region,
             header_value,
-            poll: poll.map_or(POLL, |configured| configured.value),
+            poll_interval: poll_interval
+                .map_or(DEFAULT_POLL_INTERVAL, |configured| configured.value),
             static_keys,
-            finder: Arc::default(),
+            credential_chain: Arc::default(),
             last_key_id: None,
         })
     }
@@ -154,7 +157,7 @@ impl Aws {
     async fn keys(&self) -> Result<AwsKeys, String> {
         match &self.static_keys {
             Some(keys) => Ok(keys.clone()),
-            None => self.finder.find().await,
+            None => self.credential_chain.find().await,
         }
     }
 
@@ -173,7 +176,7 @@ impl Aws {
     /// Resolves when the credentials differ from those of the last login.
     pub(super) async fn changed(&self) {
         loop {
-            sleep(self.poll + jitter(self.poll / 10)).await;
+            sleep(self.poll_interval + jitter(self.poll_interval / 10)).await;
             match self.keys().await {
                 Ok(keys) if Some(&keys.id) != self.last_key_id.as_ref() => return,
                 Ok(_) => {}

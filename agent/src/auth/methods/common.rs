@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use tenure_client::Secret;
-use tenure_edge::config::keys::{ConfigKey, TEXT, key, needed};
+use tenure_edge::config::keys::{ConfigKey, TEXT, key, required};
 use tenure_edge::config::{ConfigError, Section, as_string};
 use zeroize::Zeroizing;
 
-pub(super) const ROLE: ConfigKey = key("role", TEXT, needed, "Role to log in as.");
+pub(super) const ROLE: ConfigKey = key("role", TEXT, required, "Role to log in as.");
 
 /// The credentials for a login.
 pub(crate) enum LoginCredentials {

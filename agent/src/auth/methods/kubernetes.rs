@@ -36,7 +36,7 @@ pub struct Kubernetes {
 
 impl Kubernetes {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&KUBERNETES);
+        let mut section = section.with_table(&KUBERNETES);
         let role = required_string(&mut section, "role")?;
         let path = section.parse("token_path", as_string)?;
         section.finish(warnings)?;

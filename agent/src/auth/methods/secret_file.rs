@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, needed, no};
+use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, default_false, key, required};
 use tenure_edge::config::{ConfigError, Section};
 
 use super::common::{LoginCredentials, login, required_string};
@@ -14,17 +14,17 @@ pub const USERPASS: KeyTable = KeyTable {
     about: "Logs in with a username and password. The keys match those of Vault Agent's \
          \"ldap\" method.",
     keys: &[
-        key("username", TEXT, needed, "Username."),
+        key("username", TEXT, required, "Username."),
         key(
             "password_file_path",
             PATH,
-            needed,
+            required,
             "Path to a file that contains the password. Surrounding whitespace is ignored.",
         ),
         key(
             "remove_password_after_reading",
             ValueType::Flag,
-            no,
+            default_false,
             "Remove the file after a successful login.",
         ),
     ],
@@ -38,7 +38,7 @@ pub const GITHUB: KeyTable = KeyTable {
     keys: &[key(
         "token_file_path",
         PATH,
-        needed,
+        required,
         "Path to a file that contains the token. It is read for each login.",
     )],
     unsupported: &[],
@@ -54,7 +54,7 @@ pub struct Userpass {
 
 impl Userpass {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&USERPASS);
+        let mut section = section.with_table(&USERPASS);
         let read = Self {
             name: required_string(&mut section, "username")?,
             password: SecretFile::new(PathBuf::from(required_string(
@@ -88,7 +88,7 @@ pub struct Github {
 
 impl Github {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&GITHUB);
+        let mut section = section.with_table(&GITHUB);
         let path = required_string(&mut section, "token_file_path")?;
         section.finish(warnings)?;
         Ok(Self {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tenure_edge::config::keys::{KeyTable, PATH, key, needed};
+use tenure_edge::config::keys::{KeyTable, PATH, key, required};
 use tenure_edge::config::{ConfigError, Section};
 
 use super::common::{LoginCredentials, required_string};
@@ -17,7 +17,7 @@ pub const TOKEN_FILE: KeyTable = KeyTable {
     keys: &[key(
         "token_file_path",
         PATH,
-        needed,
+        required,
         "Path to a file that contains the token.",
     )],
     unsupported: &[],
@@ -31,7 +31,7 @@ pub struct TokenFile {
 
 impl TokenFile {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with(&TOKEN_FILE);
+        let mut section = section.with_table(&TOKEN_FILE);
         let path = required_string(&mut section, "token_file_path")?;
         section.finish(warnings)?;
         Ok(Self {

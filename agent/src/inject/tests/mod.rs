@@ -181,9 +181,12 @@ fn injection_matches_vaults_injector() {
             "template_config": { "exit_on_retry_failure": true },
         })
     );
-    let mut once = config;
-    once["exit_after_auth"] = true.into();
-    assert_eq!(result.config("initContainers", "vault-agent-init"), once);
+    let mut init_config = config;
+    init_config["exit_after_auth"] = true.into();
+    assert_eq!(
+        result.config("initContainers", "vault-agent-init"),
+        init_config
+    );
 }
 
 /// Only new pods that request an agent and have none yet are modified.
@@ -227,9 +230,13 @@ fn any_prefix_is_accepted_and_values_must_agree() {
         let only = [("agent-inject", Value::Null), (inject, "True".into())];
         assert!(TestReview::with(&only).send().is_changed, "{inject}");
     }
-    let own = "openbao.openbao.org/role";
-    assert!(TestReview::with(&[(own, "shop".into())]).send().is_changed);
-    let result = TestReview::with(&[(own, "other".into())]).send();
+    let role_annotation = "openbao.openbao.org/role";
+    assert!(
+        TestReview::with(&[(role_annotation, "shop".into())])
+            .send()
+            .is_changed
+    );
+    let result = TestReview::with(&[(role_annotation, "other".into())]).send();
     assert!(
         result.rejection().contains("role: conflicts with"),
         "{}",

@@ -13,7 +13,7 @@ const BEGIN: &str = "<!-- made from the list of annotations by `make docs` -->\n
 #[test]
 fn every_annotation_is_documented() {
     let mut table = String::from("\n| Annotation | Default | Description |\n|---|---|---|\n");
-    let mut foreign = String::from("\n| Annotation | Behavior |\n|---|---|\n");
+    let mut unsupported_table = String::from("\n| Annotation | Behavior |\n|---|---|\n");
     for annotation in ALL {
         let name = match annotation.suffix {
             Suffix::Absent => format!("`{}`", annotation.name),
@@ -21,17 +21,17 @@ fn every_annotation_is_documented() {
             Suffix::OptionalSecretName => format!("`{0}`, `{0}-NAME`", annotation.name),
             Suffix::Option => format!("`{}-KEY`", annotation.name),
         };
-        match annotation.foreign {
+        match annotation.unsupported {
             Some(Unsupported::Ignored(reason)) => {
                 writeln!(
-                    foreign,
+                    unsupported_table,
                     "| `{}` | Ignored, with a warning: {reason}. |",
                     annotation.name
                 )
             }
             Some(Unsupported::RejectedUnless(allowed, reason)) => {
                 writeln!(
-                    foreign,
+                    unsupported_table,
                     "| {name} | Rejected unless it is `{allowed}`: {reason}. |"
                 )
             }
@@ -51,7 +51,7 @@ fn every_annotation_is_documented() {
     let (before, _) = current.split_once(BEGIN).unwrap();
     let expected = format!(
         "{before}{BEGIN}{table}\nTenure does not support these annotations of Vault's \
-         injector:\n{foreign}"
+         injector:\n{unsupported_table}"
     );
     if env::var_os(WRITE).is_some() {
         fs::write(&page, &expected).unwrap();

@@ -224,11 +224,11 @@ fn invalid_review_is_an_error() {
 fn malformed_pods_do_not_panic() {
     let sample: Value = serde_json::from_str(REVIEW).unwrap();
     let mut pointers = Vec::new();
-    collect(&sample, String::new(), &mut pointers);
+    collect_pointers(&sample, String::new(), &mut pointers);
     assert!(pointers.len() > 100);
     let mut rejected = 0;
     for pointer in &pointers {
-        for odd in [
+        for replacement in [
             json!(null),
             json!("x"),
             json!(7),
@@ -237,7 +237,7 @@ fn malformed_pods_do_not_panic() {
             json!({}),
             json!([[]]),
         ] {
-            let request = TestReview(sample.clone()).set(pointer, odd);
+            let request = TestReview(sample.clone()).set(pointer, replacement);
             let result = review(request.0.to_string().as_bytes(), &defaults());
             rejected +=
                 usize::from(result.is_ok_and(|result| result["response"]["allowed"] == false));
@@ -246,16 +246,16 @@ fn malformed_pods_do_not_panic() {
     assert!(rejected > 10, "{rejected}");
 }
 
-fn collect(value: &Value, pointer: String, out: &mut Vec<String>) {
+fn collect_pointers(value: &Value, pointer: String, out: &mut Vec<String>) {
     let escaped = |name: &str| name.replace('~', "~0").replace('/', "~1");
     match value {
-        Value::Object(all) => all
-            .iter()
-            .for_each(|(name, item)| collect(item, format!("{pointer}/{}", escaped(name)), out)),
+        Value::Object(all) => all.iter().for_each(|(name, item)| {
+            collect_pointers(item, format!("{pointer}/{}", escaped(name)), out)
+        }),
         Value::Array(all) => all
             .iter()
             .enumerate()
-            .for_each(|(index, item)| collect(item, format!("{pointer}/{index}"), out)),
+            .for_each(|(index, item)| collect_pointers(item, format!("{pointer}/{index}"), out)),
         _ => {}
     }
     out.push(pointer);

@@ -18,10 +18,10 @@ use crate::proxy::plan::RequestPlan;
 
 /// Field numbers of `request_id` in cacheable requests. It differs per call, so it is excluded from
 /// the cache key.
-const READ_ID: u32 = 3;
-const WRITE_ID: u32 = 3;
-const GRANT_ID: u32 = 5;
-const CREATE_TOKEN_ID: u32 = 13;
+const READ_REQUEST_ID_FIELD: u32 = 3;
+const WRITE_REQUEST_ID_FIELD: u32 = 3;
+const GRANT_REQUEST_ID_FIELD: u32 = 5;
+const CREATE_TOKEN_REQUEST_ID_FIELD: u32 = 13;
 /// Name prefixes of read-only methods.
 const READ_ONLY_PREFIXES: [&str; 6] = ["Count", "Get", "List", "Lookup", "Read", "Scan"];
 
@@ -63,7 +63,7 @@ fn plan_read(request: &mut Request<Bytes>, message: &[u8], plan: &mut RequestPla
     plan.http_equivalent = Some((Method::GET, format!("/v1/{path}")));
     plan.returns_own_token = paths::returns_own_token(path);
     if paths::is_cacheable(path) {
-        plan.cache_body = without_field(message, READ_ID);
+        plan.cache_body = without_field(message, READ_REQUEST_ID_FIELD);
     }
 }
 
@@ -105,13 +105,13 @@ fn plan_by_method(
                 true => set_http_path("auth/token/create-orphan"),
                 false => set_http_path(&format!("auth/token/create/{}", call.role)),
             }
-            plan.cache_body = without_field(message, CREATE_TOKEN_ID);
+            plan.cache_body = without_field(message, CREATE_TOKEN_REQUEST_ID_FIELD);
         }
         GRANT => {
             let call = proto::GrantLeaseRequest::decode(message)?;
             set_request_id(call.request_id);
             set_http_path(&format!("sys/leases/grant/{}", call.path));
-            plan.cache_body = without_field(message, GRANT_ID);
+            plan.cache_body = without_field(message, GRANT_REQUEST_ID_FIELD);
         }
         PATCH => set_request_id(proto::PatchRequest::decode(message)?.request_id),
         MOUNT => set_request_id(proto::MountRequest::decode(message)?.request_id),
@@ -121,7 +121,7 @@ fn plan_by_method(
             let path = call.path.trim_matches('/');
             set_http_path(path);
             if paths::is_cacheable(path) {
-                plan.cache_body = without_field(message, WRITE_ID);
+                plan.cache_body = without_field(message, WRITE_REQUEST_ID_FIELD);
             }
             plan.is_login = paths::is_login(path);
             plan.returns_own_token = paths::returns_own_token(path);

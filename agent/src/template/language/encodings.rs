@@ -48,73 +48,73 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "parseJSON",
         (1, 1),
         "Parses a JSON string. An empty string yields an empty map.",
-        |_, args| parsed(args, |text| serde_json::from_str(text).ok(), "JSON"),
+        |_, args| parse_document(args, |text| serde_json::from_str(text).ok(), "JSON"),
     ),
     function(
         "parseYAML",
         (1, 1),
         "Parses a YAML string. An empty string yields an empty map.",
-        |_, args| parsed(args, |text| serde_saphyr::from_str(text).ok(), "YAML"),
+        |_, args| parse_document(args, |text| serde_saphyr::from_str(text).ok(), "YAML"),
     ),
     function(
         "base64Encode",
         (1, 1),
         "Encodes a string as base64.",
-        |_, args| text(STANDARD.encode(raw(args, 0)?)),
+        |_, args| text(STANDARD.encode(bytes_argument(args, 0)?)),
     ),
     function(
         "base64Decode",
         (1, 1),
         "Decodes base64. Binary output is written to the file unchanged.",
-        |_, args| decoded(args, &STANDARD),
+        |_, args| decode_base64(args, &STANDARD),
     ),
     function(
         "base64URLEncode",
         (1, 1),
         "Encodes a string as URL-safe base64.",
-        |_, args| text(URL_SAFE.encode(raw(args, 0)?)),
+        |_, args| text(URL_SAFE.encode(bytes_argument(args, 0)?)),
     ),
     function(
         "base64URLDecode",
         (1, 1),
         "Decodes URL-safe base64.",
-        |_, args| decoded(args, &URL_SAFE),
+        |_, args| decode_base64(args, &URL_SAFE),
     ),
     function(
         "sha256Hex",
         (1, 1),
         "Returns the SHA-256 hash in hex.",
-        |_, args| text(hex::encode(digest(&SHA256, &raw(args, 0)?))),
+        |_, args| text(hex::encode(digest(&SHA256, &bytes_argument(args, 0)?))),
     ),
     function(
         "hmacSHA256Hex",
         (2, 2),
         "`hmacSHA256Hex \"message\" \"key\"`: returns the HMAC-SHA256 in hex.",
         |_, args| {
-            let key = hmac::Key::new(hmac::HMAC_SHA256, &raw(args, 1)?);
-            text(hex::encode(hmac::sign(&key, &raw(args, 0)?)))
+            let key = hmac::Key::new(hmac::HMAC_SHA256, &bytes_argument(args, 1)?);
+            text(hex::encode(hmac::sign(&key, &bytes_argument(args, 0)?)))
         },
     ),
     function(
         "md5sum",
         (1, 1),
         "Returns the MD5 hash in hex. For compatibility only; it is not secure.",
-        |_, args| text(hex::encode(Md5::digest(raw(args, 0)?))),
+        |_, args| text(hex::encode(Md5::digest(bytes_argument(args, 0)?))),
     ),
 ];
 
-fn raw(args: Args<'_>, at: usize) -> Result<Vec<u8>, String> {
+fn bytes_argument(args: Args<'_>, at: usize) -> Result<Vec<u8>, String> {
     Ok(bytes::from_text(&args.text(at)?))
 }
 
-fn decoded(args: Args<'_>, engine: &GeneralPurpose) -> FunctionResult {
+fn decode_base64(args: Args<'_>, engine: &GeneralPurpose) -> FunctionResult {
     let decoded = engine.decode(args.text(0)?.as_bytes());
     text(bytes::to_text(
         &decoded.map_err(|_| "argument 1 is not valid base64")?,
     ))
 }
 
-fn parsed(
+fn parse_document(
     args: Args<'_>,
     parse: fn(&str) -> Option<serde_json::Value>,
     format: &str,

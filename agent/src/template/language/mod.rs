@@ -101,10 +101,10 @@ impl Program {
             .missing_key(missing_key)
             .max_range_iters(TEMPLATE_ITERATIONS_MAX)
             .funcs(function_map(pass));
-        let with = |template: Template, (name, body): &(String, ListNode)| {
+        let add_definition = |template: Template, (name, body): &(String, ListNode)| {
             template.add_parse_tree(name, body.clone())
         };
-        let template = Arc::new(self.bodies.iter().fold(template, with));
+        let template = Arc::new(self.bodies.iter().fold(template, add_definition));
         pass.set_template(&template);
         let text = template.execute_template_to_string(&self.name, &Value::Nil);
         let text = text

@@ -17,9 +17,9 @@ pub(super) fn check(body: &mut ListNode, denied: &[String]) -> Result<(), Proble
     for node in &mut body.nodes {
         match node {
             Node::List(list) => check(list, denied)?,
-            Node::Action(action) => pipe(&mut action.pipe, denied)?,
+            Node::Action(action) => check_pipeline(&mut action.pipe, denied)?,
             Node::If(branch) | Node::Range(branch) | Node::With(branch) => {
-                pipe(&mut branch.pipe, denied)?;
+                check_pipeline(&mut branch.pipe, denied)?;
                 check(&mut branch.body, denied)?;
                 if let Some(other) = &mut branch.else_body {
                     check(other, denied)?;
@@ -27,7 +27,7 @@ pub(super) fn check(body: &mut ListNode, denied: &[String]) -> Result<(), Proble
             }
             Node::Template(call) => {
                 if let Some(data) = &mut call.pipe {
-                    pipe(data, denied)?;
+                    check_pipeline(data, denied)?;
                 }
             }
             Node::Define(define) => check(&mut define.body, denied)?,
@@ -37,15 +37,15 @@ pub(super) fn check(body: &mut ListNode, denied: &[String]) -> Result<(), Proble
     Ok(())
 }
 
-fn pipe(pipe: &mut PipeNode, denied: &[String]) -> Result<(), Problem> {
+fn check_pipeline(pipe: &mut PipeNode, denied: &[String]) -> Result<(), Problem> {
     let mut expressions = pipe
         .commands
         .iter_mut()
         .flat_map(|command| &mut command.args);
-    expressions.try_for_each(|expr| expression(expr, denied))
+    expressions.try_for_each(|expr| check_expression(expr, denied))
 }
 
-fn expression(expr: &mut Expr, denied: &[String]) -> Result<(), Problem> {
+fn check_expression(expr: &mut Expr, denied: &[String]) -> Result<(), Problem> {
     if let Expr::Chain(at, inner, fields) = expr
         && let Expr::Identifier(_, name) = inner.as_ref()
         && name == "scratch"
@@ -54,8 +54,8 @@ fn expression(expr: &mut Expr, denied: &[String]) -> Result<(), Problem> {
         *expr = Expr::Identifier(*at, format!("scratch.{method}").into());
     }
     match expr {
-        Expr::Pipe(_, inner) => pipe(inner, denied),
-        Expr::Chain(_, inner, _) => expression(inner, denied),
+        Expr::Pipe(_, inner) => check_pipeline(inner, denied),
+        Expr::Chain(_, inner, _) => check_expression(inner, denied),
         Expr::Identifier(at, name) => {
             check_function(name, denied).map_err(|problem| (at.line, problem))
         }

@@ -45,7 +45,7 @@ pub type FetchedValues = BTreeMap<Query, Value>;
 
 /// One rendering of a template.
 pub struct RenderPass {
-    known: Arc<FetchedValues>,
+    fetched_values: Arc<FetchedValues>,
     queries: Mutex<BTreeSet<Query>>,
     pub(super) now: UnixMillis,
     pub(super) sandbox: Option<PathBuf>,
@@ -56,9 +56,13 @@ pub struct RenderPass {
 
 impl RenderPass {
     /// Creates the context for one rendering.
-    pub fn new(known: Arc<FetchedValues>, now: UnixMillis, sandbox: Option<PathBuf>) -> Arc<Self> {
+    pub fn new(
+        fetched_values: Arc<FetchedValues>,
+        now: UnixMillis,
+        sandbox: Option<PathBuf>,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            known,
+            fetched_values,
             queries: Mutex::default(),
             now,
             sandbox,
@@ -70,7 +74,7 @@ impl RenderPass {
 
     /// Records a query and returns its value, or nil if it has not been fetched yet.
     pub(super) fn query(&self, query: Query) -> Value {
-        let value = self.known.get(&query).cloned();
+        let value = self.fetched_values.get(&query).cloned();
         locked(&self.queries).insert(query);
         value.unwrap_or(Value::Nil)
     }

@@ -71,15 +71,19 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "regexMatch",
         (2, 2),
         "`regexMatch \"^a[0-9]+$\" .`: returns whether a regular expression matches.",
-        |_, args| Ok(Value::Bool(expression(args)?.is_match(&args.text(1)?))),
+        |_, args| Ok(Value::Bool(regex_argument(args)?.is_match(&args.text(1)?))),
     ),
     function(
         "regexReplaceAll",
         (3, 3),
         "`regexReplaceAll \"(.)@\" \"$1 at \" .`: replaces all matches.",
         |_, args| {
-            let (with, value) = (args.text(1)?, args.text(2)?);
-            bounded(expression(args)?.replace_all(&value, &*with).into_owned())
+            let (replacement, value) = (args.text(1)?, args.text(2)?);
+            bounded(
+                regex_argument(args)?
+                    .replace_all(&value, &*replacement)
+                    .into_owned(),
+            )
         },
     ),
     function(
@@ -87,10 +91,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`split \",\" .`: splits a string into a list.",
         |_, args| {
-            let (padding, value) = (args.text(0)?, args.text(1)?);
+            let (separator, value) = (args.text(0)?, args.text(1)?);
             match value.trim() {
                 "" => list([]),
-                value => list(value.split(&*padding).map(Value::from)),
+                value => list(value.split(&*separator).map(Value::from)),
             }
         },
     ),
@@ -99,8 +103,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (3, 3),
         "`splitToMap \",\" \"=\" .`: parses a string such as `a=1,b=2` into a map.",
         |_, args| {
-            let (padding, pair_separator, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
-            let pairs = value.trim().split(&*padding);
+            let (separator, pair_separator, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
+            let pairs = value.trim().split(&*separator);
             let pairs = pairs.filter_map(|pair| pair.split_once(&*pair_separator));
             map(pairs.map(|(key, value)| (key.into(), Value::from(value))))
         },
@@ -116,8 +120,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`indent 4 .`: indents each non-empty line by this many spaces.",
         |_, args| {
-            let padding = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
-            bounded(indented(&padding, &args.text(1)?, false))
+            let separator = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
+            bounded(indented(&separator, &args.text(1)?, false))
         },
     ),
 ];
@@ -127,7 +131,7 @@ pub(super) fn to_strings(list: &[Value]) -> Vec<String> {
     list.iter().map(ToString::to_string).collect()
 }
 
-pub(super) fn expression(args: Args<'_>) -> Result<Regex, String> {
+pub(super) fn regex_argument(args: Args<'_>) -> Result<Regex, String> {
     let expression = Regex::new(&args.text(0)?);
     expression.map_err(|_| "argument 1 is not a valid regular expression".to_owned())
 }
@@ -145,8 +149,8 @@ pub(super) fn bounded(value: String) -> FunctionResult {
 
 /// Prefixes each line with `padding`. Sprig's version also indents empty lines
 /// (`indent_empty_lines`).
-pub(super) fn indented(padding: &str, value: &str, empty_too: bool) -> String {
-    let line = |line: &str| match line.is_empty() && !empty_too {
+pub(super) fn indented(padding: &str, value: &str, indent_empty_lines: bool) -> String {
+    let line = |line: &str| match line.is_empty() && !indent_empty_lines {
         true => String::new(),
         false => format!("{padding}{line}"),
     };

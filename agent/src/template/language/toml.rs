@@ -10,37 +10,42 @@ type Map = BTreeMap<Arc<str>, Value>;
 
 pub(super) fn write(map: &Map) -> String {
     let mut out = String::new();
-    table(&mut out, map, &mut Vec::new());
+    write_table(&mut out, map, &mut Vec::new());
     out.trim().to_owned()
 }
 
 /// Writes a table. Plain values come first, because anything after a table header belongs to that
 /// table.
-fn table(out: &mut String, map: &Map, path: &mut Vec<String>) {
+fn write_table(out: &mut String, map: &Map, path: &mut Vec<String>) {
     let indent = "  ".repeat(path.len());
     for (key, value) in map {
-        if !matches!(value, Value::Nil | Value::Map(_)) && tables(value).is_none() {
-            let _ = writeln!(out, "{indent}{} = {}", name(key), inline(value));
+        if !matches!(value, Value::Nil | Value::Map(_)) && as_table_array(value).is_none() {
+            let _ = writeln!(
+                out,
+                "{indent}{} = {}",
+                format_key(key),
+                format_inline(value)
+            );
         }
     }
     for (key, value) in map {
-        path.push(name(key));
+        path.push(format_key(key));
         let outer = "  ".repeat(path.len() - 1);
         if let Value::Map(inner) = value {
             let line = if path.len() == 1 { "\n" } else { "" };
             let _ = writeln!(out, "{line}{outer}[{}]", path.join("."));
-            table(out, inner, path);
+            write_table(out, inner, path);
         }
-        for inner in tables(value).unwrap_or_default() {
+        for inner in as_table_array(value).unwrap_or_default() {
             let _ = writeln!(out, "\n{outer}[[{}]]", path.join("."));
-            table(out, inner, path);
+            write_table(out, inner, path);
         }
         path.pop();
     }
 }
 
 /// Returns the maps of a non-empty list that contains only maps.
-fn tables(value: &Value) -> Option<Vec<&Map>> {
+fn as_table_array(value: &Value) -> Option<Vec<&Map>> {
     let Value::List(list) = value else {
         return None;
     };
@@ -54,18 +59,18 @@ fn tables(value: &Value) -> Option<Vec<&Map>> {
     maps.filter(|maps| !maps.is_empty())
 }
 
-fn inline(value: &Value) -> String {
+fn format_inline(value: &Value) -> String {
     match value {
         Value::String(text) => quoted(text),
         Value::Float(number) if number.fract() == 0.0 => format!("{number:.1}"),
         Value::List(list) => {
-            let items: Vec<_> = list.iter().map(inline).collect();
+            let items: Vec<_> = list.iter().map(format_inline).collect();
             format!("[{}]", items.join(", "))
         }
         Value::Map(map) => {
             let entries = map.iter();
             let pairs: Vec<_> = entries
-                .map(|(key, value)| format!("{} = {}", name(key), inline(value)))
+                .map(|(key, value)| format!("{} = {}", format_key(key), format_inline(value)))
                 .collect();
             format!("{{{}}}", pairs.join(", "))
         }
@@ -73,7 +78,7 @@ fn inline(value: &Value) -> String {
     }
 }
 
-fn name(key: &str) -> String {
+fn format_key(key: &str) -> String {
     let plain =
         |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
     match !key.is_empty() && key.chars().all(plain) {

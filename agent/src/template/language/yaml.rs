@@ -14,29 +14,29 @@ const COLUMNS: usize = 80;
 
 pub(super) fn write(value: &Value) -> String {
     let mut out = String::new();
-    node(&mut out, value, 0, false);
+    write_node(&mut out, value, 0, false);
     out.trim().to_owned()
 }
 
 /// Writes a value, after a key if `after_key` is set. Nested content is indented by `indent`.
-fn node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
+fn write_node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
     match value {
         Value::Map(map) if !map.is_empty() => {
             let mut entries: Vec<_> = map.iter().collect();
-            entries.sort_by(|(one, _), (other, _)| natural(one, other));
+            entries.sort_by(|(one, _), (other, _)| natural_order(one, other));
             for (at, (key, value)) in entries.into_iter().enumerate() {
                 if after_key || at > 0 {
-                    line(out, indent);
+                    start_line(out, indent);
                 }
-                scalar(out, key, indent, true);
+                write_scalar(out, key, indent, true);
                 out.push(':');
                 match value {
                     // A list's dashes align with its key.
-                    Value::Map(map) if !map.is_empty() => node(out, value, indent + 2, true),
-                    Value::List(list) if !list.is_empty() => node(out, value, indent, true),
+                    Value::Map(map) if !map.is_empty() => write_node(out, value, indent + 2, true),
+                    Value::List(list) if !list.is_empty() => write_node(out, value, indent, true),
                     _ => {
                         out.push(' ');
-                        node(out, value, indent, false);
+                        write_node(out, value, indent, false);
                     }
                 }
             }
@@ -44,19 +44,19 @@ fn node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
         Value::List(list) if !list.is_empty() => {
             for (at, value) in list.iter().enumerate() {
                 if after_key || at > 0 {
-                    line(out, indent);
+                    start_line(out, indent);
                 }
                 out.push_str("- ");
                 let inner = match value {
                     Value::Map(_) | Value::List(_) => indent + 2,
                     _ => indent,
                 };
-                node(out, value, inner, false);
+                write_node(out, value, inner, false);
             }
         }
         Value::Map(_) => out.push_str("{}"),
         Value::List(_) => out.push_str("[]"),
-        Value::String(text) => scalar(out, text, indent, false),
+        Value::String(text) => write_scalar(out, text, indent, false),
         Value::Nil | Value::Function(_) => out.push_str("null"),
         Value::Float(number) => out.push_str(&json::float(*number)),
         other => {
@@ -66,7 +66,7 @@ fn node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
     }
 }
 
-fn line(out: &mut String, indent: usize) {
+fn start_line(out: &mut String, indent: usize) {
     out.push('\n');
     out.extend(std::iter::repeat_n(' ', indent));
 }
@@ -84,24 +84,24 @@ static NON_STRING_SCALARS: LazyLock<Option<Regex>> = LazyLock::new(|| {
     .ok()
 });
 
-fn is_printable(one: char) -> bool {
-    matches!(one, '\n' | ' '..='~' | '\u{a0}'..='\u{d7ff}' | '\u{e000}'..='\u{fffd}' | '\u{10000}'..)
-        && one != '\u{feff}'
+fn is_printable(character: char) -> bool {
+    matches!(character, '\n' | ' '..='~' | '\u{a0}'..='\u{d7ff}' | '\u{e000}'..='\u{fffd}' | '\u{10000}'..)
+        && character != '\u{feff}'
 }
 
-fn scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
-    let other = NON_STRING_SCALARS
+fn write_scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
+    let parses_as_other_type = NON_STRING_SCALARS
         .as_ref()
         .is_some_and(|others| others.is_match(text));
     let (first, last) = (text.chars().next(), text.chars().next_back());
-    let special = !text.chars().all(is_printable) || text.contains(" \n");
+    let needs_escaping = !text.chars().all(is_printable) || text.contains(" \n");
     if text.contains('\n') {
-        match is_key || special || last == Some(' ') {
-            true => double_quoted(out, text, indent, is_key),
-            false => literal(out, text, indent + 2),
+        match is_key || needs_escaping || last == Some(' ') {
+            true => write_double_quoted(out, text, indent, is_key),
+            false => write_literal_block(out, text, indent + 2),
         }
-    } else if other || special {
-        double_quoted(out, text, indent, is_key);
+    } else if parses_as_other_type || needs_escaping {
+        write_double_quoted(out, text, indent, is_key);
     } else {
         let spaces = first == Some(' ') || last == Some(' ');
         let quote = spaces || has_indicators(text);
@@ -109,7 +109,7 @@ fn scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
             true => format!("'{}'", text.replace('\'', "''")),
             false => text.to_owned(),
         };
-        folded(out, &text, indent, is_key);
+        write_folded(out, &text, indent, is_key);
     }
 }
 
@@ -119,33 +119,38 @@ fn has_indicators(text: &str) -> bool {
         text.get(at..)
             .is_none_or(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    let begins = text.starts_with([
+    let starts_with_indicator = text.starts_with([
         '#', ',', '[', ']', '{', '}', '&', '*', '!', '|', '>', '\'', '"', '%', '@', '`',
     ]);
-    let marks = text.starts_with(['-', '?', ':']) && space_at(1);
-    let within = text.match_indices(':').any(|(at, _)| space_at(at + 1)) || text.contains(" #");
-    begins || marks || within || text.starts_with("---") || text.starts_with("...")
+    let starts_with_block_indicator = text.starts_with(['-', '?', ':']) && space_at(1);
+    let contains_indicator =
+        text.match_indices(':').any(|(at, _)| space_at(at + 1)) || text.contains(" #");
+    starts_with_indicator
+        || starts_with_block_indicator
+        || contains_indicator
+        || text.starts_with("---")
+        || text.starts_with("...")
 }
 
 /// Folds long lines at single spaces.
-fn folded(out: &mut String, text: &str, indent: usize, is_key: bool) {
+fn write_folded(out: &mut String, text: &str, indent: usize, is_key: bool) {
     let mut column = column(out);
     let mut rest = text.chars().peekable();
-    let mut before = ' ';
-    while let Some(one) = rest.next() {
+    let mut previous = ' ';
+    while let Some(character) = rest.next() {
         let is_single_space =
-            one == ' ' && before != ' ' && rest.peek().is_some_and(|next| *next != ' ');
+            character == ' ' && previous != ' ' && rest.peek().is_some_and(|next| *next != ' ');
         match is_single_space && !is_key && column > COLUMNS {
             true => {
-                line(out, indent + 2);
+                start_line(out, indent + 2);
                 column = indent + 2;
             }
             false => {
-                out.push(one);
+                out.push(character);
                 column += 1;
             }
         }
-        before = one;
+        previous = character;
     }
 }
 
@@ -153,7 +158,7 @@ fn column(out: &str) -> usize {
     out.chars().rev().take_while(|one| *one != '\n').count()
 }
 
-fn literal(out: &mut String, text: &str, indent: usize) {
+fn write_literal_block(out: &mut String, text: &str, indent: usize) {
     out.push('|');
     if text.starts_with([' ', '\n']) {
         out.push('2');
@@ -168,40 +173,40 @@ fn literal(out: &mut String, text: &str, indent: usize) {
         match part.is_empty() {
             true => out.push('\n'),
             false => {
-                line(out, indent);
+                start_line(out, indent);
                 out.push_str(part);
             }
         }
     }
 }
 
-fn double_quoted(out: &mut String, text: &str, indent: usize, is_key: bool) {
+fn write_double_quoted(out: &mut String, text: &str, indent: usize, is_key: bool) {
     let mut column = column(out) + 1;
     let count = text.chars().count();
     let mut rest = text.chars().enumerate().peekable();
-    let mut before = ' ';
+    let mut previous = ' ';
     out.push('"');
-    while let Some((at, one)) = rest.next() {
+    while let Some((at, character)) = rest.next() {
         let next = rest.peek().map(|(_, next)| *next);
-        let within = at > 0 && at + 1 < count;
-        if one == ' ' && before != ' ' && within && !is_key && column > COLUMNS {
-            line(out, indent + 2);
+        let is_interior = at > 0 && at + 1 < count;
+        if character == ' ' && previous != ' ' && is_interior && !is_key && column > COLUMNS {
+            start_line(out, indent + 2);
             column = indent + 2;
             if next == Some(' ') {
                 out.push('\\');
             }
         } else {
-            let written = escaped(one);
+            let written = escaped(character);
             column += written.chars().count();
             out.push_str(&written);
         }
-        before = one;
+        previous = character;
     }
     out.push('"');
 }
 
-fn escaped(one: char) -> String {
-    let short = match one {
+fn escaped(character: char) -> String {
+    let short = match character {
         '\0' => '0',
         '\u{7}' => 'a',
         '\u{8}' => 'b',
@@ -214,9 +219,9 @@ fn escaped(one: char) -> String {
         '"' => '"',
         '\\' => '\\',
         '\u{85}' => 'N',
-        one if is_printable(one) => return one.to_string(),
-        one => {
-            return match u32::from(one) {
+        character if is_printable(character) => return character.to_string(),
+        character => {
+            return match u32::from(character) {
                 code @ ..=0xff => format!("\\x{code:02X}"),
                 code @ ..=0xffff => format!("\\u{code:04X}"),
                 code => format!("\\U{code:08X}"),
@@ -227,12 +232,14 @@ fn escaped(one: char) -> String {
 }
 
 /// Compares keys in natural order: embedded numbers compare numerically, and letters sort last.
-fn natural(one: &str, other: &str) -> Ordering {
-    let same = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
-    let same = same.map(|(one, _)| one.len_utf8()).sum::<usize>();
+fn natural_order(one: &str, other: &str) -> Ordering {
+    let common_prefix_len = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
+    let common_prefix_len = common_prefix_len
+        .map(|(one, _)| one.len_utf8())
+        .sum::<usize>();
     let (a, b) = (
-        one.get(same..).unwrap_or_default(),
-        other.get(same..).unwrap_or_default(),
+        one.get(common_prefix_len..).unwrap_or_default(),
+        other.get(common_prefix_len..).unwrap_or_default(),
     );
     let (Some(first), Some(second)) = (a.chars().next(), b.chars().next()) else {
         return one.len().cmp(&other.len());

@@ -158,7 +158,7 @@ impl RoleIdEntry {
 }
 
 /// Parses the CIDR blocks of a record.
-pub(super) fn networks(texts: &[String]) -> Result<Cidrs, RequestError> {
+pub(super) fn parse_cidrs(texts: &[String]) -> Result<Cidrs, RequestError> {
     let networks = Cidrs::parse(texts.iter().map(String::as_str));
     networks.map_err(|error| RequestError::argument(BOUND_CIDRS[0].name, error))
 }
@@ -186,7 +186,7 @@ impl Role {
 
     /// Returns the CIDR blocks from which clients can log in.
     pub fn bound_cidrs(&self) -> Result<Cidrs, RequestError> {
-        networks(&self.bound_cidrs)
+        parse_cidrs(&self.bound_cidrs)
     }
 
     /// Updates the fields that the request contains. Omitted fields keep their values.

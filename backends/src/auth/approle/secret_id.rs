@@ -176,9 +176,9 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
             "bind_secret_id is not set on the role, so it does not use secret IDs",
         ));
     }
-    let within = |field: &Field, outer: &Cidrs| {
+    let validated_cidrs = |field: &Field, role_cidrs: &Cidrs| {
         let networks = request.networks(field)?.unwrap_or_default();
-        match role::is_within(&networks, outer) {
+        match role::is_within(&networks, role_cidrs) {
             // Stored as written: Terraform replaces a secret ID whose networks read back differently.
             true => Ok(request.texts(field)?.unwrap_or_default()),
             false => Err(RequestError::argument(
@@ -189,23 +189,23 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     };
     let now = request.context.now.get();
     let record = SecretId {
-        uses_left: uses(request, &role)?,
-        ttl_s: ttl(request, &role)?,
+        uses_left: effective_num_uses(request, &role)?,
+        ttl_s: effective_ttl_seconds(request, &role)?,
         created_ms: now,
         updated_ms: now,
-        metadata: metadata(&request.text(&METADATA)?.unwrap_or_default(), &name)?,
-        cidrs: within(&CIDR_LIST, &role.bound_cidrs()?)?,
-        token_cidrs: within(&TOKEN_BOUND_CIDRS, &role.token.to_params()?.bound_cidrs)?,
+        metadata: parse_metadata(&request.text(&METADATA)?.unwrap_or_default(), &name)?,
+        cidrs: validated_cidrs(&CIDR_LIST, &role.bound_cidrs()?)?,
+        token_cidrs: validated_cidrs(&TOKEN_BOUND_CIDRS, &role.token.to_params()?.bound_cidrs)?,
     };
     let accessor = accessor(role.key.expose(), secret_id);
-    let at = (name.as_str(), accessor.as_str());
-    if request.get_live::<SecretId>(at)?.is_some() {
+    let record_name = (name.as_str(), accessor.as_str());
+    if request.get_live::<SecretId>(record_name)?.is_some() {
         return Err(RequestError::argument(
             SECRET_ID.name,
             "is already registered",
         ));
     }
-    request.put_expiring(at, &record)?;
+    request.put_expiring(record_name, &record)?;
     let data = json!({
         "secret_id": secret_id.expose(),
         "secret_id_accessor": accessor,
@@ -216,7 +216,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
 }
 
 /// Returns the use limit of a new secret ID.
-fn uses(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
+fn effective_num_uses(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
     let limit = role.secret_id_uses;
     match request.number(&NUM_USES)? {
         None => Ok(limit),
@@ -229,7 +229,7 @@ fn uses(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
 }
 
 /// Returns the TTL of a new secret ID in seconds, capped at the mount's maximum TTL.
-fn ttl(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
+fn effective_ttl_seconds(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
     let limit = role.secret_id_ttl_s;
     let requested = match request.duration(&TTL)?.map(Ttl::as_seconds) {
         None => limit,
@@ -245,7 +245,7 @@ fn ttl(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
 
 /// Parses metadata as OpenBao does: a JSON object or comma-separated `key=value` pairs, optionally
 /// base64-encoded.
-fn metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, RequestError> {
+fn parse_metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, RequestError> {
     let invalid = || {
         let problem = "must be a string that contains a JSON object of strings, or comma-separated \
              key=value pairs";
@@ -260,13 +260,13 @@ fn metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, RequestE
     };
     let entries = entries.ok_or_else(invalid)?;
     // A token's metadata also includes the role name, which counts against the limits.
-    let meta = Meta::new(entries.clone().into_iter().chain([role_name(role)]));
+    let meta = Meta::new(entries.clone().into_iter().chain([role_name_entry(role)]));
     meta.map_err(|error| RequestError::argument(METADATA.name, error))?;
     Ok(entries)
 }
 
 /// Returns the `role_name` metadata entry that every token gets.
-pub(super) fn role_name(role: &str) -> (String, String) {
+pub(super) fn role_name_entry(role: &str) -> (String, String) {
     ("role_name".to_owned(), role.to_owned())
 }
 
@@ -291,13 +291,13 @@ fn parse_pairs(text: &str) -> Option<BTreeMap<String, String>> {
 
 /// Returns the lookup response for a secret ID.
 fn lookup_reply(accessor: &str, record: &SecretId) -> Reply {
-    let at = |ms| time(UnixMillis::new(ms));
+    let format_time = |ms| time(UnixMillis::new(ms));
     let data = json!({
         "cidr_list": record.cidrs,
-        "creation_time": at(record.created_ms),
+        "creation_time": format_time(record.created_ms),
         // Go's zero time means that there is no expiry.
         "expiration_time": record.expires_at().map_or("0001-01-01T00:00:00Z".to_owned(), time),
-        "last_updated_time": at(record.updated_ms),
+        "last_updated_time": format_time(record.updated_ms),
         "metadata": record.metadata,
         "secret_id_accessor": accessor,
         "secret_id_num_uses": record.uses_left,
@@ -319,7 +319,7 @@ pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     Ok(Reply::default())
 }
 
-fn given_accessor(request: &Request<'_>) -> Result<String, RequestError> {
+fn required_accessor(request: &Request<'_>) -> Result<String, RequestError> {
     require_role(request)?;
     let accessor = request.text(&ACCESSOR[0])?.unwrap_or_default();
     match accessor.is_empty() {
@@ -332,13 +332,13 @@ fn given_accessor(request: &Request<'_>) -> Result<String, RequestError> {
 }
 
 pub(super) fn look_up_accessor(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let accessor = given_accessor(request)?;
+    let accessor = required_accessor(request)?;
     let found = request.get_live::<SecretId>((&role::name(request), &accessor))?;
     Ok(lookup_reply(&accessor, &found.ok_or(NOT_FOUND)?))
 }
 
 pub(super) fn destroy_accessor(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let accessor = given_accessor(request)?;
+    let accessor = required_accessor(request)?;
     match delete(request, &accessor)? {
         true => Ok(Reply::default()),
         false => Err(NOT_FOUND),

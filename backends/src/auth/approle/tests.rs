@@ -13,7 +13,7 @@ use crate::{Target, external_call::ExternalCalls, limits::LOGIN_FAILURES_MAX, te
 const ROLE: &str = "auth/a/role/app";
 
 /// Returns a cluster with AppRole at `auth/a` and the role `app`, whose role ID is `app-id`.
-fn cluster(seed: u64, role: Value) -> TestCluster {
+fn new_cluster(seed: u64, role: Value) -> TestCluster {
     let mut cluster = TestCluster::new(seed);
     cluster.mount("auth/a", &BACKEND);
     cluster.write(ROLE, role).unwrap();
@@ -22,7 +22,7 @@ fn cluster(seed: u64, role: Value) -> TestCluster {
     cluster
 }
 
-fn secret_id(cluster: &mut TestCluster, options: Value) -> String {
+fn generate_secret_id(cluster: &mut TestCluster, options: Value) -> String {
     let created = cluster
         .write(&format!("{ROLE}/secret-id"), options)
         .unwrap();
@@ -37,7 +37,7 @@ fn log_in(
     cluster.log_in("auth/a/login", credentials)
 }
 
-fn rows(cluster: &TestCluster) -> usize {
+fn row_count(cluster: &TestCluster) -> usize {
     cluster.rows::<BackendRows>().len()
 }
 
@@ -45,9 +45,11 @@ fn rows(cluster: &TestCluster) -> usize {
 #[test]
 fn role_id_and_secret_id_log_in() {
     let role = json!({"token_policies": "p", "token_ttl": "20m"});
-    let mut world = cluster(1, role.clone());
-    let valid_id = secret_id(&mut world, json!({"metadata": r#"{"env":"x"}"#}));
-    let created = log_in(&mut world, &format!(" {valid_id}\n")).unwrap().info;
+    let mut cluster = new_cluster(1, role.clone());
+    let valid_id = generate_secret_id(&mut cluster, json!({"metadata": r#"{"env":"x"}"#}));
+    let created = log_in(&mut cluster, &format!(" {valid_id}\n"))
+        .unwrap()
+        .info;
     let policies = PolicySet::parse(["default", "p"]).unwrap();
     assert_eq!(
         (created.policies, created.display_name.as_str()),
@@ -59,38 +61,41 @@ fn role_id_and_secret_id_log_in() {
     assert!(created.orphan && created.path == "auth/a/login");
 
     // The secret ID itself is never stored.
-    for row in world.rows::<BackendRows>() {
+    for row in cluster.rows::<BackendRows>() {
         let text = String::from_utf8_lossy(row.value.data.expose()).into_owned();
         assert!(!text.contains(&valid_id) && row.value.name != valid_id);
     }
 
     // Every kind of failure returns the same error.
-    world.write("auth/a/role/other", role).unwrap();
-    let others = world.write("auth/a/role/other/secret-id", json!({}));
-    let others = others.unwrap()["secret_id"].as_str().unwrap().to_owned();
-    let destroyed = secret_id(&mut world, json!({}));
+    cluster.write("auth/a/role/other", role).unwrap();
+    let other_role_secret_id = cluster.write("auth/a/role/other/secret-id", json!({}));
+    let other_role_secret_id = other_role_secret_id.unwrap()["secret_id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let destroyed = generate_secret_id(&mut cluster, json!({}));
     let destroy = format!("{ROLE}/secret-id/destroy");
-    world
+    cluster
         .write(&destroy, json!({"secret_id": destroyed}))
         .unwrap();
-    let old = secret_id(&mut world, json!({"ttl": 5}));
-    world.advance_seconds(5);
+    let old = generate_secret_id(&mut cluster, json!({"ttl": 5}));
+    cluster.advance_seconds(5);
     let mut errors = Vec::new();
     for (role, secret_id) in [
         ("nobody", valid_id.as_str()),
         ("\u{1}", &valid_id),
         ("app-id", "wrong"),
-        ("app-id", &others),
+        ("app-id", &other_role_secret_id),
         ("app-id", &destroyed),
         ("app-id", &old),
         ("nobody", ""),
         ("app-id", ""),
     ] {
         let credentials = json!({"role_id": role, "secret_id": secret_id});
-        let error = world.log_in("auth/a/login", credentials).err().unwrap();
+        let error = cluster.log_in("auth/a/login", credentials).err().unwrap();
         errors.push((error.kind, error.reason, error.to_string()));
         // Reset the count, so that these failures do not lock the role.
-        world.failed_logins = Default::default();
+        cluster.failed_logins = Default::default();
     }
     assert_eq!(errors[0].2, "invalid role or secret ID");
     errors.dedup();
@@ -100,14 +105,14 @@ fn role_id_and_secret_id_log_in() {
 /// An unknown role ID causes as many reads as an unknown secret ID.
 #[test]
 fn unknown_role_id_reads_as_many_keys() {
-    let mut world = cluster(2, json!({}));
+    let mut cluster = new_cluster(2, json!({}));
     let mut read = |role: &str| {
         let (data, calls) = (
             json!({"role_id": role, "secret_id": "x"}).to_string(),
             ExternalCalls::default(),
         );
         let mut keys_read = 0;
-        let run = world.commit(|context, random| {
+        let run = cluster.commit(|context, random| {
             let (path, data) = ("auth/a/login", data.as_bytes());
             let target = Target::find_unauthenticated(context, path, Verb::Write, data).unwrap();
             let run = target.run_unauthenticated(context, random, &calls);
@@ -125,192 +130,208 @@ fn unknown_role_id_reads_as_many_keys() {
 
 #[test]
 fn failed_logins_lock_role() {
-    let mut world = cluster(3, json!({}));
-    let valid_id = secret_id(&mut world, json!({}));
+    let mut cluster = new_cluster(3, json!({}));
+    let valid_id = generate_secret_id(&mut cluster, json!({}));
     for _ in 0..LOGIN_FAILURES_MAX {
-        assert_eq!(reason(log_in(&mut world, "wrong")), "WRONG_CREDENTIALS");
+        assert_eq!(reason(log_in(&mut cluster, "wrong")), "WRONG_CREDENTIALS");
     }
-    assert_eq!(reason(log_in(&mut world, &valid_id)), "PERMISSION_DENIED");
+    assert_eq!(reason(log_in(&mut cluster, &valid_id)), "PERMISSION_DENIED");
 }
 
 /// Covers "secret ids" in `docs/semantics.md`.
 #[test]
 fn secret_id_uses_and_ttl_are_enforced() {
-    let mut world = cluster(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
-    let before = rows(&world);
-    let twice = secret_id(&mut world, json!({"num_uses": 2}));
+    let mut cluster = new_cluster(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
+    let before = row_count(&cluster);
+    let twice = generate_secret_id(&mut cluster, json!({"num_uses": 2}));
     let look_up = format!("{ROLE}/secret-id/lookup");
     for left in [2, 1] {
-        let found = world.write(&look_up, json!({"secret_id": twice})).unwrap();
+        let found = cluster
+            .write(&look_up, json!({"secret_id": twice}))
+            .unwrap();
         assert_eq!(found["secret_id_num_uses"], left);
-        assert_eq!(reason(log_in(&mut world, &twice)), "OK");
+        assert_eq!(reason(log_in(&mut cluster, &twice)), "OK");
     }
-    assert_eq!(reason(log_in(&mut world, &twice)), "WRONG_CREDENTIALS");
-    world.failed_logins = Default::default();
-    assert_eq!(rows(&world), before);
+    assert_eq!(reason(log_in(&mut cluster, &twice)), "WRONG_CREDENTIALS");
+    cluster.failed_logins = Default::default();
+    assert_eq!(row_count(&cluster), before);
     for (field, value) in [
         ("num_uses", json!(4)),
         ("num_uses", json!(0)),
         ("ttl", json!("2h")),
         ("ttl", json!(0)),
     ] {
-        let result = world.write(&format!("{ROLE}/secret-id"), json!({field: value}));
+        let result = cluster.write(&format!("{ROLE}/secret-id"), json!({field: value}));
         let text = result.err().unwrap().to_string();
         assert!(text.starts_with(field), "{text}");
     }
 
     // A secret ID expires exactly on time and is no longer listed. Its rows are deleted later.
-    let old = secret_id(&mut world, json!({"ttl": "10m"}));
-    let later = secret_id(&mut world, json!({}));
-    world.advance_seconds(599);
-    assert_eq!(reason(log_in(&mut world, &old)), "OK");
-    world.advance_seconds(1);
-    assert_eq!(reason(log_in(&mut world, &old)), "WRONG_CREDENTIALS");
-    assert_eq!(world.list(&format!("{ROLE}/secret-id")).unwrap().len(), 1);
-    assert_eq!(rows(&world), before + 4);
+    let old = generate_secret_id(&mut cluster, json!({"ttl": "10m"}));
+    let later = generate_secret_id(&mut cluster, json!({}));
+    cluster.advance_seconds(599);
+    assert_eq!(reason(log_in(&mut cluster, &old)), "OK");
+    cluster.advance_seconds(1);
+    assert_eq!(reason(log_in(&mut cluster, &old)), "WRONG_CREDENTIALS");
+    assert_eq!(cluster.list(&format!("{ROLE}/secret-id")).unwrap().len(), 1);
+    assert_eq!(row_count(&cluster), before + 4);
     // After a restore, nothing is deleted until an operator resumes expiration.
-    let (mut txn, now) = (Txn::default(), world.now);
+    let (mut txn, now) = (Txn::default(), cluster.now);
     txn.insert_plain::<ExpirationHolds>(&(), &now).unwrap();
-    world.store.commit(txn.into_ops());
-    world.run_periodic("auth/a");
-    assert_eq!(rows(&world), before + 4);
+    cluster.store.commit(txn.into_ops());
+    cluster.run_periodic("auth/a");
+    assert_eq!(row_count(&cluster), before + 4);
     let mut txn = Txn::default();
     txn.delete::<ExpirationHolds>(&());
-    world.store.commit(txn.into_ops());
-    world.run_periodic("auth/a");
-    assert_eq!(rows(&world), before + 2);
-    assert_eq!(reason(log_in(&mut world, &later)), "OK");
-    world.advance_seconds(3600);
-    world.run_periodic("auth/a");
-    assert_eq!(rows(&world), before);
+    cluster.store.commit(txn.into_ops());
+    cluster.run_periodic("auth/a");
+    assert_eq!(row_count(&cluster), before + 2);
+    assert_eq!(reason(log_in(&mut cluster, &later)), "OK");
+    cluster.advance_seconds(3600);
+    cluster.run_periodic("auth/a");
+    assert_eq!(row_count(&cluster), before);
 }
 
 /// A custom secret ID that is registered again is unaffected by the earlier one's expiry.
 #[test]
 fn custom_secret_id_is_registered_and_destroyed() {
-    let mut world = cluster(5, json!({}));
+    let mut cluster = new_cluster(5, json!({}));
     let custom = format!("{ROLE}/custom-secret-id");
     let custom_body = |ttl: u64| json!({"secret_id": "own", "ttl": ttl});
-    let created = world.write(&custom, custom_body(60)).unwrap();
+    let created = cluster.write(&custom, custom_body(60)).unwrap();
     assert_eq!(created["secret_id"], "own");
     assert_eq!(
-        reason(world.write(&custom, custom_body(60))),
+        reason(cluster.write(&custom, custom_body(60))),
         "INVALID_ARGUMENT"
     );
     let accessor = json!({"secret_id_accessor": created["secret_id_accessor"]});
-    let by_accessor = |what: &str| format!("{ROLE}/secret-id-accessor/{what}");
-    let found = world
+    let by_accessor = |action: &str| format!("{ROLE}/secret-id-accessor/{action}");
+    let found = cluster
         .write(&by_accessor("lookup"), accessor.clone())
         .unwrap();
     assert_eq!(found["secret_id_ttl"], 60);
     assert!(found.get("secret_id").is_none());
-    world
+    cluster
         .write(&by_accessor("destroy"), accessor.clone())
         .unwrap();
-    assert_eq!(reason(log_in(&mut world, "own")), "WRONG_CREDENTIALS");
-    for what in ["lookup", "destroy"] {
-        let destroyed = world.write(&by_accessor(what), accessor.clone());
+    assert_eq!(reason(log_in(&mut cluster, "own")), "WRONG_CREDENTIALS");
+    for action in ["lookup", "destroy"] {
+        let destroyed = cluster.write(&by_accessor(action), accessor.clone());
         assert_eq!(reason(destroyed), "SECRET_NOT_FOUND");
     }
-    world.write(&custom, custom_body(60)).unwrap();
-    world.advance_seconds(60);
+    cluster.write(&custom, custom_body(60)).unwrap();
+    cluster.advance_seconds(60);
     // The earlier secret ID has expired, but its index row has not been cleaned up yet.
-    world.write(&custom, custom_body(600)).unwrap();
-    world.run_periodic("auth/a");
-    assert_eq!(reason(log_in(&mut world, "own")), "OK");
+    cluster.write(&custom, custom_body(600)).unwrap();
+    cluster.run_periodic("auth/a");
+    assert_eq!(reason(log_in(&mut cluster, "own")), "OK");
 }
 
 /// Covers "secret ids" in `docs/semantics.md`.
 #[test]
 fn deleting_role_deletes_secret_ids() {
-    let mut world = cluster(6, json!({}));
-    let before = rows(&world);
-    let secret_ids: Vec<_> = (0..20).map(|_| secret_id(&mut world, json!({}))).collect();
-    let listed = world.list(&format!("{ROLE}/secret-id")).unwrap();
+    let mut cluster = new_cluster(6, json!({}));
+    let before = row_count(&cluster);
+    let secret_ids: Vec<_> = (0..20)
+        .map(|_| generate_secret_id(&mut cluster, json!({})))
+        .collect();
+    let listed = cluster.list(&format!("{ROLE}/secret-id")).unwrap();
     assert_eq!(listed.len(), 20);
-    world.delete(ROLE).unwrap();
-    assert_eq!(rows(&world), before - 2);
+    cluster.delete(ROLE).unwrap();
+    assert_eq!(row_count(&cluster), before - 2);
     assert_eq!(
-        reason(log_in(&mut world, &secret_ids[0])),
+        reason(log_in(&mut cluster, &secret_ids[0])),
         "WRONG_CREDENTIALS"
     );
     // A new role with the same name and role ID does not accept the old secret IDs.
-    world.write(ROLE, json!({"role_id": "app-id"})).unwrap();
+    cluster.write(ROLE, json!({"role_id": "app-id"})).unwrap();
     assert_eq!(
-        reason(log_in(&mut world, &secret_ids[1])),
+        reason(log_in(&mut cluster, &secret_ids[1])),
         "WRONG_CREDENTIALS"
     );
-    let none = world.list(&format!("{ROLE}/secret-id"));
+    let none = cluster.list(&format!("{ROLE}/secret-id"));
     assert_eq!(reason(none), "SECRET_NOT_FOUND");
 }
 
 #[test]
 fn cidr_blocks_restrict_logins_and_tokens() {
-    let mut world = cluster(7, json!({"secret_id_bound_cidrs": "10.0.0.0/8"}));
-    let any = secret_id(&mut world, json!({}));
-    let near = json!({"cidr_list": "10.1.0.0/16", "token_bound_cidrs": "192.0.2.7"});
-    let near = secret_id(&mut world, near);
-    let far = world.write(
+    let mut cluster = new_cluster(7, json!({"secret_id_bound_cidrs": "10.0.0.0/8"}));
+    let any = generate_secret_id(&mut cluster, json!({}));
+    let narrow_cidr = json!({"cidr_list": "10.1.0.0/16", "token_bound_cidrs": "192.0.2.7"});
+    let narrow_cidr = generate_secret_id(&mut cluster, narrow_cidr);
+    let outside_role_cidr = cluster.write(
         &format!("{ROLE}/secret-id"),
         json!({"cidr_list": "11.0.0.0/8"}),
     );
-    assert_eq!(reason(far), "INVALID_ARGUMENT");
-    let mut from = |address: &str, secret_id: &str| {
-        world.remote = address.parse().ok();
-        world.failed_logins = Default::default();
-        log_in(&mut world, secret_id)
+    assert_eq!(reason(outside_role_cidr), "INVALID_ARGUMENT");
+    let mut log_in_from = |address: &str, secret_id: &str| {
+        cluster.remote = address.parse().ok();
+        cluster.failed_logins = Default::default();
+        log_in(&mut cluster, secret_id)
     };
-    assert_eq!(reason(from("10.2.0.1", &any)), "OK");
-    assert_eq!(reason(from("11.0.0.1", &any)), "WRONG_CREDENTIALS");
-    assert_eq!(reason(from("10.2.0.1", &near)), "WRONG_CREDENTIALS");
+    assert_eq!(reason(log_in_from("10.2.0.1", &any)), "OK");
+    assert_eq!(reason(log_in_from("11.0.0.1", &any)), "WRONG_CREDENTIALS");
+    assert_eq!(
+        reason(log_in_from("10.2.0.1", &narrow_cidr)),
+        "WRONG_CREDENTIALS"
+    );
     // The token is bound to another machine's address, which does not prevent the login.
-    let created = from("10.1.0.1", &near).unwrap();
+    let created = log_in_from("10.1.0.1", &narrow_cidr).unwrap();
     assert_eq!(created.info.bound_cidrs.to_string(), "192.0.2.7/32");
-    let closer = json!({"secret_id_bound_cidrs": "10.1.1.0/24"});
-    world.write(ROLE, closer).unwrap();
-    world.remote = "10.1.1.1".parse().ok();
-    assert_eq!(reason(log_in(&mut world, &near)), "WRONG_CREDENTIALS");
-    assert_eq!(reason(log_in(&mut world, &any)), "OK");
+    let narrowed_role = json!({"secret_id_bound_cidrs": "10.1.1.0/24"});
+    cluster.write(ROLE, narrowed_role).unwrap();
+    cluster.remote = "10.1.1.1".parse().ok();
+    assert_eq!(
+        reason(log_in(&mut cluster, &narrow_cidr)),
+        "WRONG_CREDENTIALS"
+    );
+    assert_eq!(reason(log_in(&mut cluster, &any)), "OK");
     // Narrowing the role's token CIDR blocks also invalidates the secret ID.
     let other = json!({"secret_id_bound_cidrs": "", "token_bound_cidrs": "198.51.100.0/24"});
-    world.write(ROLE, other).unwrap();
-    world.remote = "10.1.0.1".parse().ok();
-    assert_eq!(reason(log_in(&mut world, &near)), "WRONG_CREDENTIALS");
-    assert_eq!(reason(log_in(&mut world, &any)), "OK");
+    cluster.write(ROLE, other).unwrap();
+    cluster.remote = "10.1.0.1".parse().ok();
+    assert_eq!(
+        reason(log_in(&mut cluster, &narrow_cidr)),
+        "WRONG_CREDENTIALS"
+    );
+    assert_eq!(reason(log_in(&mut cluster, &any)), "OK");
 }
 
 #[test]
 fn role_can_allow_login_without_secret_id() {
-    let mut world = cluster(8, json!({}));
-    let old = secret_id(&mut world, json!({"num_uses": 1, "metadata": "a=b"}));
+    let mut cluster = new_cluster(8, json!({}));
+    let old = generate_secret_id(&mut cluster, json!({"num_uses": 1, "metadata": "a=b"}));
     let open = json!({"bind_secret_id": false});
-    assert_eq!(reason(world.write(ROLE, open.clone())), "INVALID_ARGUMENT");
+    assert_eq!(
+        reason(cluster.write(ROLE, open.clone())),
+        "INVALID_ARGUMENT"
+    );
     let bound = json!({"bind_secret_id": false, "token_bound_cidrs": "10.0.0.0/8"});
-    world.write(ROLE, bound).unwrap();
+    cluster.write(ROLE, bound).unwrap();
     for secret_id in ["", "x", &old, &old] {
-        let created = log_in(&mut world, secret_id).unwrap();
+        let created = log_in(&mut cluster, secret_id).unwrap();
         assert_eq!(created.info.meta.iter().count(), 1, "{secret_id}");
     }
-    let result = world.write(&format!("{ROLE}/secret-id"), json!({}));
+    let result = cluster.write(&format!("{ROLE}/secret-id"), json!({}));
     assert_eq!(reason(result), "INVALID_ARGUMENT");
     // Removing the last constraint would let anyone log in.
-    let unbound = world.delete(&format!("{ROLE}/token-bound-cidrs"));
+    let unbound = cluster.delete(&format!("{ROLE}/token-bound-cidrs"));
     assert_eq!(reason(unbound), "INVALID_ARGUMENT");
 }
 
 /// Covers "approle renewal" in `docs/semantics.md`.
 #[test]
 fn token_is_renewable_while_role_exists() {
-    let mut world = cluster(9, json!({"token_policies": "maker", "token_ttl": "1h"}));
+    let mut cluster = new_cluster(9, json!({"token_policies": "maker", "token_ttl": "1h"}));
     let renew = r#"path "auth/token/renew-self" { capabilities = ["update"] }"#;
-    world.write_policy("maker", renew);
-    let valid_id = secret_id(&mut world, json!({}));
-    let token = log_in(&mut world, &valid_id).unwrap().id;
+    cluster.write_policy("maker", renew);
+    let valid_id = generate_secret_id(&mut cluster, json!({}));
+    let token = log_in(&mut cluster, &valid_id).unwrap().id;
     // Existing tokens keep their policies, so changing the role's policies does not break running
     // clients.
     let changed = json!({"token_policies": "p", "token_ttl": "10m"});
-    world.write(ROLE, changed).unwrap();
-    let renewed = world.renew(&token).unwrap();
+    cluster.write(ROLE, changed).unwrap();
+    let renewed = cluster.renew(&token).unwrap();
     assert_eq!(renewed.info.ttl.unwrap().as_seconds(), 600);
     assert!(
         renewed
@@ -319,18 +340,18 @@ fn token_is_renewable_while_role_exists() {
             .iter()
             .any(|name| name.as_str() == "maker")
     );
-    world.delete(ROLE).unwrap();
-    assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
+    cluster.delete(ROLE).unwrap();
+    assert_eq!(reason(cluster.renew(&token)), "NOT_RENEWABLE");
     // A new role with the same name and role ID cannot renew the token.
-    world.advance_seconds(1);
-    world.write(ROLE, json!({"role_id": "app-id"})).unwrap();
-    assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
+    cluster.advance_seconds(1);
+    cluster.write(ROLE, json!({"role_id": "app-id"})).unwrap();
+    assert_eq!(reason(cluster.renew(&token)), "NOT_RENEWABLE");
 }
 
 /// Each setting's path reads the role's value and ignores all other fields.
 #[test]
 fn each_setting_has_its_own_path() {
-    let mut world = cluster(10, json!({"token_max_ttl": "9h"}));
+    let mut cluster = new_cluster(10, json!({"token_max_ttl": "9h"}));
     for (path, name, value, default) in [
         ("policies", "token_policies", json!(["p", "q"]), json!([])),
         ("bind-secret-id", "bind_secret_id", json!(true), json!(true)),
@@ -364,50 +385,61 @@ fn each_setting_has_its_own_path() {
         ("token-ttl", "token_ttl", json!(60), json!(0)),
         ("token-max-ttl", "token_max_ttl", json!(120), json!(0)),
     ] {
-        let at = format!("{ROLE}/{path}");
-        let before = world.read(ROLE).unwrap();
+        let setting_path = format!("{ROLE}/{path}");
+        let before = cluster.read(ROLE).unwrap();
         let change = Map::from_iter([
             (name.to_owned(), value.clone()),
             ("token_explicit_max_ttl".into(), json!(1)),
         ]);
-        world.write(&at, change.into()).unwrap();
-        assert_eq!(world.read(&at).unwrap(), json!({ name: value }), "{path}");
-        let mut after = world.read(ROLE).unwrap();
+        cluster.write(&setting_path, change.into()).unwrap();
+        assert_eq!(
+            cluster.read(&setting_path).unwrap(),
+            json!({ name: value }),
+            "{path}"
+        );
+        let mut after = cluster.read(ROLE).unwrap();
         let in_role = name.replace("bound_cidr_list", "secret_id_bound_cidrs");
         after[&in_role] = before[&in_role].clone();
         assert_eq!(after, before, "{path}");
-        assert_eq!(reason(world.write(&at, json!({}))), "INVALID_ARGUMENT");
-        world.delete(&at).unwrap();
-        assert_eq!(world.read(&at).unwrap(), json!({ name: default }), "{path}");
+        assert_eq!(
+            reason(cluster.write(&setting_path, json!({}))),
+            "INVALID_ARGUMENT"
+        );
+        cluster.delete(&setting_path).unwrap();
+        assert_eq!(
+            cluster.read(&setting_path).unwrap(),
+            json!({ name: default }),
+            "{path}"
+        );
         let missing_role_path = format!("auth/a/role/none/{path}");
-        let written = world.write(&missing_role_path, json!({ name: value }));
+        let written = cluster.write(&missing_role_path, json!({ name: value }));
         assert_eq!(reason(written), "SECRET_NOT_FOUND");
     }
     assert_eq!(
-        world.read(&format!("{ROLE}/role-id")).unwrap(),
+        cluster.read(&format!("{ROLE}/role-id")).unwrap(),
         json!({"role_id": "app-id"})
     );
 }
 
 #[test]
 fn roles_are_managed() {
-    let mut world = cluster(11, json!({"role_id": "one"}));
-    assert_eq!(world.list("auth/a/role").unwrap(), ["app"]);
-    assert!(world.exists("auth/a/role/APP") && !world.exists("auth/a/role/b"));
-    let duplicate = world.write("auth/a/role/b", json!({"role_id": "app-id"}));
+    let mut cluster = new_cluster(11, json!({"role_id": "one"}));
+    assert_eq!(cluster.list("auth/a/role").unwrap(), ["app"]);
+    assert!(cluster.exists("auth/a/role/APP") && !cluster.exists("auth/a/role/b"));
+    let duplicate = cluster.write("auth/a/role/b", json!({"role_id": "app-id"}));
     assert_eq!(reason(duplicate), "INVALID_ARGUMENT");
     // The previous role ID can be reused.
-    world
+    cluster
         .write(
             "auth/a/role/b",
             json!({"role_id": "one", "local_secret_ids": true}),
         )
         .unwrap();
     assert_eq!(
-        world.read("auth/a/role/b").unwrap()["local_secret_ids"],
+        cluster.read("auth/a/role/b").unwrap()["local_secret_ids"],
         true
     );
-    let later = world.write("auth/a/role/b", json!({"local_secret_ids": false}));
+    let later = cluster.write("auth/a/role/b", json!({"local_secret_ids": false}));
     assert_eq!(reason(later), "INVALID_ARGUMENT");
     for role_id in [
         json!(""),
@@ -415,16 +447,16 @@ fn roles_are_managed() {
         json!("a\nb"),
         json!("x".repeat(600)),
     ] {
-        let result = world.write("auth/a/role/b", json!({"role_id": role_id}));
+        let result = cluster.write("auth/a/role/b", json!({"role_id": role_id}));
         assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
-    assert_eq!(reason(world.read("auth/a/role/none")), "SECRET_NOT_FOUND");
-    world.delete("auth/a/role/none").unwrap();
+    assert_eq!(reason(cluster.read("auth/a/role/none")), "SECRET_NOT_FOUND");
+    cluster.delete("auth/a/role/none").unwrap();
 }
 
 #[test]
 fn metadata_accepts_json_pairs_and_base64() {
-    let mut world = cluster(12, json!({}));
+    let mut cluster = new_cluster(12, json!({}));
     let ab = json!({"a": "b"});
     for (text, expected) in [
         (r#"{"a":"b"}"#, Some(ab.clone())),
@@ -437,14 +469,14 @@ fn metadata_accepts_json_pairs_and_base64() {
         ("a=b=c", None),
         ("=b", None),
     ] {
-        let created = world.write(&format!("{ROLE}/secret-id"), json!({"metadata": text}));
+        let created = cluster.write(&format!("{ROLE}/secret-id"), json!({"metadata": text}));
         let Some(expected) = expected else {
             assert_eq!(reason(created), "INVALID_ARGUMENT", "{text}");
             continue;
         };
         let accessor = created.unwrap()["secret_id_accessor"].clone();
         let look_up = format!("{ROLE}/secret-id-accessor/lookup");
-        let found = world.write(&look_up, json!({"secret_id_accessor": accessor}));
+        let found = cluster.write(&look_up, json!({"secret_id_accessor": accessor}));
         assert_eq!(found.unwrap()["metadata"], expected, "{text}");
     }
 }

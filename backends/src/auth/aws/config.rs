@@ -12,7 +12,7 @@ use crate::{
     refusals::NOT_FOUND,
     request::{Request, Scope},
     secrets::aws::settings::{
-        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, retries, retries_for_response,
+        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
         update_endpoint, update_keys, update_region,
     },
 };
@@ -146,7 +146,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let headers = headers.into_iter();
         client.allowed_headers = headers.map(|name| name.to_ascii_lowercase()).collect();
     }
-    if let Some(retries) = retries(request)? {
+    if let Some(retries) = parse_max_retries(request)? {
         client.retries_max = retries;
     }
     request.put("", &client)?;

@@ -22,10 +22,10 @@ use crate::{
     request::Request,
 };
 
-const SERVER_ID: &str = "x-vault-aws-iam-server-id";
-const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
+const SERVER_ID_HEADER: &str = "x-vault-aws-iam-server-id";
+const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 /// The headers that a client may sign, in addition to the configured ones.
-const ALLOWED: [&str; 14] = [
+const ALLOWED_HEADERS: [&str; 14] = [
     "accept",
     "accept-encoding",
     "content-length",
@@ -39,7 +39,7 @@ const ALLOWED: [&str; 14] = [
     "x-amz-security-token",
     "x-amz-signedheaders",
     "x-amz-user-agent",
-    SERVER_ID,
+    SERVER_ID_HEADER,
 ];
 
 const ROLE: Field = Field::new(
@@ -86,7 +86,7 @@ struct Renewal {
     id: String,
 }
 
-fn decoded(request: &Request<'_>, field: &Field) -> Result<String, RequestError> {
+fn decode_base64_field(request: &Request<'_>, field: &Field) -> Result<String, RequestError> {
     let text = request.text(field)?.unwrap_or_default();
     let bytes = base64(text.trim());
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
@@ -105,7 +105,7 @@ fn host(url: &str) -> Option<&str> {
 
 /// Returns whether `host` is the configured STS endpoint or one of AWS's own. The request always
 /// goes to the endpoint in `config/client`, but a proxy may route it by its `Host` header.
-fn is_sts(host: &str, configured: &str) -> bool {
+fn is_sts_host(host: &str, configured: &str) -> bool {
     if self::host(configured) == Some(host) || host == "sts.amazonaws.com" {
         return true;
     }
@@ -125,7 +125,7 @@ fn is_get_caller_identity(body: &str) -> bool {
 }
 
 /// Parses headers into a map by lower-case name. Rejects headers with more than one value.
-fn headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
+fn parse_headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
     let Ok(Value::Object(object)) = serde_json::from_str(text) else {
         return None;
     };
@@ -146,7 +146,7 @@ fn headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
 
 /// Returns the signed header names and a rebuilt `Authorization` value. Each component must appear
 /// exactly once, so that AWS cannot interpret the header differently.
-fn signature(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
+fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
     let parts = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?.split(',');
     let parts: Option<Vec<_>> = parts.map(|part| part.trim().split_once('=')).collect();
     let mut parts = parts?;
@@ -183,33 +183,34 @@ fn signed_request(
     if request.text(&METHOD)?.as_deref() != Some("POST") {
         return Err(RequestError::argument(METHOD.name, "must be POST"));
     }
-    let url = decoded(request, &URL)?;
+    let url = decode_base64_field(request, &URL)?;
     let sts = client.account().sts.url;
-    let host = host(&url).filter(|host| is_sts(host, &sts));
+    let host = host(&url).filter(|host| is_sts_host(host, &sts));
     let host = host.ok_or_else(|| {
         RequestError::argument(
             URL.name,
             "must be the URL of an STS endpoint, without a path or query",
         )
     })?;
-    let body = decoded(request, &BODY)?;
+    let body = decode_base64_field(request, &BODY)?;
     if !is_get_caller_identity(&body) {
         let problem = "must be a GetCallerIdentity request";
         return Err(RequestError::argument(BODY.name, problem));
     }
     let invalid = |problem: &str| RequestError::argument(HEADERS.name, problem);
-    let text = Secret::new(decoded(request, &HEADERS)?);
-    let mut given =
-        headers(text.expose()).ok_or_else(|| invalid("must be a JSON object of headers"))?;
-    let authorization = given.remove("authorization");
+    let text = Secret::new(decode_base64_field(request, &HEADERS)?);
+    let mut client_headers =
+        parse_headers(text.expose()).ok_or_else(|| invalid("must be a JSON object of headers"))?;
+    let authorization = client_headers.remove("authorization");
     let authorization =
         authorization.ok_or_else(|| invalid("the Authorization header is missing"))?;
-    let signed = signature(authorization.expose());
+    let signed = parse_authorization(authorization.expose());
     let (signed, authorization) = signed.ok_or_else(|| {
         invalid("the Authorization header is not a valid Signature Version 4 signature")
     })?;
     let is_allowed = |name: &&str| {
-        ALLOWED.contains(name) || client.allowed_headers.iter().any(|allowed| allowed == name)
+        ALLOWED_HEADERS.contains(name)
+            || client.allowed_headers.iter().any(|allowed| allowed == name)
     };
     if !signed.iter().all(is_allowed) {
         return Err(invalid(
@@ -217,29 +218,34 @@ fn signed_request(
         ));
     }
     if !client.server_id.is_empty() {
-        let server_id = given.get(SERVER_ID).filter(|_| signed.contains(&SERVER_ID));
+        let server_id = client_headers
+            .get(SERVER_ID_HEADER)
+            .filter(|_| signed.contains(&SERVER_ID_HEADER));
         if server_id.is_none_or(|id| *id.expose() != client.server_id) {
             return Err(invalid(
                 "X-Vault-AWS-IAM-Server-ID is not signed, or does not match this server",
             ));
         }
     }
-    let host_header = given
+    let host_header = client_headers
         .entry("host".to_owned())
         .or_insert_with(|| Secret::new(host.to_owned()));
-    if !is_sts(host_header.expose(), &sts) {
+    if !is_sts_host(host_header.expose(), &sts) {
         return Err(invalid("the Host header is not an STS endpoint"));
     }
     // The HTTP client sets `content-length` itself.
-    let is_sent =
+    let is_forwarded =
         |(name, _): &(String, _)| signed.contains(&name.as_str()) && name != "content-length";
-    let mut sent: Vec<_> = given.into_iter().filter(is_sent).collect();
+    let mut forwarded_headers: Vec<_> = client_headers.into_iter().filter(is_forwarded).collect();
     if !signed.contains(&"content-type") {
-        sent.push(("content-type".to_owned(), Secret::new(FORM.to_owned())));
+        forwarded_headers.push((
+            "content-type".to_owned(),
+            Secret::new(FORM_CONTENT_TYPE.to_owned()),
+        ));
     }
-    sent.push(("authorization".to_owned(), authorization));
+    forwarded_headers.push(("authorization".to_owned(), authorization));
     Ok(SignedRequest {
-        headers: sent,
+        headers: forwarded_headers,
         body,
     })
 }
@@ -249,7 +255,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let signed = signed_request(request, &client)?;
     let call = AwsCall {
         account: client.account(),
-        operation: AwsOperation::Identity(signed),
+        operation: AwsOperation::VerifyIdentity(signed),
     };
     let values = match request.call_external(ExternalCall::Aws(Box::new(call)))? {
         ExternalResult::Aws(AwsOutcome::Done(values)) => values,

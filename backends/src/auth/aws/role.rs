@@ -88,7 +88,7 @@ impl Role {
         (principal, arn, id): (&Principal, &str, &str),
     ) -> Result<bool, RequestError> {
         let canonical = principal.canonical();
-        let is_named = match self.by_name {
+        let is_bound_exactly = match self.by_name {
             true => {
                 let known = self
                     .principals
@@ -105,20 +105,21 @@ impl Role {
             .iter()
             .filter_map(|arn| arn.strip_suffix('*'));
         let patterns: Vec<_> = patterns.collect();
-        if is_named || patterns.is_empty() {
-            return Ok(is_named);
+        if is_bound_exactly || patterns.is_empty() {
+            return Ok(is_bound_exactly);
         }
-        let matches_prefix = |arn: &str| patterns.iter().any(|start| arn.starts_with(start));
+        let matches_prefix = |arn: &str| patterns.iter().any(|prefix| arn.starts_with(prefix));
         if !principal.is_role {
             return Ok(matches_prefix(arn));
         }
         // An assumed-role ARN omits the role's path, so the role must be looked up.
-        let in_account = format!(
+        let role_arn_prefix = format!(
             "arn:{}:iam::{}:role/",
             principal.partition, principal.account
         );
-        let may_match =
-            |start: &&str| start.starts_with(&in_account) || in_account.starts_with(*start);
+        let may_match = |prefix: &&str| {
+            prefix.starts_with(&role_arn_prefix) || role_arn_prefix.starts_with(*prefix)
+        };
         if !patterns.iter().any(may_match) {
             return Ok(false);
         }
@@ -145,9 +146,9 @@ impl Role {
             return Err(invalid("this field is required"));
         }
         for arn in &self.principals {
-            if let Some(start) = arn.strip_suffix('*') {
-                let account = start.split(':').nth(4);
-                if !start.starts_with("arn:") || account.is_none_or(|account| account.len() < 12) {
+            if let Some(prefix) = arn.strip_suffix('*') {
+                let account = prefix.split(':').nth(4);
+                if !prefix.starts_with("arn:") || account.is_none_or(|account| account.len() < 12) {
                     return Err(invalid("a wildcard is allowed only after the account ID"));
                 }
                 continue;
@@ -162,8 +163,8 @@ impl Role {
 
     /// Returns the resolved unique IDs by ARN.
     fn known_ids(&self) -> BTreeMap<String, String> {
-        let named = self.principals.iter().filter(|arn| !arn.ends_with('*'));
-        named.cloned().zip(self.ids.iter().cloned()).collect()
+        let exact_arns = self.principals.iter().filter(|arn| !arn.ends_with('*'));
+        exact_arns.cloned().zip(self.ids.iter().cloned()).collect()
     }
 
     /// Resolves the unique IDs of newly added ARNs. Existing ARNs keep their IDs, because a

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const LOGIN: &str = "auth/aws/login";
-const SIGNED: &str = "host;x-amz-date";
+const SIGNED_HEADERS: &str = "host;x-amz-date";
 
 /// A mock of AWS, with the signer's identity and the unique ID of each ARN.
 #[derive(Clone, Default)]
@@ -31,7 +31,7 @@ impl MockAws {
             AwsOutcome::Done(AwsValues::new(pairs.collect()))
         };
         match &call.operation {
-            AwsOperation::Identity(signed) => {
+            AwsOperation::VerifyIdentity(signed) => {
                 self.forwarded.borrow_mut().push(signed.clone());
                 let (arn, id) = self.caller.borrow().clone();
                 values(vec![("Arn", arn), ("UserId", id)])
@@ -50,12 +50,14 @@ impl MockAws {
                 };
                 values(vec![("Arn", arn), (id_name, id)])
             }
-            AwsOperation::NewKeys => panic!("the auth method must not create access keys"),
+            AwsOperation::AwaitKeyPropagation => {
+                panic!("the auth method must not create access keys")
+            }
         }
     }
 }
 
-fn cluster() -> (TestCluster, MockAws) {
+fn new_cluster() -> (TestCluster, MockAws) {
     let (mut cluster, aws) = (TestCluster::new(1), MockAws::default());
     let mock = aws.clone();
     cluster.aws = Box::new(move |call| mock.respond(call));
@@ -70,12 +72,18 @@ fn cluster() -> (TestCluster, MockAws) {
     (cluster, aws)
 }
 
-fn login_data(role: &str, url: &str, body: &str, signed: &str, more: (&str, &str)) -> Value {
+fn login_data(
+    role: &str,
+    url: &str,
+    body: &str,
+    signed: &str,
+    extra_header: (&str, &str),
+) -> Value {
     let headers = json!({
         "Authorization": [format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={signed}, Signature=c")],
         "X-Amz-Date": "20260101T000000Z",
         "User-Agent": "not signed",
-        more.0: more.1,
+        extra_header.0: extra_header.1,
     });
     json!({
         "role": role,
@@ -87,21 +95,27 @@ fn login_data(role: &str, url: &str, body: &str, signed: &str, more: (&str, &str
 }
 
 const STS: &str = "https://sts.eu-west-1.amazonaws.com/";
-const IDENTITY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+const GET_CALLER_IDENTITY_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
 fn valid_login(role: &str) -> Value {
-    login_data(role, STS, IDENTITY, SIGNED, ("Accept", "x"))
+    login_data(
+        role,
+        STS,
+        GET_CALLER_IDENTITY_BODY,
+        SIGNED_HEADERS,
+        ("Accept", "x"),
+    )
 }
 
 #[test]
 fn only_get_caller_identity_is_forwarded() {
-    let (mut world, aws) = cluster();
+    let (mut cluster, aws) = new_cluster();
     let server =
         json!({"iam_server_id_header_value": "here", "allowed_sts_header_values": "X-Amz-Own"});
-    world.write("auth/aws/config/client", server).unwrap();
+    cluster.write("auth/aws/config/client", server).unwrap();
     let id = ("X-Vault-AWS-IAM-Server-ID", "here");
     let with_id = "host;x-amz-date;x-vault-aws-iam-server-id";
-    for (proof, field) in [
+    for (login_body, field) in [
         (
             login_data(
                 "r",
@@ -116,56 +130,92 @@ fn only_get_caller_identity_is_forwarded() {
             login_data(
                 "r",
                 STS,
-                &format!("{IDENTITY}&Action=CreateUser"),
+                &format!("{GET_CALLER_IDENTITY_BODY}&Action=CreateUser"),
                 with_id,
                 id,
             ),
             "iam_request_body",
         ),
         (
-            login_data("r", "https://evil@sts/", IDENTITY, with_id, id),
+            login_data(
+                "r",
+                "https://evil@sts/",
+                GET_CALLER_IDENTITY_BODY,
+                with_id,
+                id,
+            ),
             "iam_request_url",
         ),
         (
-            login_data("r", "https://sts/?Action=CreateUser", IDENTITY, with_id, id),
+            login_data(
+                "r",
+                "https://sts/?Action=CreateUser",
+                GET_CALLER_IDENTITY_BODY,
+                with_id,
+                id,
+            ),
             "iam_request_url",
         ),
         (
-            login_data("r", "https://sts.evil.example/", IDENTITY, with_id, id),
+            login_data(
+                "r",
+                "https://sts.evil.example/",
+                GET_CALLER_IDENTITY_BODY,
+                with_id,
+                id,
+            ),
             "iam_request_url",
         ),
         (
             login_data(
                 "r",
                 STS,
-                IDENTITY,
+                GET_CALLER_IDENTITY_BODY,
                 &format!("{with_id}, SignedHeaders=host;x-amz-date"),
                 id,
             ),
             "iam_request_headers",
         ),
         (
-            login_data("r", STS, IDENTITY, "host;x-forwarded-for", id),
+            login_data(
+                "r",
+                STS,
+                GET_CALLER_IDENTITY_BODY,
+                "host;x-forwarded-for",
+                id,
+            ),
             "iam_request_headers",
         ),
         (
-            login_data("r", STS, IDENTITY, SIGNED, id),
+            login_data("r", STS, GET_CALLER_IDENTITY_BODY, SIGNED_HEADERS, id),
             "iam_request_headers",
         ),
         (
-            login_data("r", STS, IDENTITY, with_id, (id.0, "there")),
+            login_data("r", STS, GET_CALLER_IDENTITY_BODY, with_id, (id.0, "there")),
             "iam_request_headers",
         ),
         (
-            login_data("r", STS, IDENTITY, with_id, ("x-amz-date", "twice")),
+            login_data(
+                "r",
+                STS,
+                GET_CALLER_IDENTITY_BODY,
+                with_id,
+                ("x-amz-date", "twice"),
+            ),
             "iam_request_headers",
         ),
         (
-            login_data("r", STS, IDENTITY, with_id, (id.0, "here\r\nx: y")),
+            login_data(
+                "r",
+                STS,
+                GET_CALLER_IDENTITY_BODY,
+                with_id,
+                (id.0, "here\r\nx: y"),
+            ),
             "iam_request_headers",
         ),
     ] {
-        let result = world.log_in(LOGIN, proof).err().unwrap().to_string();
+        let result = cluster.log_in(LOGIN, login_body).err().unwrap().to_string();
         assert!(result.starts_with(&format!("{field}: ")), "{result}");
     }
     for host in [
@@ -176,18 +226,27 @@ fn only_get_caller_identity_is_forwarded() {
     ] {
         // With no server ID required, the host is the only problem.
         let server = json!({"iam_server_id_header_value": ""});
-        world.write("auth/aws/config/client", server).unwrap();
-        let proof = login_data("r", STS, IDENTITY, SIGNED, ("Host", host));
-        let result = world.log_in(LOGIN, proof).err().unwrap().to_string();
+        cluster.write("auth/aws/config/client", server).unwrap();
+        let login_body = login_data(
+            "r",
+            STS,
+            GET_CALLER_IDENTITY_BODY,
+            SIGNED_HEADERS,
+            ("Host", host),
+        );
+        let result = cluster.log_in(LOGIN, login_body).err().unwrap().to_string();
         assert!(
             result.contains("the Host header is not an STS endpoint"),
             "{result}"
         );
     }
     let server = json!({"iam_server_id_header_value": "here"});
-    world.write("auth/aws/config/client", server).unwrap();
+    cluster.write("auth/aws/config/client", server).unwrap();
     assert!(aws.forwarded.borrow().is_empty());
-    let result = world.log_in(LOGIN, login_data("r", STS, IDENTITY, with_id, id));
+    let result = cluster.log_in(
+        LOGIN,
+        login_data("r", STS, GET_CALLER_IDENTITY_BODY, with_id, id),
+    );
     assert_eq!(reason(result), "PERMISSION_DENIED");
     let forwarded = aws.forwarded.borrow();
     let headers = forwarded[0].headers.iter();
@@ -208,7 +267,7 @@ fn only_get_caller_identity_is_forwarded() {
 
 #[test]
 fn role_admits_only_bound_principals() {
-    let (mut world, aws) = cluster();
+    let (mut cluster, aws) = new_cluster();
     let caller = |arn: &str, id: &str| *aws.caller.borrow_mut() = (arn.to_owned(), id.to_owned());
     let role = |arn: &str, resolve: bool| json!({"bound_iam_principal_arn": arn, "resolve_aws_unique_ids": resolve, "policies": "default", "ttl": "1h"});
     let account = "arn:aws:iam::123456789012";
@@ -220,7 +279,7 @@ fn role_admits_only_bound_principals() {
         ("all", format!("{account}:*"), true),
         ("others", "arn:aws:iam::999999999999:*".to_owned(), true),
     ] {
-        world
+        cluster
             .write(&format!("auth/aws/role/{name}"), role(&arn, resolve))
             .unwrap();
     }
@@ -230,7 +289,7 @@ fn role_admits_only_bound_principals() {
         "arn:aws:iam::1:group/a",
         "arn:aws:iam::1:role/*/a",
     ] {
-        let error = world
+        let error = cluster
             .write("auth/aws/role/wrong", role(invalid_arn, false))
             .unwrap_err();
         assert!(
@@ -239,7 +298,7 @@ fn role_admits_only_bound_principals() {
         );
     }
     assert_eq!(
-        world.read("auth/aws/role/ann").unwrap()["bound_iam_principal_id"],
+        cluster.read("auth/aws/role/ann").unwrap()["bound_iam_principal_id"],
         json!(["AIDA1"])
     );
 
@@ -254,7 +313,7 @@ fn role_admits_only_bound_principals() {
     ] {
         caller(arn, id);
         for name in ["ann", "named", "web", "apps", "all", "others", "none"] {
-            let outcome = reason(world.log_in(LOGIN, valid_login(name)));
+            let outcome = reason(cluster.log_in(LOGIN, valid_login(name)));
             let expected = if admitted.contains(&name) {
                 "OK"
             } else {
@@ -267,38 +326,38 @@ fn role_admits_only_bound_principals() {
     // Updating a role does not resolve its ARNs again, so the name's new owner is not admitted and
     // AWS is not called.
     aws.ids.borrow_mut()[0].1 = "AIDA2".to_owned();
-    let read = |world: &mut TestCluster| {
-        let role = world.read("auth/aws/role/ann").unwrap();
+    let read = |cluster: &mut TestCluster| {
+        let role = cluster.read("auth/aws/role/ann").unwrap();
         role["bound_iam_principal_id"].clone()
     };
     for change in [json!({"ttl": "2h"}), role(&ann, true)] {
-        world.write("auth/aws/role/ann", change).unwrap();
-        assert_eq!(read(&mut world), json!(["AIDA1"]));
+        cluster.write("auth/aws/role/ann", change).unwrap();
+        assert_eq!(read(&mut cluster), json!(["AIDA1"]));
     }
     for (resolve, ids) in [(false, json!([])), (true, json!(["AIDA2"]))] {
-        world
+        cluster
             .write("auth/aws/role/ann", role(&ann, resolve))
             .unwrap();
-        assert_eq!(read(&mut world), ids);
+        assert_eq!(read(&mut cluster), ids);
     }
     aws.ids.borrow_mut()[0].1 = "AIDA1".to_owned();
     for resolve in [false, true] {
         let again = role(&ann, resolve);
-        world.write("auth/aws/role/ann", again).unwrap();
+        cluster.write("auth/aws/role/ann", again).unwrap();
     }
     // A wildcard does not admit a session of a role that has since been recreated.
     caller(web, "AROA2:i-0");
     assert_eq!(
-        reason(world.log_in(LOGIN, valid_login("apps"))),
+        reason(cluster.log_in(LOGIN, valid_login("apps"))),
         "PERMISSION_DENIED"
     );
 
     // The role defaults to the principal's name.
     caller(&ann, "AIDA1");
-    let token = world.log_in(LOGIN, valid_login("")).unwrap();
+    let token = cluster.log_in(LOGIN, valid_login("")).unwrap();
     let info = &token.info;
     assert_eq!(info.display_name.as_str(), "aws-ann");
-    world.renew(&token.id).unwrap();
-    world.delete("auth/aws/role/ann").unwrap();
-    assert_eq!(reason(world.renew(&token.id)), "NOT_RENEWABLE");
+    cluster.renew(&token.id).unwrap();
+    cluster.delete("auth/aws/role/ann").unwrap();
+    assert_eq!(reason(cluster.renew(&token.id)), "NOT_RENEWABLE");
 }

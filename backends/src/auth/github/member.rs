@@ -47,7 +47,7 @@ impl Member {
             return Err(unexpected_response());
         }
         let mut organization = None;
-        pages(|page| {
+        for_each_page(|page| {
             let found = get(&format!("user/orgs?{page}"))?;
             let mut organizations = found.as_array().ok_or(unexpected_response())?.iter();
             let has_more = organizations.len() > 0;
@@ -59,7 +59,7 @@ impl Member {
         let organization = organization
             .ok_or(LOGIN_DENIED.with_cause("the user is not a member of the organization"))?;
         let mut teams = Vec::new();
-        pages(|page| {
+        for_each_page(|page| {
             let found = get(&format!("user/teams?{page}"))?;
             let page_teams = found.as_array().ok_or(unexpected_response())?;
             let org_teams = page_teams
@@ -78,7 +78,9 @@ impl Member {
 }
 
 /// Calls `read` for each page until it returns false. A short page is not necessarily the last.
-fn pages(mut read: impl FnMut(&str) -> Result<bool, RequestError>) -> Result<(), RequestError> {
+fn for_each_page(
+    mut read: impl FnMut(&str) -> Result<bool, RequestError>,
+) -> Result<(), RequestError> {
     for page in 1..=GITHUB_PAGES_MAX {
         if !read(&format!("per_page={GITHUB_PAGE_ROWS}&page={page}"))? {
             return Ok(());

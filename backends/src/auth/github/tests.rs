@@ -10,7 +10,7 @@ use crate::{external_call::HttpsRequest, testing::*};
 const LOGIN: &str = "auth/gh/login";
 const CONFIG: &str = "auth/gh/config";
 /// The organization's ID.
-const ID: u64 = 42;
+const ORG_ID: u64 = 42;
 
 /// A mock GitHub API with paginated responses by path. Organizations and teams span several pages.
 #[derive(Clone, Default)]
@@ -30,14 +30,20 @@ impl MockGitHub {
         let org = |id: u64, login: &str| json!({ "id": id, "login": login });
         let team = |name: &str, slug: &str, id: u64| json!({ "name": name, "slug": slug, "organization": { "id": id } });
         github.set_response("user", 200, vec![json!({ "login": "Ann", "id": 7 })]);
-        let orgs = vec![json!([org(1, "a"), org(2, "b")]), json!([org(ID, "Acme")])];
+        let orgs = vec![
+            json!([org(1, "a"), org(2, "b")]),
+            json!([org(ORG_ID, "Acme")]),
+        ];
         github.set_response("user/orgs", 200, orgs);
         let teams = vec![
-            json!([team("Site Ops", "site-ops", ID)]),
-            json!([team("billing", "billing", ID), team("admins", "admins", 1)]),
+            json!([team("Site Ops", "site-ops", ORG_ID)]),
+            json!([
+                team("billing", "billing", ORG_ID),
+                team("admins", "admins", 1)
+            ]),
         ];
         github.set_response("user/teams", 200, teams);
-        github.set_response("orgs/acme", 200, vec![org(ID, "Acme")]);
+        github.set_response("orgs/acme", 200, vec![org(ORG_ID, "Acme")]);
         github
     }
 
@@ -64,7 +70,7 @@ impl MockGitHub {
 }
 
 /// Returns a cluster with the auth method at `auth/gh`, configured for the organization acme.
-fn cluster(seed: u64) -> (TestCluster, MockGitHub) {
+fn new_cluster(seed: u64) -> (TestCluster, MockGitHub) {
     let (mut cluster, github) = (TestCluster::new(seed), MockGitHub::new());
     let mock = github.clone();
     cluster.https_mock = Box::new(move |request| mock.respond(request));
@@ -83,7 +89,7 @@ fn cluster(seed: u64) -> (TestCluster, MockGitHub) {
     (cluster, github)
 }
 
-fn token(cluster: &mut TestCluster, token: &str) -> Result<TokenId, RequestError> {
+fn log_in_with(cluster: &mut TestCluster, token: &str) -> Result<TokenId, RequestError> {
     Ok(cluster.log_in(LOGIN, json!({ "token": token }))?.id)
 }
 
@@ -91,9 +97,9 @@ fn token(cluster: &mut TestCluster, token: &str) -> Result<TokenId, RequestError
 /// team of another organization grants nothing.
 #[test]
 fn members_get_team_and_user_policies() {
-    let (mut world, github) = cluster(1);
+    let (mut cluster, github) = new_cluster(1);
     github.0.borrow_mut().requests.clear();
-    let created = world
+    let created = cluster
         .log_in(LOGIN, json!({ "token": "ghp_ann\n" }))
         .unwrap();
     let info = created.info;
@@ -105,17 +111,17 @@ fn members_get_team_and_user_policies() {
         [("org", "Acme"), ("username", "Ann")]
     );
     let entity = format!("identity/entity/id/{}", info.entity.unwrap());
-    assert_eq!(world.read(&entity).unwrap()["aliases"][0]["name"], "ann");
+    assert_eq!(cluster.read(&entity).unwrap()["aliases"][0]["name"], "ann");
     let request_count = github.0.borrow().requests.len();
     assert_eq!(request_count, 1 + 2 + 3, "{:?}", github.0.borrow().requests);
 }
 
 #[test]
 fn non_member_is_denied() {
-    let (mut world, github) = cluster(2);
+    let (mut cluster, github) = new_cluster(2);
     for text in ["ghp_bob", "", "ghp\r\nx: y"] {
         assert_eq!(
-            reason(token(&mut world, text)),
+            reason(log_in_with(&mut cluster, text)),
             "PERMISSION_DENIED",
             "{text}"
         );
@@ -126,14 +132,20 @@ fn non_member_is_denied() {
         403,
         vec![json!({ "message": "Resource not accessible" })],
     );
-    assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
+    assert_eq!(
+        reason(log_in_with(&mut cluster, "ghp_ann")),
+        "PERMISSION_DENIED"
+    );
     // Another organization has taken the name.
     github.set_response(
         "user/orgs",
         200,
         vec![json!([{ "id": 43, "login": "acme" }])],
     );
-    assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
+    assert_eq!(
+        reason(log_in_with(&mut cluster, "ghp_ann")),
+        "PERMISSION_DENIED"
+    );
     // The list of organizations never ends.
     github.set_response(
         "user/orgs",
@@ -141,13 +153,16 @@ fn non_member_is_denied() {
         vec![json!([{ "id": 43, "login": "x" }]); 100],
     );
     github.0.borrow_mut().requests.clear();
-    assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
+    assert_eq!(
+        reason(log_in_with(&mut cluster, "ghp_ann")),
+        "PERMISSION_DENIED"
+    );
     assert_eq!(github.0.borrow().requests.len(), 11);
 }
 
 #[test]
 fn github_outage_is_not_reported_as_denial() {
-    let (mut world, github) = cluster(3);
+    let (mut cluster, github) = new_cluster(3);
     let text = |text: &str| vec![json!({ "message": text })];
     for (status, pages) in [
         (403, text("API rate limit exceeded for user ID 7.")),
@@ -161,7 +176,7 @@ fn github_outage_is_not_reported_as_denial() {
             let before = github.0.borrow_mut().responses.remove(path).unwrap();
             github.set_response(path, status, pages.clone());
             assert_eq!(
-                reason(token(&mut world, "ghp_ann")),
+                reason(log_in_with(&mut cluster, "ghp_ann")),
                 "SYSTEM_UNREACHABLE",
                 "{path} {status}"
             );
@@ -169,19 +184,22 @@ fn github_outage_is_not_reported_as_denial() {
         }
     }
     github.0.borrow_mut().responses.remove("user");
-    assert_eq!(reason(token(&mut world, "ghp_ann")), "SYSTEM_UNREACHABLE");
+    assert_eq!(
+        reason(log_in_with(&mut cluster, "ghp_ann")),
+        "SYSTEM_UNREACHABLE"
+    );
 }
 
 /// Covers "github renewal" in `docs/semantics.md`.
 #[test]
 fn renewal_checks_with_github_again() {
-    let (mut world, github) = cluster(4);
-    world.write_policy(
+    let (mut cluster, github) = new_cluster(4);
+    cluster.write_policy(
         "maker",
         r#"path "auth/token/renew-self" { capabilities = ["update"] }"#,
     );
-    let ann = token(&mut world, "ghp_ann").unwrap();
-    assert_eq!(reason(world.renew(&ann)), "OK");
+    let ann = log_in_with(&mut cluster, "ghp_ann").unwrap();
+    assert_eq!(reason(cluster.renew(&ann)), "OK");
     for (path, status, pages, expected) in [
         (
             "user",
@@ -201,56 +219,56 @@ fn renewal_checks_with_github_again() {
     ] {
         let before = github.0.borrow_mut().responses.remove(path).unwrap();
         github.set_response(path, status, pages);
-        assert_eq!(reason(world.renew(&ann)), expected, "{path} {status}");
+        assert_eq!(reason(cluster.renew(&ann)), expected, "{path} {status}");
         github.0.borrow_mut().responses.insert(path, before);
-        assert_eq!(reason(world.renew(&ann)), "OK");
+        assert_eq!(reason(cluster.renew(&ann)), "OK");
     }
     let more = json!({ "value": "ops,deploy,more" });
-    world.write("auth/gh/map/teams/site-ops", more).unwrap();
-    assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
+    cluster.write("auth/gh/map/teams/site-ops", more).unwrap();
+    assert_eq!(reason(cluster.renew(&ann)), "NOT_RENEWABLE");
 }
 
 /// After `base_url` changes, neither the organization ID nor users' GitHub tokens are used with the
 /// new server.
 #[test]
 fn changing_server_resets_org_id_and_stops_renewals() {
-    let (mut world, _github) = cluster(6);
-    let ann = token(&mut world, "ghp_ann").unwrap();
-    world.https_mock = Box::new(|_| None);
+    let (mut cluster, _github) = new_cluster(6);
+    let ann = log_in_with(&mut cluster, "ghp_ann").unwrap();
+    cluster.https_mock = Box::new(|_| None);
     let moved = json!({ "base_url": "https://other.example.com/api/v3/" });
     assert_eq!(
-        reason(world.write(CONFIG, moved.clone())),
+        reason(cluster.write(CONFIG, moved.clone())),
         "SYSTEM_UNREACHABLE"
     );
     let mut given = moved;
     given["organization_id"] = json!(77);
-    world.write(CONFIG, given).unwrap();
+    cluster.write(CONFIG, given).unwrap();
     // The new server is unreachable, so this error shows that it was not contacted.
-    assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
+    assert_eq!(reason(cluster.renew(&ann)), "NOT_RENEWABLE");
 }
 
 #[test]
 fn mappings_and_config_are_managed() {
-    let (mut world, github) = cluster(5);
-    let config = world.read(CONFIG).unwrap();
+    let (mut cluster, github) = new_cluster(5);
+    let config = cluster.read(CONFIG).unwrap();
     assert_eq!(
         (&config["organization_id"], &config["base_url"]),
-        (&json!(ID), &json!(""))
+        (&json!(ORG_ID), &json!(""))
     );
-    let team = world.read("auth/gh/map/teams/SITE-ops").unwrap();
+    let team = cluster.read("auth/gh/map/teams/SITE-ops").unwrap();
     assert_eq!(team, json!({ "key": "Site-Ops", "value": "deploy,ops" }));
     assert_eq!(
-        world.list("auth/gh/map/teams").unwrap(),
+        cluster.list("auth/gh/map/teams").unwrap(),
         ["admins", "default", "site-ops"]
     );
-    assert_eq!(world.list("auth/gh/map/users").unwrap(), ["ann"]);
-    assert!(world.exists("auth/gh/map/users/Ann") && !world.exists("auth/gh/map/users/admins"));
-    world.delete("auth/gh/map/users/ANN").unwrap();
+    assert_eq!(cluster.list("auth/gh/map/users").unwrap(), ["ann"]);
+    assert!(cluster.exists("auth/gh/map/users/Ann") && !cluster.exists("auth/gh/map/users/admins"));
+    cluster.delete("auth/gh/map/users/ANN").unwrap();
     assert_eq!(
-        reason(world.read("auth/gh/map/users/ann")),
+        reason(cluster.read("auth/gh/map/users/ann")),
         "SECRET_NOT_FOUND"
     );
-    let root = world.write("auth/gh/map/users/ann", json!({ "value": "root" }));
+    let root = cluster.write("auth/gh/map/users/ann", json!({ "value": "root" }));
     assert!(root.err().unwrap().to_string().starts_with("value: "));
 
     // Changing the organization fetches its ID again.
@@ -262,14 +280,14 @@ fn mappings_and_config_are_managed() {
         (json!({ "base_url": "http://ghe" }), "base_url"),
         (json!({ "ca_cert": "x" }), "ca_cert"),
     ] {
-        let error = world.write(CONFIG, config).err().unwrap().to_string();
+        let error = cluster.write(CONFIG, config).err().unwrap().to_string();
         assert!(error.starts_with(&format!("{field}: ")), "{error}");
     }
-    assert_eq!(world.read(CONFIG).unwrap(), config);
+    assert_eq!(cluster.read(CONFIG).unwrap(), config);
     let enterprise =
         json!({ "organization": "other", "organization_id": 5, "base_url": "https://ghe/api/v3" });
-    world.write(CONFIG, enterprise).unwrap();
-    let config = world.read(CONFIG).unwrap();
+    cluster.write(CONFIG, enterprise).unwrap();
+    let config = cluster.read(CONFIG).unwrap();
     assert_eq!(
         (&config["organization_id"], &config["base_url"]),
         (&json!(5), &json!("https://ghe/api/v3/"))

@@ -91,13 +91,13 @@ impl Claims {
     /// deleted.
     pub fn check_times(&self, now: UnixMillis) -> Result<(), RequestError> {
         let skew = Ttl::from_seconds(CLOCK_SKEW_SECONDS_MAX).unwrap_or(Ttl::ZERO);
-        let at = |seconds: u64| UnixMillis::new(seconds.saturating_mul(1_000));
+        let to_millis = |seconds: u64| UnixMillis::new(seconds.saturating_mul(1_000));
         let has_begun = match self.not_before {
             None => true,
-            Some(time) => time.is_some_and(|time| at(time) <= now.saturating_add(skew)),
+            Some(time) => time.is_some_and(|time| to_millis(time) <= now.saturating_add(skew)),
         };
         let is_unexpired =
-            (self.expires.flatten()).is_some_and(|time| now < at(time).saturating_add(skew));
+            (self.expires.flatten()).is_some_and(|time| now < to_millis(time).saturating_add(skew));
         match has_begun && is_unexpired {
             true => Ok(()),
             false => Err(LOGIN_DENIED.with_cause(

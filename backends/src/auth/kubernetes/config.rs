@@ -79,7 +79,7 @@ pub(super) struct Config {
     #[prost(string, tag = "2")]
     pub ca_certificates: String,
     #[prost(string, tag = "3")]
-    pub reviewer: String,
+    pub reviewer_jwt: String,
     #[prost(string, repeated, tag = "4")]
     pub keys: Vec<String>,
     #[prost(string, tag = "5")]
@@ -87,7 +87,7 @@ pub(super) struct Config {
     #[prost(bool, tag = "6")]
     checks_issuer: bool,
     #[prost(bool, tag = "7")]
-    pub ignores_pod: bool,
+    pub disable_local_ca_jwt: bool,
 }
 
 impl Record for Config {
@@ -118,8 +118,8 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         KEYS.name: config.keys,
         ISSUER.name: config.issuer,
         DISABLE_ISS_VALIDATION.name: !config.checks_issuer,
-        DISABLE_LOCAL_CA_JWT.name: config.ignores_pod,
-        "token_reviewer_jwt_set": !config.reviewer.is_empty(),
+        DISABLE_LOCAL_CA_JWT.name: config.disable_local_ca_jwt,
+        "token_reviewer_jwt_set": !config.reviewer_jwt.is_empty(),
     });
     Ok(Reply::json(data.to_string()))
 }
@@ -131,7 +131,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
         return Err(RequestError::argument(KEYS.name, problem));
     }
-    if keys.iter().any(|pem| signature::key(pem).is_none()) {
+    if keys
+        .iter()
+        .any(|pem| signature::parse_public_key(pem).is_none())
+    {
         let problem =
             "each entry must be a PEM-encoded RSA, P-256 or P-384 public key or certificate";
         return Err(RequestError::argument(KEYS.name, problem));
@@ -146,13 +149,13 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             host => https_server::url(&HOST, host)?,
         },
         ca_certificates: https_server::ca_certificates(&CA_CERT, text(&CA_CERT)?)?,
-        reviewer: text(&REVIEWER)?.trim().to_owned(),
+        reviewer_jwt: text(&REVIEWER)?.trim().to_owned(),
         keys,
         issuer: text(&ISSUER)?,
         checks_issuer: !request.boolean(&DISABLE_ISS_VALIDATION)?.unwrap_or(true),
-        ignores_pod: request.boolean(&DISABLE_LOCAL_CA_JWT)?.unwrap_or_default(),
+        disable_local_ca_jwt: request.boolean(&DISABLE_LOCAL_CA_JWT)?.unwrap_or_default(),
     };
-    if !config.reviewer.chars().all(|c| c.is_ascii_graphic()) {
+    if !config.reviewer_jwt.chars().all(|c| c.is_ascii_graphic()) {
         return Err(RequestError::argument(
             REVIEWER.name,
             "is not a valid token",

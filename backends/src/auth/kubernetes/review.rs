@@ -22,11 +22,11 @@ pub fn check(
     claims: &Claims,
     audience: &str,
 ) -> Result<(), RequestError> {
-    let pod = match config.ignores_pod {
+    let pod = match config.disable_local_ca_jwt {
         true => None,
         false => request.service_account()?,
     };
-    let reviewer_token = match config.reviewer.as_str() {
+    let reviewer_token = match config.reviewer_jwt.as_str() {
         "" => pod.map(|pod| pod.token.as_str()),
         reviewer => Some(reviewer),
     };

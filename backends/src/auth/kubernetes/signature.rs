@@ -7,18 +7,18 @@ use super::claims::Claims;
 use crate::limits::CLUSTER_KEY_BYTES_MAX;
 
 /// The accepted PEM labels.
-const PUBLIC: [&str; 3] = ["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"];
+const PUBLIC_PEM_LABELS: [&str; 3] = ["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"];
 
 /// Returns the public key in a PEM key or certificate, and its signature algorithms. The algorithm
 /// is derived from the key, never from the token.
-pub fn key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
+pub fn parse_public_key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
     // Reject private keys. Also limit the size, because the library parses nested DER recursively
     // and could overflow the stack.
-    let begins = |kind: &str| {
+    let has_label = |kind: &str| {
         pem.trim_start()
             .starts_with(&format!("-----BEGIN {kind}-----"))
     };
-    PUBLIC.into_iter().find(|kind| begins(kind))?;
+    PUBLIC_PEM_LABELS.into_iter().find(|kind| has_label(kind))?;
     let pem = (pem.len() <= CLUSTER_KEY_BYTES_MAX).then_some(pem.as_bytes())?;
     if let Ok(key) = DecodingKey::from_rsa_pem(pem) {
         return Some((key, &[Algorithm::RS256]));
@@ -38,7 +38,7 @@ pub fn key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
 pub fn verify(jwt: &str, keys: &[String]) -> Option<Claims> {
     let claims = keys
         .iter()
-        .filter_map(|pem| key(pem))
+        .filter_map(|pem| parse_public_key(pem))
         .find_map(|(key, algorithms)| {
             let rules = Validation {
                 algorithms: algorithms.to_vec(),

@@ -204,7 +204,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (name, user) = (name(request), find(request)?);
     let password = password(request)?.ok_or_else(no_password)?;
     // Identify the login for lockout: this fails if the name is locked after failed logins.
-    request.claim(&name, &name, user.is_some())?;
+    request.begin_login_attempt(&name, &name, user.is_some())?;
     let stored = user.as_ref().and_then(|user| user.password.clone());
     let is_correct = (stored.unwrap_or_else(PasswordHash::dummy)).verify(request, &password)?;
     // An unknown user gets the same error, after the same amount of work.

@@ -13,10 +13,10 @@ use crate::{
     testing::*,
 };
 
-const ANN: &str = "auth/up/login/ann";
+const ANN_LOGIN: &str = "auth/up/login/ann";
 
 /// Returns a cluster with userpass at `auth/up` and the user ann.
-fn cluster(seed: u64) -> TestCluster {
+fn new_cluster(seed: u64) -> TestCluster {
     let mut cluster = TestCluster::new(seed);
     cluster.mount("auth/up", &BACKEND);
     let ann = json!({"password": "pw", "token_policies": "p, maker", "token_ttl": "1h"});
@@ -24,15 +24,19 @@ fn cluster(seed: u64) -> TestCluster {
     cluster
 }
 
-fn token(cluster: &mut TestCluster, path: &str, password: &str) -> Result<TokenId, RequestError> {
+fn log_in_with(
+    cluster: &mut TestCluster,
+    path: &str,
+    password: &str,
+) -> Result<TokenId, RequestError> {
     let created = cluster.log_in(path, json!({"password": password}))?;
     Ok(created.id)
 }
 
 #[test]
 fn correct_password_logs_in() {
-    let mut world = cluster(1);
-    let created = world
+    let mut cluster = new_cluster(1);
+    let created = cluster
         .log_in("auth/up/login/ANN", json!({"password": "pw"}))
         .unwrap();
     let info = created.info;
@@ -46,57 +50,69 @@ fn correct_password_logs_in() {
 
     // The error does not reveal whether the user exists.
     let errors = ["auth/up/login/ann", "auth/up/login/bob"]
-        .map(|path| format!("{:?}", token(&mut world, path, "no").err().unwrap()));
+        .map(|path| format!("{:?}", log_in_with(&mut cluster, path, "no").err().unwrap()));
     assert_eq!(errors[0], errors[1]);
     assert!(errors[0].contains("WRONG_CREDENTIALS"));
 
-    let change = |world: &mut TestCluster, data| world.write("auth/up/users/ann/password", data);
+    let change =
+        |cluster: &mut TestCluster, data| cluster.write("auth/up/users/ann/password", data);
     assert_eq!(
-        reason(change(&mut world, json!({"password": ""}))),
+        reason(change(&mut cluster, json!({"password": ""}))),
         "INVALID_ARGUMENT"
     );
-    change(&mut world, json!({"password": "new"})).unwrap();
-    assert_eq!(reason(token(&mut world, ANN, "pw")), "WRONG_CREDENTIALS");
-    assert_eq!(reason(token(&mut world, ANN, "new")), "OK");
-    world.delete("auth/up/users/aNN").unwrap();
-    assert_eq!(reason(token(&mut world, ANN, "new")), "WRONG_CREDENTIALS");
+    change(&mut cluster, json!({"password": "new"})).unwrap();
+    assert_eq!(
+        reason(log_in_with(&mut cluster, ANN_LOGIN, "pw")),
+        "WRONG_CREDENTIALS"
+    );
+    assert_eq!(reason(log_in_with(&mut cluster, ANN_LOGIN, "new")), "OK");
+    cluster.delete("auth/up/users/aNN").unwrap();
+    assert_eq!(
+        reason(log_in_with(&mut cluster, ANN_LOGIN, "new")),
+        "WRONG_CREDENTIALS"
+    );
 }
 
 /// A denied login with the correct password looks like a wrong password, and counts towards
 /// lockout.
 #[test]
 fn denied_login_looks_like_wrong_password() {
-    let mut world = cluster(6);
+    let mut cluster = new_cluster(6);
     let credentials = json!({"password": "pw"});
-    let entity = world.log_in(ANN, credentials).unwrap().info.entity.unwrap();
-    let login_error = |world: &mut TestCluster, password| {
-        let error = token(world, ANN, password).err().unwrap();
+    let entity = cluster
+        .log_in(ANN_LOGIN, credentials)
+        .unwrap()
+        .info
+        .entity
+        .unwrap();
+    let login_error = |cluster: &mut TestCluster, password| {
+        let error = log_in_with(cluster, ANN_LOGIN, password).err().unwrap();
         (error.kind, error.reason, error.to_string())
     };
-    let wrong = login_error(&mut world, "no");
-    let bind = |world: &mut TestCluster, networks: &str| {
+    let wrong = login_error(&mut cluster, "no");
+    let bind = |cluster: &mut TestCluster, networks: &str| {
         let bound = json!({ "token_bound_cidrs": networks });
-        world.write("auth/up/users/ann", bound).unwrap();
+        cluster.write("auth/up/users/ann", bound).unwrap();
     };
     // Test requests have no client address, so they match no CIDR block.
-    bind(&mut world, "10.0.0.0/8");
-    assert_eq!(login_error(&mut world, "pw"), wrong);
-    bind(&mut world, "");
+    bind(&mut cluster, "10.0.0.0/8");
+    assert_eq!(login_error(&mut cluster, "pw"), wrong);
+    bind(&mut cluster, "");
     let path = format!("identity/entity/id/{entity}");
-    world.write(&path, json!({"disabled": true})).unwrap();
+    cluster.write(&path, json!({"disabled": true})).unwrap();
     for _ in 2..LOGIN_FAILURES_MAX {
-        assert_eq!(login_error(&mut world, "pw"), wrong);
+        assert_eq!(login_error(&mut cluster, "pw"), wrong);
     }
-    assert_eq!(login_error(&mut world, "pw").1, "PERMISSION_DENIED");
+    assert_eq!(login_error(&mut cluster, "pw").1, "PERMISSION_DENIED");
 }
 
 /// An unknown user causes the same hash computation as an existing one.
 #[test]
 fn unknown_user_causes_same_hash_work() {
-    let mut world = cluster(2);
+    let mut cluster = new_cluster(2);
     let mut computation_for = |name: &str| {
         let (path, mut calls) = (format!("auth/up/login/{name}"), ExternalCalls::default());
-        let run = world.commit(|context, random| {
+        let run = cluster.commit(|context, random| {
             let data = br#"{"password":"pw"}"#;
             let target = Target::find_unauthenticated(context, &path, Verb::Write, data).unwrap();
             let run = target.run_unauthenticated(context, random, &calls)?;
@@ -107,7 +123,10 @@ fn unknown_user_causes_same_hash_work() {
         });
         assert!(run.is_err());
         match calls.take_pending() {
-            Some(ExternalCall::Compute { work, input }) => (work.name, input.len()),
+            Some(ExternalCall::Compute {
+                computation: work,
+                input,
+            }) => (work.name, input.len()),
             _ => panic!("expected a hash computation"),
         }
     };
@@ -116,7 +135,7 @@ fn unknown_user_causes_same_hash_work() {
 
 #[test]
 fn users_are_managed() {
-    let mut world = cluster(3);
+    let mut cluster = new_cluster(3);
     let expected_user = |changes: Value| {
         let mut body = json!({
             "token_bound_cidrs": [], "token_explicit_max_ttl": 0, "token_max_ttl": 0,
@@ -129,22 +148,22 @@ fn users_are_managed() {
         body
     };
     assert_eq!(
-        world.read("auth/up/users/ann").unwrap(),
+        cluster.read("auth/up/users/ann").unwrap(),
         expected_user(json!({}))
     );
-    assert!(world.exists("auth/up/users/ANN") && !world.exists("auth/up/users/bob"));
+    assert!(cluster.exists("auth/up/users/ANN") && !cluster.exists("auth/up/users/bob"));
     let changes = json!({
         "token_type": "service", "token_num_uses": "3", "token_bound_cidrs": "10.1.0.0/16",
         "token_period": 60, "token_no_default_policy": true, "token_max_ttl": "2h",
         "token_explicit_max_ttl": "3h",
     });
-    world.write("auth/up/users/ann", changes).unwrap();
+    cluster.write("auth/up/users/ann", changes).unwrap();
     let changed = expected_user(json!({
         "token_type": "service", "token_num_uses": 3, "token_bound_cidrs": ["10.1.0.0/16"],
         "token_period": 60, "token_no_default_policy": true, "token_max_ttl": 7200,
         "token_explicit_max_ttl": 10800,
     }));
-    assert_eq!(world.read("auth/up/users/ann").unwrap(), changed);
+    assert_eq!(cluster.read("auth/up/users/ann").unwrap(), changed);
     for (field, value) in [
         ("token_type", json!("batch")),
         ("token_ttl", json!("3h")),
@@ -152,17 +171,17 @@ fn users_are_managed() {
         ("policies", json!("a,root")),
         ("token_num_uses", json!(5_000_000_000_u64)),
     ] {
-        let result = world.write("auth/up/users/ann", json!({field: value}));
+        let result = cluster.write("auth/up/users/ann", json!({field: value}));
         let text = result.err().unwrap().to_string();
         assert!(text.starts_with(field), "{text}");
     }
-    assert_eq!(world.read("auth/up/users/ann").unwrap(), changed);
+    assert_eq!(cluster.read("auth/up/users/ann").unwrap(), changed);
     let old = json!({"ttl": "30m", "token_max_ttl": "1h", "max_ttl": "9h", "bound_cidrs": "::1"});
-    world
+    cluster
         .write("auth/up/users/bea", json!({"password": "x"}))
         .unwrap();
-    world.write("auth/up/users/bea", old).unwrap();
-    let bea = world.read("auth/up/users/bea").unwrap();
+    cluster.write("auth/up/users/bea", old).unwrap();
+    let bea = cluster.read("auth/up/users/bea").unwrap();
     assert_eq!(
         (
             &bea["token_ttl"],
@@ -171,94 +190,115 @@ fn users_are_managed() {
         ),
         (&json!(1800), &json!(3600), &json!(["::1/128"]))
     );
-    world.delete("auth/up/users/bea").unwrap();
+    cluster.delete("auth/up/users/bea").unwrap();
     // The deprecated field name applies only if the current one is absent.
     let both = json!({"policies": "b", "token_policies": "c"});
     for (data, expected) in [(json!({"policies": "b"}), "b"), (both, "c")] {
-        world.write("auth/up/users/ann/policies", data).unwrap();
-        let policies = &world.read("auth/up/users/ann").unwrap()["token_policies"];
+        cluster.write("auth/up/users/ann/policies", data).unwrap();
+        let policies = &cluster.read("auth/up/users/ann").unwrap()["token_policies"];
         assert_eq!(*policies, json!([expected]));
     }
 
-    let no_password = world.write("auth/up/users/bob", json!({"policies": "p"}));
+    let no_password = cluster.write("auth/up/users/bob", json!({"policies": "p"}));
     assert_eq!(reason(no_password), "INVALID_ARGUMENT");
-    let unknown_user = world.write("auth/up/users/bob/password", json!({"password": "x"}));
+    let unknown_user = cluster.write("auth/up/users/bob/password", json!({"password": "x"}));
     assert_eq!(reason(unknown_user), "INVALID_ARGUMENT");
-    assert_eq!(reason(world.read("auth/up/users/bob")), "SECRET_NOT_FOUND");
-    world
+    assert_eq!(
+        reason(cluster.read("auth/up/users/bob")),
+        "SECRET_NOT_FOUND"
+    );
+    cluster
         .write("auth/up/users/bob", json!({"password": "x"}))
         .unwrap();
-    assert_eq!(world.list("auth/up/users").unwrap(), ["ann", "bob"]);
-    assert_eq!(reason(world.read("auth/up/none")), "NO_ROUTE");
+    assert_eq!(cluster.list("auth/up/users").unwrap(), ["ann", "bob"]);
+    assert_eq!(reason(cluster.read("auth/up/none")), "NO_ROUTE");
 }
 
 /// Covers "userpass renewal" in `docs/semantics.md`.
 #[test]
 fn token_is_renewable_while_user_is_unchanged() {
-    let mut world = cluster(4);
-    world.write_policy(
+    let mut cluster = new_cluster(4);
+    cluster.write_policy(
         "maker",
         r#"path "auth/token/renew-self" { capabilities = ["update"] }"#,
     );
-    let ann = token(&mut world, ANN, "pw").unwrap();
-    world.advance_seconds(600);
-    let renewed = world.renew(&ann).unwrap();
+    let ann = log_in_with(&mut cluster, ANN_LOGIN, "pw").unwrap();
+    cluster.advance_seconds(600);
+    let renewed = cluster.renew(&ann).unwrap();
     assert_eq!(renewed.info.ttl.unwrap().as_seconds(), 3600);
-    let set_policies = |world: &mut TestCluster, policies: &str| {
+    let set_policies = |cluster: &mut TestCluster, policies: &str| {
         let data = json!({ "policies": policies });
-        world.write("auth/up/users/ann/policies", data).unwrap();
+        cluster.write("auth/up/users/ann/policies", data).unwrap();
     };
-    set_policies(&mut world, "p");
-    assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
-    set_policies(&mut world, "maker,p");
-    assert_eq!(reason(world.renew(&ann)), "OK");
-    world.delete("auth/up/users/ann").unwrap();
-    assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
+    set_policies(&mut cluster, "p");
+    assert_eq!(reason(cluster.renew(&ann)), "NOT_RENEWABLE");
+    set_policies(&mut cluster, "maker,p");
+    assert_eq!(reason(cluster.renew(&ann)), "OK");
+    cluster.delete("auth/up/users/ann").unwrap();
+    assert_eq!(reason(cluster.renew(&ann)), "NOT_RENEWABLE");
 }
 
 /// Covers "lockout" in `docs/semantics.md`.
 #[test]
 fn name_is_locked_after_too_many_failures() {
-    let mut world = cluster(5);
-    let fail = |world: &mut TestCluster, path: &str, times: u32| {
+    let mut cluster = new_cluster(5);
+    let fail = |cluster: &mut TestCluster, path: &str, times: u32| {
         for _ in 0..times {
-            assert_eq!(reason(token(world, path, "no")), "WRONG_CREDENTIALS");
+            assert_eq!(
+                reason(log_in_with(cluster, path, "no")),
+                "WRONG_CREDENTIALS"
+            );
         }
     };
-    fail(&mut world, ANN, LOGIN_FAILURES_MAX - 1);
+    fail(&mut cluster, ANN_LOGIN, LOGIN_FAILURES_MAX - 1);
     // An empty password does not count as a failed login.
-    assert_eq!(reason(token(&mut world, ANN, "")), "INVALID_ARGUMENT");
-    assert_eq!(reason(token(&mut world, ANN, "pw")), "OK");
-    fail(&mut world, ANN, LOGIN_FAILURES_MAX);
-    let rows = world.rows::<BackendRows>().len();
-    assert_eq!(reason(token(&mut world, ANN, "pw")), "PERMISSION_DENIED");
+    assert_eq!(
+        reason(log_in_with(&mut cluster, ANN_LOGIN, "")),
+        "INVALID_ARGUMENT"
+    );
+    assert_eq!(reason(log_in_with(&mut cluster, ANN_LOGIN, "pw")), "OK");
+    fail(&mut cluster, ANN_LOGIN, LOGIN_FAILURES_MAX);
+    let rows = cluster.rows::<BackendRows>().len();
+    assert_eq!(
+        reason(log_in_with(&mut cluster, ANN_LOGIN, "pw")),
+        "PERMISSION_DENIED"
+    );
     // The lock survives a failover, which loses the in-memory counts.
-    world.failed_logins = Default::default();
-    assert_eq!(reason(token(&mut world, ANN, "pw")), "PERMISSION_DENIED");
-    world.advance_seconds(LOGIN_LOCK_SECONDS);
-    assert_eq!(reason(token(&mut world, ANN, "pw")), "OK");
-    assert_eq!(world.rows::<BackendRows>().len(), rows - 1);
-    fail(&mut world, ANN, LOGIN_FAILURES_MAX);
-    assert_eq!(reason(token(&mut world, ANN, "pw")), "PERMISSION_DENIED");
+    cluster.failed_logins = Default::default();
+    assert_eq!(
+        reason(log_in_with(&mut cluster, ANN_LOGIN, "pw")),
+        "PERMISSION_DENIED"
+    );
+    cluster.advance_seconds(LOGIN_LOCK_SECONDS);
+    assert_eq!(reason(log_in_with(&mut cluster, ANN_LOGIN, "pw")), "OK");
+    assert_eq!(cluster.rows::<BackendRows>().len(), rows - 1);
+    fail(&mut cluster, ANN_LOGIN, LOGIN_FAILURES_MAX);
+    assert_eq!(
+        reason(log_in_with(&mut cluster, ANN_LOGIN, "pw")),
+        "PERMISSION_DENIED"
+    );
     let new = json!({"password": "new"});
-    world.write("auth/up/users/ann/password", new).unwrap();
-    assert_eq!(reason(token(&mut world, ANN, "new")), "OK");
+    cluster.write("auth/up/users/ann/password", new).unwrap();
+    assert_eq!(reason(log_in_with(&mut cluster, ANN_LOGIN, "new")), "OK");
     // A new password resets the failure count, even if no lock was committed.
     for path in ["auth/up/users/ann", "auth/up/users/ann/password"] {
-        fail(&mut world, ANN, LOGIN_FAILURES_MAX - 1);
-        world.write(path, json!({"password": "new"})).unwrap();
+        fail(&mut cluster, ANN_LOGIN, LOGIN_FAILURES_MAX - 1);
+        cluster.write(path, json!({"password": "new"})).unwrap();
     }
-    fail(&mut world, ANN, LOGIN_FAILURES_MAX - 1);
-    assert_eq!(reason(token(&mut world, ANN, "new")), "OK");
+    fail(&mut cluster, ANN_LOGIN, LOGIN_FAILURES_MAX - 1);
+    assert_eq!(reason(log_in_with(&mut cluster, ANN_LOGIN, "new")), "OK");
 
     // An unknown name is locked too, without storing a row. A user created with that name can log
     // in.
-    fail(&mut world, "auth/up/login/bob", LOGIN_FAILURES_MAX);
-    let locked = token(&mut world, "auth/up/login/bob", "no");
+    fail(&mut cluster, "auth/up/login/bob", LOGIN_FAILURES_MAX);
+    let locked = log_in_with(&mut cluster, "auth/up/login/bob", "no");
     assert_eq!(reason(locked), "PERMISSION_DENIED");
-    assert_eq!(world.rows::<BackendRows>().len(), rows - 1);
-    world
+    assert_eq!(cluster.rows::<BackendRows>().len(), rows - 1);
+    cluster
         .write("auth/up/users/bob", json!({"password": "x"}))
         .unwrap();
-    assert_eq!(reason(token(&mut world, "auth/up/login/bob", "x")), "OK");
+    assert_eq!(
+        reason(log_in_with(&mut cluster, "auth/up/login/bob", "x")),
+        "OK"
+    );
 }

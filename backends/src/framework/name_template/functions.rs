@@ -27,31 +27,33 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
     // The built-in functions that can grow a string.
     let names = ["print", "println", "printf", "html", "js", "urlquery"];
     let template = names.into_iter().fold(template, |template, name| {
-        template.func(name, move |args| bounded(name, args))
+        template.func(name, move |args| call_bounded_builtin(name, args))
     });
     let (seconds, millis) = (now.get() / 1_000, now.get());
     let map_arg =
         |args: &[Value], change: fn(&str) -> String| checked_text(change(&arg_text(args.first())));
     template
-        .func("random", characters(random))
-        .func("uuid", uuids(random))
-        .func("unix_time", move |_| Ok(text(seconds.to_string())))
-        .func("unix_time_millis", move |_| Ok(text(millis.to_string())))
+        .func("random", random_function(random))
+        .func("uuid", uuid_function(random))
+        .func("unix_time", move |_| Ok(string_value(seconds.to_string())))
+        .func("unix_time_millis", move |_| {
+            Ok(string_value(millis.to_string()))
+        })
         .func("timestamp", move |args| {
             checked_text(go_time::format(now, &arg_text(args.first())))
         })
         .func("truncate", |args| {
-            let (length, value) = (length(args, 1)?, arg_text(args.get(1)));
-            Ok(text(truncate(&value, length)))
+            let (length, value) = (length_arg(args, 1)?, arg_text(args.get(1)));
+            Ok(string_value(truncate(&value, length)))
         })
         .func("truncate_sha256", |args| {
-            let (length, value) = (length(args, HASH_CHARS + 1)?, arg_text(args.get(1)));
+            let (length, value) = (length_arg(args, HASH_CHARS + 1)?, arg_text(args.get(1)));
             if value.len() <= length {
-                return Ok(text(value));
+                return Ok(string_value(value));
             }
             let prefix = truncate(&value, length - HASH_CHARS);
             let rest = value.strip_prefix(prefix).unwrap_or_default();
-            Ok(text(format!(
+            Ok(string_value(format!(
                 "{prefix}{}",
                 truncate(&hash(rest), HASH_CHARS)
             )))
@@ -64,10 +66,10 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
             map_arg(args, |text| STANDARD.encode(text))
         })
         .func("decode_hex", |args| {
-            decoded(hex::decode(arg_text(args.first())).ok())
+            decoded_text(hex::decode(arg_text(args.first())).ok())
         })
         .func("decode_base64", |args| {
-            decoded(STANDARD.decode(arg_text(args.first())).ok())
+            decoded_text(STANDARD.decode(arg_text(args.first())).ok())
         })
         .func("glob", |args| {
             check_args_size(args)?;
@@ -83,25 +85,27 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
 
 /// Returns the `random` function. The characters are generated in advance, because a template
 /// cannot borrow the random source.
-fn characters(
+fn random_function(
     random: &mut dyn Random,
 ) -> impl Fn(&[Value]) -> FunctionResult + Send + Sync + use<> {
     let (mut generated, used) = (String::new(), AtomicUsize::new(0));
     push_base62(random, TEMPLATE_RANDOM_CHARS_MAX, &mut generated);
     move |args| {
-        let count = length(args, 0)?;
+        let count = length_arg(args, 0)?;
         let from = used.fetch_add(count, Relaxed);
         let part = generated.get(from..from.saturating_add(count));
         let max = TEMPLATE_RANDOM_CHARS_MAX;
-        part.map(text).ok_or_else(|| {
-            failed(format!(
+        part.map(string_value).ok_or_else(|| {
+            exec_error(format!(
                 "a template can generate at most {max} random characters"
             ))
         })
     }
 }
 
-fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> FunctionResult + Send + Sync + use<> {
+fn uuid_function(
+    random: &mut dyn Random,
+) -> impl Fn(&[Value]) -> FunctionResult + Send + Sync + use<> {
     let generated: [String; TEMPLATE_UUIDS_MAX] = std::array::from_fn(|_| {
         let digits = hex::encode(array::<16>(random));
         let parts = [0..8, 8..12, 12..16, 16..20, 20..32];
@@ -110,9 +114,9 @@ fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> FunctionResult + Send 
     });
     let used = AtomicUsize::new(0);
     move |_| {
-        let generated = generated.get(used.fetch_add(1, Relaxed)).map(text);
+        let generated = generated.get(used.fetch_add(1, Relaxed)).map(string_value);
         generated.ok_or_else(|| {
-            failed(format!(
+            exec_error(format!(
                 "a template can generate at most {TEMPLATE_UUIDS_MAX} UUIDs"
             ))
         })
@@ -121,7 +125,7 @@ fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> FunctionResult + Send 
 
 /// Calls a built-in function with limits on its input and output. Otherwise a template that
 /// repeatedly doubles a string could exhaust memory.
-fn bounded(name: &str, args: &[Value]) -> FunctionResult {
+fn call_bounded_builtin(name: &str, args: &[Value]) -> FunctionResult {
     check_args_size(args)?;
     let arguments: String = (0..args.len())
         .map(|index| format!(" (index . {index})"))
@@ -136,22 +140,22 @@ fn check_args_size(args: &[Value]) -> Result<(), TemplateError> {
 }
 
 fn checked_text(value: String) -> FunctionResult {
-    check_size(value.len()).map(|()| text(value))
+    check_size(value.len()).map(|()| string_value(value))
 }
 
 fn check_size(bytes: usize) -> Result<(), TemplateError> {
     let max = TEMPLATE_BYTES_MAX;
     match bytes <= max {
         true => Ok(()),
-        false => Err(failed(format!("a string exceeds {max} bytes"))),
+        false => Err(exec_error(format!("a string exceeds {max} bytes"))),
     }
 }
 
-fn failed(problem: String) -> TemplateError {
+fn exec_error(problem: String) -> TemplateError {
     TemplateError::Exec(problem)
 }
 
-pub(super) fn text(value: impl AsRef<str>) -> Value {
+pub(super) fn string_value(value: impl AsRef<str>) -> Value {
     Value::String(Arc::from(value.as_ref()))
 }
 
@@ -159,17 +163,17 @@ fn arg_text(value: Option<&Value>) -> String {
     value.map_or_else(String::new, ToString::to_string)
 }
 
-fn decoded(bytes: Option<Vec<u8>>) -> FunctionResult {
+fn decoded_text(bytes: Option<Vec<u8>>) -> FunctionResult {
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    checked_text(text.ok_or_else(|| failed("failed to decode a string".to_owned()))?)
+    checked_text(text.ok_or_else(|| exec_error("failed to decode a string".to_owned()))?)
 }
 
 /// Returns the first argument as a length of at least `min`.
-fn length(args: &[Value], min: usize) -> Result<usize, TemplateError> {
+fn length_arg(args: &[Value], min: usize) -> Result<usize, TemplateError> {
     let number = args.first().and_then(Value::as_int);
     let number = number.and_then(|number| usize::try_from(number).ok());
     let number = number.filter(|number| *number >= min);
-    number.ok_or_else(|| failed(format!("the length argument must be at least {min}")))
+    number.ok_or_else(|| exec_error(format!("the length argument must be at least {min}")))
 }
 
 fn truncate(text: &str, length: usize) -> &str {

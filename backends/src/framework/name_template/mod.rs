@@ -6,7 +6,7 @@ pub(crate) mod functions;
 use gotmpl::{Template, Value};
 use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
 
-use self::functions::text;
+use self::functions::string_value;
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_ITERATIONS_MAX};
 
 /// Rejects a template that is invalid or that produces the same name twice.
@@ -42,7 +42,8 @@ pub(crate) fn render<const N: usize>(
     // An unnamed template cannot call itself.
     let empty = Template::new("").max_range_iters(TEMPLATE_ITERATIONS_MAX);
     let template = functions::add(empty, now, random).parse(template);
-    let data = Value::from_entries(entries.map(|(name, value)| (name.to_owned(), text(value))));
+    let data =
+        Value::from_entries(entries.map(|(name, value)| (name.to_owned(), string_value(value))));
     let template = template.map_err(|error| error.to_string())?;
     if !template.templates().is_empty() {
         return Err("a template must not define other templates".to_owned());

@@ -122,7 +122,7 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
     ] {
         warnings.extend(update_endpoint(request, field, stored)?);
     }
-    if let Some(retries) = retries(request)? {
+    if let Some(retries) = parse_max_retries(request)? {
         root.retries_max = retries;
     }
     if let Some(template) = request.text(&TEMPLATE)? {
@@ -150,7 +150,7 @@ fn check_account(request: &Request<'_>, root: &RootConfig) -> Result<(), Request
     // Use only the new key, since the old one may be deleted. The new key may still be propagating.
     let identity = request.call_aws(AwsCall {
         account: root.account(),
-        operation: AwsOperation::NewKeys,
+        operation: AwsOperation::AwaitKeyPropagation,
     })?;
     match identity.get("Account") == Some(users_account.as_str()) {
         true => Ok(()),
@@ -231,7 +231,7 @@ pub(crate) fn update_endpoint(
         true => url,
         false => format!("https://{url}"),
     };
-    let is_plain = url.starts_with("http://");
+    let is_plain_http = url.starts_with("http://");
     let host = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let host = host.map(|rest| rest.strip_suffix('/').unwrap_or(rest));
     let is_host = |host: &str| {
@@ -246,7 +246,7 @@ pub(crate) fn update_endpoint(
     let address = host.and_then(|host| host.parse::<std::net::SocketAddr>().ok());
     let is_local = address.is_some_and(|address| address.ip().is_loopback());
     *stored = url;
-    Ok((is_plain && !is_local).then(|| {
+    Ok((is_plain_http && !is_local).then(|| {
         format!(
             "{}: the endpoint does not use TLS, so anyone on the network path can read and \
              forge its responses",
@@ -256,7 +256,9 @@ pub(crate) fn update_endpoint(
 }
 
 /// Returns the `max_retries` field. `Some(None)` selects the default.
-pub(crate) fn retries(request: &Request<'_>) -> Result<Option<Option<u32>>, RequestError> {
+pub(crate) fn parse_max_retries(
+    request: &Request<'_>,
+) -> Result<Option<Option<u32>>, RequestError> {
     let Some(text) = request.text(&RETRIES)? else {
         return Ok(None);
     };

@@ -27,8 +27,8 @@ use crate::{
 };
 
 /// The values of `.Type` in a template.
-const USER: &str = "IAM User";
-const SESSION: &str = "STS";
+const IAM_USER_NAME_TYPE: &str = "IAM User";
+const STS_NAME_TYPE: &str = "STS";
 /// The connection name under which all of a mount's credentials are stored, since a mount has one
 /// account.
 pub(super) const CONNECTION: &str = "root";
@@ -112,7 +112,7 @@ fn generate_name(
         ("PolicyName", role.as_str()),
     ];
     let name = name_template::render(template, entries, request.context.now, request.random)?;
-    let max_len = if kind == SESSION { 32 } else { 64 };
+    let max_len = if kind == STS_NAME_TYPE { 32 } else { 64 };
     match (2..=max_len).contains(&name.len()) && sanitize(&name) == name {
         true => Ok(name),
         false => Err(format!(
@@ -127,7 +127,7 @@ pub(super) fn check_template(
     template: &str,
     request: &mut Request<'_>,
 ) -> Result<(), RequestError> {
-    for kind in [USER, SESSION] {
+    for kind in [IAM_USER_NAME_TYPE, STS_NAME_TYPE] {
         name_template::check(field, || generate_name(template, kind, "role", request))?;
     }
     Ok(())
@@ -135,15 +135,15 @@ pub(super) fn check_template(
 
 /// Handles `creds/{name}`.
 pub(super) fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    issue_at("creds", request)
+    issue_under_prefix("creds", request)
 }
 
 /// Handles `sts/{name}`.
 pub(super) fn issue_sts(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    issue_at("sts", request)
+    issue_under_prefix("sts", request)
 }
 
-fn issue_at(prefix: &str, request: &mut Request<'_>) -> Result<Reply, RequestError> {
+fn issue_under_prefix(prefix: &str, request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role_name = request.segment("name");
     let role = request.get::<Role>(role_name)?;
     let role = role.ok_or_else(|| RequestError::invalid("unknown role"))?;
@@ -162,7 +162,7 @@ fn issue_user(
     root: &RootConfig,
     path: Path,
 ) -> Result<Reply, RequestError> {
-    let user = generate_name(root.template(), USER, role_name, request);
+    let user = generate_name(root.template(), IAM_USER_NAME_TYPE, role_name, request);
     let user = user.map_err(|problem| RequestError::argument("username_template", problem))?;
     let (ttl, max_ttl) = LeaseConfig::load(request)?;
     // Record the account ID. By revocation time, the root credentials may belong to another
@@ -178,7 +178,7 @@ fn issue_user(
         name: user.clone(),
         account: account.to_owned(),
     };
-    let new = NewCredential {
+    let new_credential = NewCredential {
         path,
         mount: request.mount,
         connection: CONNECTION,
@@ -199,7 +199,7 @@ fn issue_user(
             Some(keys.to_string())
         },
     };
-    let granted = request.issue(new, |_| steps)?;
+    let granted = request.issue(new_credential, |_| steps)?;
     Ok(Reply {
         warnings: granted.warnings,
         lease: Some(granted.info),
@@ -253,14 +253,14 @@ fn issue_session(
     let action = action
         .with("DurationSeconds", seconds)
         .with("Policy", role.document.clone())
-        .with_all("PolicyArns", "arn", &role.policy_arns);
+        .with_list("PolicyArns", "arn", &role.policy_arns);
     let action = match role.kind.as_str() {
         ASSUMED_ROLE => {
-            let name = session_name(request, root, (USER, role_name))?;
+            let name = session_name(request, root, (IAM_USER_NAME_TYPE, role_name))?;
             action.with_random("RoleSessionName", name)
         }
         FEDERATION_TOKEN => {
-            let name = session_name(request, root, (SESSION, role_name))?;
+            let name = session_name(request, root, (STS_NAME_TYPE, role_name))?;
             action.with_random("Name", name)
         }
         _ => action,
@@ -329,7 +329,7 @@ fn session_name(
     (kind, role_name): (&str, &str),
 ) -> Result<String, RequestError> {
     let requested = request.text(&SESSION_NAME)?.filter(|name| !name.is_empty());
-    if let Some(requested) = requested.filter(|_| kind == USER) {
+    if let Some(requested) = requested.filter(|_| kind == IAM_USER_NAME_TYPE) {
         return match (2..=64).contains(&requested.len()) && sanitize(&requested) == requested {
             true => Ok(requested),
             false => Err(RequestError::argument(

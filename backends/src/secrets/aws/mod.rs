@@ -23,7 +23,7 @@ use crate::{
 /// Configuration fields shared with the AWS auth method.
 pub(crate) mod settings {
     pub(crate) use super::config::{
-        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, retries, retries_for_response,
+        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
         update_endpoint, update_keys, update_region,
     };
 }

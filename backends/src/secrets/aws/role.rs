@@ -204,36 +204,44 @@ impl Role {
             return Err(RequestError::argument(KIND.name, "this field is required"));
         }
         let has_policy = !self.policy_arns.is_empty() || !self.document.is_empty();
-        let (is_user, is_role) = (self.kind == IAM_USER, self.kind == ASSUMED_ROLE);
+        let (is_iam_user, is_assumed_role) = (self.kind == IAM_USER, self.kind == ASSUMED_ROLE);
         let only_for = |kind: &str| format!("is valid only for credential_type {kind}");
         let checks = [
             (
                 &ROLE_ARNS,
-                !self.role_arns.is_empty() && !is_role,
+                !self.role_arns.is_empty() && !is_assumed_role,
                 only_for(ASSUMED_ROLE),
             ),
             (
                 &SESSION_TAGS,
-                !self.session_tags.is_empty() && !is_role,
+                !self.session_tags.is_empty() && !is_assumed_role,
                 only_for(ASSUMED_ROLE),
             ),
             (
                 &EXTERNAL_ID,
-                !self.external_id.is_empty() && !is_role,
+                !self.external_id.is_empty() && !is_assumed_role,
                 only_for(ASSUMED_ROLE),
             ),
             (
                 &GROUPS,
-                !self.groups.is_empty() && !is_user,
+                !self.groups.is_empty() && !is_iam_user,
                 only_for(IAM_USER),
             ),
-            (&TAGS, !self.tags.is_empty() && !is_user, only_for(IAM_USER)),
+            (
+                &TAGS,
+                !self.tags.is_empty() && !is_iam_user,
+                only_for(IAM_USER),
+            ),
             (
                 &BOUNDARY,
-                !self.boundary.is_empty() && !is_user,
+                !self.boundary.is_empty() && !is_iam_user,
                 only_for(IAM_USER),
             ),
-            (&PATH, !self.path.is_empty() && !is_user, only_for(IAM_USER)),
+            (
+                &PATH,
+                !self.path.is_empty() && !is_iam_user,
+                only_for(IAM_USER),
+            ),
             (
                 &MFA_SERIAL,
                 !self.mfa_serial.is_empty() && self.kind != SESSION_TOKEN,
@@ -255,12 +263,12 @@ impl Role {
             ),
             (
                 &ROLE_ARNS,
-                is_role && self.role_arns.is_empty(),
+                is_assumed_role && self.role_arns.is_empty(),
                 "is required for credential_type assumed_role".to_owned(),
             ),
             (
                 &PATH,
-                !self.path.is_empty() && !is_path(&self.path),
+                !self.path.is_empty() && !is_iam_path(&self.path),
                 "must be an IAM path that starts and ends with a slash".to_owned(),
             ),
             (
@@ -295,7 +303,7 @@ impl Role {
 }
 
 /// Returns whether `path` is a valid IAM path.
-fn is_path(path: &str) -> bool {
+fn is_iam_path(path: &str) -> bool {
     let is_delimited =
         path == "/" || path.len() > 2 && path.starts_with('/') && path.ends_with('/');
     is_delimited && path.len() <= 512 && path.bytes().all(|byte| byte.is_ascii_graphic())
@@ -382,7 +390,7 @@ mod tests {
             ("//", false),
             ("/ä/", false),
         ] {
-            assert_eq!(is_path(path), is_valid, "{path}");
+            assert_eq!(is_iam_path(path), is_valid, "{path}");
         }
     }
 }

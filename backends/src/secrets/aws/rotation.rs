@@ -56,10 +56,11 @@ impl RotationIntent {
     /// is unknown. A key created at any other time belongs to someone else.
     fn is_orphan(&self, user: &str, key: &AccessKey) -> bool {
         let earliest = UnixMillis::new(self.started_ms.saturating_sub(AWS_CLOCK_SKEW_MS_MAX));
-        let last = UnixMillis::new(self.started_ms.saturating_add(AWS_ROTATION_MS_MAX));
-        let is_in_window = |created: UnixMillis| earliest <= created && created <= last;
-        let is_created = key.id != self.old_key_id && key.created.is_some_and(is_in_window);
-        self.user == user && (is_created || self.orphaned.contains(&key.id))
+        let latest = UnixMillis::new(self.started_ms.saturating_add(AWS_ROTATION_MS_MAX));
+        let is_in_window = |created: UnixMillis| earliest <= created && created <= latest;
+        let is_created_by_rotation =
+            key.id != self.old_key_id && key.created.is_some_and(is_in_window);
+        self.user == user && (is_created_by_rotation || self.orphaned.contains(&key.id))
     }
 }
 
@@ -83,7 +84,7 @@ impl Record for ReplacedKey {
     const KIND: u8 = 4;
 }
 
-fn call(account: &AwsAccount, action: AwsAction) -> AwsCall {
+fn action_call(account: &AwsAccount, action: AwsAction) -> AwsCall {
     AwsCall {
         account: account.clone(),
         operation: AwsOperation::Action(action),
@@ -95,7 +96,7 @@ fn list_own_keys(
     request: &Request<'_>,
     account: &AwsAccount,
 ) -> Result<(String, Vec<AccessKey>), RequestError> {
-    let values = request.call_aws(call(account, AwsAction::iam("ListAccessKeys")))?;
+    let values = request.call_aws(action_call(account, AwsAction::iam("ListAccessKeys")))?;
     let user = values.get("UserName").unwrap_or_default().to_owned();
     let mut created = values.all("CreateDate").map(UnixMillis::from_rfc3339);
     let keys = values.all("AccessKeyId").map(|id| AccessKey {
@@ -113,7 +114,10 @@ fn delete_key(
     id: &str,
 ) -> Result<(), RequestError> {
     let delete = AwsAction::iam("DeleteAccessKey").with("UserName", user);
-    let external_call = ExternalCall::Aws(Box::new(call(account, delete.with("AccessKeyId", id))));
+    let external_call = ExternalCall::Aws(Box::new(action_call(
+        account,
+        delete.with("AccessKeyId", id),
+    )));
     match request.call_external(external_call)? {
         ExternalResult::Aws(AwsOutcome::Done(_)) => Ok(()),
         // When a key deletes itself, a retry fails because the key is no longer valid.
@@ -165,13 +169,13 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "the access key in config/root does not belong to an IAM user",
         ));
     }
-    let pending = request.get::<RotationIntent>("")?;
-    let others = keys.iter().filter(|key| key.id != root.access_key);
-    let (orphaned, others): (Vec<_>, Vec<_>) = others.partition(|key| {
-        let pending = pending.as_ref();
-        pending.is_some_and(|pending| pending.is_orphan(&user, key))
+    let stored_intent = request.get::<RotationIntent>("")?;
+    let other_keys = keys.iter().filter(|key| key.id != root.access_key);
+    let (orphaned, other_keys): (Vec<_>, Vec<_>) = other_keys.partition(|key| {
+        let stored_intent = stored_intent.as_ref();
+        stored_intent.is_some_and(|stored_intent| stored_intent.is_orphan(&user, key))
     });
-    if !others.is_empty() {
+    if !other_keys.is_empty() {
         return Err(RequestError::invalid(
             "the IAM user has a second access key, and AWS allows only two; delete the \
              other key first",
@@ -180,19 +184,21 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     // Committing the intent record replaces that of any concurrent rotation, which then cannot
     // store its new key. A key that is classified as orphaned here therefore never becomes the key
     // in use.
-    let mut new = RotationIntent {
+    let mut new_intent = RotationIntent {
         user: user.clone(),
         old_key_id: root.access_key.clone(),
         started_ms: request.context.now.get(),
         orphaned: orphaned.iter().map(|key| key.id.clone()).collect(),
         ..RotationIntent::default()
     };
-    push_base62(request.random, ID_CHARS, &mut new.id);
-    let intent = request.write_intent("", &new)?;
+    push_base62(request.random, ID_CHARS, &mut new_intent.id);
+    let intent = request.write_intent("", &new_intent)?;
     // Give up after half of the time limit. Any later, the periodic task might treat the new key as
     // orphaned and delete it before it is stored.
-    let last_ms = intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX / 2);
-    if pending.is_none_or(|pending| pending != intent) || request.context.now.get() > last_ms {
+    let deadline_ms = intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX / 2);
+    if stored_intent.is_none_or(|stored_intent| stored_intent != intent)
+        || request.context.now.get() > deadline_ms
+    {
         return Err(RequestError::invalid(
             "the rotation timed out, or another rotation of this key has started; try again",
         ));
@@ -200,7 +206,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     for key in orphaned {
         delete_key(request, &account, &user, &key.id)?;
     }
-    let created = request.call_aws(call(
+    let created = request.call_aws(action_call(
         &account,
         AwsAction::iam("CreateAccessKey").with("UserName", user.clone()),
     ))?;
@@ -211,7 +217,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let new_root = root.with_key(id, secret);
     request.call_aws(AwsCall {
         account: new_root.account(),
-        operation: AwsOperation::NewKeys,
+        operation: AwsOperation::AwaitKeyPropagation,
     })?;
     request.put("", &new_root)?;
     let replaced = ReplacedKey {
@@ -233,16 +239,16 @@ pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         delete_replaced(request, &root, &replaced)?;
         request.delete::<ReplacedKey>("");
     }
-    let Some(pending) = request.get::<RotationIntent>("")? else {
+    let Some(stored_intent) = request.get::<RotationIntent>("")? else {
         return Ok(Reply::default());
     };
-    if request.context.now.get() < pending.started_ms.saturating_add(AWS_ROTATION_MS_MAX) {
+    if request.context.now.get() < stored_intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX) {
         return Ok(Reply::default());
     }
     let account = root.account();
     let (user, keys) = list_own_keys(request, &account)?;
     for key in keys.iter().filter(|key| key.id != root.access_key) {
-        if pending.is_orphan(&user, key) {
+        if stored_intent.is_orphan(&user, key) {
             delete_key(request, &account, &user, &key.id)?;
         }
     }

@@ -19,7 +19,7 @@ use crate::{
     testing::*,
 };
 
-fn values(pairs: &[(&str, &str)]) -> AwsOutcome {
+fn success(pairs: &[(&str, &str)]) -> AwsOutcome {
     let pairs = pairs.iter();
     let pairs = pairs.map(|(name, value)| ((*name).to_owned(), Secret::new((*value).to_owned())));
     AwsOutcome::Done(AwsValues::new(pairs.collect()))
@@ -54,7 +54,7 @@ impl MockIamUser {
             return rejection("InvalidClientTokenId");
         }
         let AwsOperation::Action(action) = &call.operation else {
-            return values(&[]);
+            return success(&[]);
         };
         match action.name {
             "ListAccessKeys" => {
@@ -66,14 +66,14 @@ impl MockIamUser {
                 let ids = keys.iter();
                 let ids =
                     ids.flat_map(|key| [("AccessKeyId", key.as_str()), ("CreateDate", date(key))]);
-                values(
+                success(
                     &[("UserName", "tenure")]
                         .into_iter()
                         .chain(ids)
                         .collect::<Vec<_>>(),
                 )
             }
-            "GetCallerIdentity" => values(&[("Account", "1")]),
+            "GetCallerIdentity" => success(&[("Account", "1")]),
             "CreateAccessKey" if *self.rejects_create.borrow() => rejection("AccessDenied"),
             "CreateAccessKey" if keys.len() == 2 => rejection("LimitExceeded"),
             "CreateAccessKey" => {
@@ -82,20 +82,20 @@ impl MockIamUser {
                 keys.push(id.clone());
                 match self.crashes.replace(false) {
                     true => AwsOutcome::Unreachable("the node died".to_owned()),
-                    false => values(&[("AccessKeyId", &id), ("SecretAccessKey", "drawn")]),
+                    false => success(&[("AccessKeyId", &id), ("SecretAccessKey", "drawn")]),
                 }
             }
             "DeleteAccessKey" => {
                 let (_, id) = action.parameters.last().unwrap();
                 keys.retain(|key| key != id);
-                values(&[])
+                success(&[])
             }
             other => panic!("unexpected AWS action {other}"),
         }
     }
 }
 
-fn cluster() -> (TestCluster, MockIamUser) {
+fn aws_cluster() -> (TestCluster, MockIamUser) {
     let (mut cluster, user) = (TestCluster::new(1), MockIamUser::default());
     user.keys.borrow_mut().push("K0".to_owned());
     let mock = user.clone();
@@ -108,8 +108,8 @@ fn cluster() -> (TestCluster, MockIamUser) {
 
 #[test]
 fn config_read_omits_secret_key() {
-    let (mut world, _) = cluster();
-    let data = world.read("aws/config/root").unwrap();
+    let (mut cluster, _) = aws_cluster();
+    let data = cluster.read("aws/config/root").unwrap();
     assert_eq!(
         (&data["access_key"], &data["max_retries"]),
         (&json!("K0"), &json!(-1))
@@ -124,7 +124,7 @@ fn config_read_omits_secret_key() {
         (json!({"max_retries": 100}), "max_retries"),
         (json!({"username_template": "same"}), "username_template"),
     ] {
-        let error = world.write("aws/config/root", change).unwrap_err();
+        let error = cluster.write("aws/config/root", change).unwrap_err();
         assert!(
             error.to_string().starts_with(&format!("{field}: ")),
             "{error}"
@@ -132,30 +132,30 @@ fn config_read_omits_secret_key() {
     }
     for (given, stored) in [("localhost", "https://localhost"), ("", "")] {
         let change = json!({"iam_endpoint": given, "max_retries": 1});
-        world.write("aws/config/root", change).unwrap();
+        cluster.write("aws/config/root", change).unwrap();
         assert_eq!(
-            world.read("aws/config/root").unwrap()["iam_endpoint"],
+            cluster.read("aws/config/root").unwrap()["iam_endpoint"],
             stored
         );
     }
-    let data = world.read("aws/config/root").unwrap();
+    let data = cluster.read("aws/config/root").unwrap();
     assert_eq!(
         (&data["access_key"], &data["max_retries"]),
         (&json!("K0"), &json!(1))
     );
-    world
+    cluster
         .write(
             "aws/config/lease",
             json!({"lease": "1h", "lease_max": "24h"}),
         )
         .unwrap();
-    let lease = world.read("aws/config/lease").unwrap();
+    let lease = cluster.read("aws/config/lease").unwrap();
     assert_eq!(lease, json!({"lease": "1h0m0s", "lease_max": "24h0m0s"}));
 }
 
 #[test]
 fn role_rejects_invalid_field_combinations() {
-    let (mut world, _) = cluster();
+    let (mut cluster, _) = aws_cluster();
     for (role, field) in [
         (json!({}), "credential_type"),
         (
@@ -180,7 +180,7 @@ fn role_rejects_invalid_field_combinations() {
             "iam_groups",
         ),
     ] {
-        let error = world.write("aws/roles/r", role).unwrap_err();
+        let error = cluster.write("aws/roles/r", role).unwrap_err();
         assert!(
             error.to_string().starts_with(&format!("{field}: ")),
             "{error}"
@@ -192,19 +192,19 @@ fn role_rejects_invalid_field_combinations() {
         "iam_tags": ["team=shop", "x="],
         "policy_document": "{ \"a\": 1 }",
     });
-    world.write("aws/roles/r", role).unwrap();
-    let data = world.read("aws/roles/r").unwrap();
+    cluster.write("aws/roles/r", role).unwrap();
+    let data = cluster.read("aws/roles/r").unwrap();
     assert_eq!(data["policy_arns"], json!(["a", "b"]));
     assert_eq!(data["iam_tags"], json!({"team": "shop", "x": ""}));
     assert_eq!(data["policy_document"], r#"{"a":1}"#);
-    assert_eq!(world.list("aws/roles").unwrap(), ["r"]);
+    assert_eq!(cluster.list("aws/roles").unwrap(), ["r"]);
 }
 
 /// Checks the planned actions: the access key is created last and goes into the response.
 #[test]
 fn iam_user_is_issued_with_lease() {
-    let (mut world, _) = cluster();
-    world
+    let (mut cluster, _) = aws_cluster();
+    cluster
         .write(
             "aws/config/lease",
             json!({"lease": "1h", "lease_max": "24h"}),
@@ -219,9 +219,9 @@ fn iam_user_is_issued_with_lease() {
         "user_path": "/apps/",
         "permissions_boundary_arn": "arn:b",
     });
-    world.write("aws/roles/app", role).unwrap();
-    let (root, follow_up) = (world.root.clone(), RefCell::new(None));
-    let reply = world.execute(|context, random, calls| {
+    cluster.write("aws/roles/app", role).unwrap();
+    let (root, follow_up) = (cluster.root.clone(), RefCell::new(None));
+    let reply = cluster.execute(|context, random, calls| {
         let caller = tenure_core::token::identify(context, &root)?;
         let target = crate::Target::find(context, &caller, "aws/creds/app", Verb::Read, &[])?;
         let permit =
@@ -261,7 +261,7 @@ fn iam_user_is_issued_with_lease() {
         name.starts_with("vault-root-app-") && name.len() <= 64,
         "{name}"
     );
-    let AwsOutcome::Done(keys) = values(&[("AccessKeyId", "A"), ("SecretAccessKey", "S")]) else {
+    let AwsOutcome::Done(keys) = success(&[("AccessKeyId", "A"), ("SecretAccessKey", "S")]) else {
         panic!();
     };
     let data: Value = serde_json::from_str(&(steps.to_json)(&keys).unwrap()).unwrap();
@@ -273,21 +273,21 @@ fn iam_user_is_issued_with_lease() {
     // The root key can be replaced even if the old one no longer works, but not with a key from
     // another account.
     for (account, expected) in [("2", "INVALID_ARGUMENT"), ("1", "OK")] {
-        world.aws = Box::new(move |call| match &call.account.keys {
-            Some(keys) if keys.id == "K9" => values(&[("Account", account)]),
+        cluster.aws = Box::new(move |call| match &call.account.keys {
+            Some(keys) if keys.id == "K9" => success(&[("Account", account)]),
             _ => rejection("InvalidClientTokenId"),
         });
         let other = json!({"access_key": "K9", "secret_key": "s"});
-        assert_eq!(reason(world.write("aws/config/root", other)), expected);
+        assert_eq!(reason(cluster.write("aws/config/root", other)), expected);
     }
 
     // Revocation does not need the role. "Not found" counts as deleted only after the propagation
     // delay.
-    world.delete("aws/roles/app").unwrap();
-    let record = world.rows::<Credentials>()[0].value.clone();
-    for (later, missing_is_gone) in [(0, false), (400, true)] {
-        world.advance_seconds(later);
-        let revocation = world.commit(|context, _| {
+    cluster.delete("aws/roles/app").unwrap();
+    let record = cluster.rows::<Credentials>()[0].value.clone();
+    for (elapsed_seconds, missing_means_deleted) in [(0, false), (400, true)] {
+        cluster.advance_seconds(elapsed_seconds);
+        let revocation = cluster.commit(|context, _| {
             let txn = Default::default();
             Ok::<_, RequestError>(Plan {
                 txn,
@@ -299,7 +299,7 @@ fn iam_user_is_issued_with_lease() {
         };
         assert_eq!(
             (&user.name, user.missing_means_deleted),
-            (name, missing_is_gone)
+            (name, missing_means_deleted)
         );
         assert_eq!(user.account_id, "1");
     }
@@ -307,15 +307,15 @@ fn iam_user_is_issued_with_lease() {
 
 #[test]
 fn temporary_credentials_take_one_sts_call() {
-    let (mut world, _) = cluster();
+    let (mut cluster, _) = aws_cluster();
     let requests = Rc::new(RefCell::new(Vec::new()));
     let seen = Rc::clone(&requests);
-    world.aws = Box::new(move |call| {
+    cluster.aws = Box::new(move |call| {
         if let AwsOperation::Action(action) = &call.operation {
             seen.borrow_mut()
                 .push((action.name, action.parameters.clone()));
         }
-        values(&[
+        success(&[
             ("AccessKeyId", "A"),
             ("SecretAccessKey", "S"),
             ("SessionToken", "T"),
@@ -323,19 +323,19 @@ fn temporary_credentials_take_one_sts_call() {
     });
     let role =
         json!({"credential_type": "assumed_role", "role_arns": "arn:x,arn:y", "max_sts_ttl": "2h"});
-    world.write("aws/roles/r", role).unwrap();
-    let read_sts = |world: &mut TestCluster, data: Value| -> Result<Reply, RequestError> {
-        world.read_with("aws/sts/r", data)
+    cluster.write("aws/roles/r", role).unwrap();
+    let read_sts = |cluster: &mut TestCluster, data: Value| -> Result<Reply, RequestError> {
+        cluster.read_with("aws/sts/r", data)
     };
     for invalid in [
         json!({}),
         json!({"role_arn": "arn:z"}),
         json!({"role_arn": "arn:x", "role_session_name": "ä"}),
     ] {
-        assert_eq!(reason(read_sts(&mut world, invalid)), "INVALID_ARGUMENT");
+        assert_eq!(reason(read_sts(&mut cluster, invalid)), "INVALID_ARGUMENT");
     }
     assert!(requests.borrow().is_empty());
-    let reply = read_sts(&mut world, json!({"role_arn": "arn:x", "ttl": "3h"})).unwrap();
+    let reply = read_sts(&mut cluster, json!({"role_arn": "arn:x", "ttl": "3h"})).unwrap();
     let lease = reply.lease.clone().unwrap();
     assert!(lease.id.text().starts_with("aws/sts/r/") && !lease.renewable);
     assert_eq!(lease.ttl.map(Ttl::as_seconds), Some(7_200));
@@ -351,8 +351,8 @@ fn temporary_credentials_take_one_sts_call() {
     // Temporary credentials need no revocation, so there is no credential record.
     assert_eq!(
         (
-            world.rows::<Leases>().len(),
-            world.rows::<Credentials>().len()
+            cluster.rows::<Leases>().len(),
+            cluster.rows::<Credentials>().len()
         ),
         (1, 0)
     );
@@ -364,21 +364,21 @@ fn rotate(cluster: &mut TestCluster) -> Result<Value, RequestError> {
 
 #[test]
 fn root_key_rotation_replaces_and_deletes_old_key() {
-    let (mut world, user) = cluster();
-    assert_eq!(rotate(&mut world).unwrap(), json!({"access_key": "K1"}));
+    let (mut cluster, user) = aws_cluster();
+    assert_eq!(rotate(&mut cluster).unwrap(), json!({"access_key": "K1"}));
     // The old key is deleted by the periodic task or by the next rotation.
     assert_eq!(*user.keys.borrow(), ["K0", "K1"]);
-    world.run_periodic("aws");
+    cluster.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K1"]);
-    rotate(&mut world).unwrap();
-    rotate(&mut world).unwrap();
-    world.run_periodic("aws");
+    rotate(&mut cluster).unwrap();
+    rotate(&mut cluster).unwrap();
+    cluster.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K3"]);
     // A key that someone else created is never deleted.
     user.keys.borrow_mut().push("other".to_owned());
-    assert_eq!(reason(rotate(&mut world)), "INVALID_ARGUMENT");
-    world.advance_seconds(1_000);
-    world.run_periodic("aws");
+    assert_eq!(reason(rotate(&mut cluster)), "INVALID_ARGUMENT");
+    cluster.advance_seconds(1_000);
+    cluster.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K3", "other"]);
 }
 
@@ -386,25 +386,25 @@ fn root_key_rotation_replaces_and_deletes_old_key() {
 #[test]
 fn crash_during_rotation_leaks_no_key() {
     for tidied in [false, true] {
-        let (mut world, user) = cluster();
+        let (mut cluster, user) = aws_cluster();
         user.crashes.replace(true);
-        assert_eq!(reason(rotate(&mut world)), "SYSTEM_UNREACHABLE");
+        assert_eq!(reason(rotate(&mut cluster)), "SYSTEM_UNREACHABLE");
         // The new key's secret is lost, and the old key still works.
         assert_eq!(*user.keys.borrow(), ["K0", "K1"]);
-        assert_eq!(world.read("aws/config/root").unwrap()["access_key"], "K0");
-        world.run_periodic("aws");
+        assert_eq!(cluster.read("aws/config/root").unwrap()["access_key"], "K0");
+        cluster.run_periodic("aws");
         assert_eq!(
             *user.keys.borrow(),
             ["K0", "K1"],
             "the rotation may still be in progress"
         );
         if tidied {
-            world.advance_seconds(301);
-            world.run_periodic("aws");
+            cluster.advance_seconds(301);
+            cluster.run_periodic("aws");
             assert_eq!(*user.keys.borrow(), ["K0"]);
         }
-        assert_eq!(rotate(&mut world).unwrap(), json!({"access_key": "K2"}));
-        world.run_periodic("aws");
+        assert_eq!(rotate(&mut cluster).unwrap(), json!({"access_key": "K2"}));
+        cluster.run_periodic("aws");
         assert_eq!(*user.keys.borrow(), ["K2"]);
     }
 }
@@ -412,13 +412,13 @@ fn crash_during_rotation_leaks_no_key() {
 /// After a failed rotation, a key that someone else created must not be treated as orphaned.
 #[test]
 fn failed_rotation_deletes_no_unrelated_key() {
-    let (mut world, user) = cluster();
+    let (mut cluster, user) = aws_cluster();
     user.rejects_create.replace(true);
-    assert_eq!(reason(rotate(&mut world)), "SYSTEM_REFUSED");
+    assert_eq!(reason(rotate(&mut cluster)), "SYSTEM_REFUSED");
     user.rejects_create.replace(false);
     user.keys.borrow_mut().push("other".to_owned());
-    assert_eq!(reason(rotate(&mut world)), "INVALID_ARGUMENT");
-    world.advance_seconds(301);
-    world.run_periodic("aws");
+    assert_eq!(reason(rotate(&mut cluster)), "INVALID_ARGUMENT");
+    cluster.advance_seconds(301);
+    cluster.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K0", "other"]);
 }

@@ -89,7 +89,7 @@ const LAST_USE: RequestError = RequestError::new(
 );
 
 /// Returns the error for a cubbyhole that would exceed its limits.
-fn full() -> RequestError {
+fn cubbyhole_full_error() -> RequestError {
     RequestError::new(ErrorKind::FailedPrecondition, "CUBBYHOLE_FULL", "").with_message(format!(
         "a cubbyhole holds at most {CUBBYHOLE_SECRETS_MAX} secrets and {CUBBYHOLE_BYTES_MAX} bytes"
     ))
@@ -132,40 +132,43 @@ fn caller<'a>(scope: &Scope<'a>) -> Result<&'a CallerToken, RequestError> {
     }
 }
 
-fn entry<'a>(scope: &Scope<'a>) -> Result<&'a TokenEntry, RequestError> {
+fn token_entry<'a>(scope: &Scope<'a>) -> Result<&'a TokenEntry, RequestError> {
     caller(scope).map(CallerToken::entry)
 }
 
 /// Returns the summary row of the caller's cubbyhole. A row older than the token belonged to an
 /// earlier token with the same custom ID. A row from the same revision was created with the token,
 /// as for a wrapped response.
-fn load(scope: &Scope<'_>) -> Result<Option<Row<Cubbyholes>>, RequestError> {
-    let entry = entry(scope)?;
+fn load_summary(scope: &Scope<'_>) -> Result<Option<Row<Cubbyholes>>, RequestError> {
+    let entry = token_entry(scope)?;
     let row = scope.context.view.get::<Cubbyholes>(entry.hash())?;
     Ok(row.filter(|row| row.create_revision >= entry.created_revision()))
 }
 
-fn key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, RequestError> {
+fn secret_key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, RequestError> {
     let barrier = scope.context.view.barrier();
     Ok(CubbyholeSecretKey::new(
         barrier,
-        *entry(scope)?.hash(),
+        *token_entry(scope)?.hash(),
         path,
     ))
 }
 
 /// Returns a secret's own row, if it has one.
-fn row(scope: &Scope<'_>, path: &str) -> Result<Option<Row<CubbyholeSecrets>>, RequestError> {
-    let created = entry(scope)?.created_revision();
-    let row = (scope.context.view).get::<CubbyholeSecrets>(&key(scope, path)?)?;
+fn secret_row(
+    scope: &Scope<'_>,
+    path: &str,
+) -> Result<Option<Row<CubbyholeSecrets>>, RequestError> {
+    let created = token_entry(scope)?.created_revision();
+    let row = (scope.context.view).get::<CubbyholeSecrets>(&secret_key(scope, path)?)?;
     Ok(row.filter(|row| row.create_revision >= created))
 }
 
 fn find(scope: &Scope<'_>, path: &str) -> Result<Option<Secret<Vec<u8>>>, RequestError> {
-    if let Some(row) = row(scope, path)? {
+    if let Some(row) = secret_row(scope, path)? {
         return Ok(Some(row.value.data));
     }
-    Ok(load(scope)?.and_then(|mut row| row.value.secrets.remove(path)))
+    Ok(load_summary(scope)?.and_then(|mut row| row.value.secrets.remove(path)))
 }
 
 /// Writes a secret, or deletes it if `data` is `None`, and updates the summary row.
@@ -180,36 +183,36 @@ fn write_or_delete(
         return Err(LAST_USE);
     }
     let (barrier, hash) = (request.context.view.barrier(), caller.entry().hash());
-    let stored = load(request)?;
-    let mut count = match &stored {
+    let stored = load_summary(request)?;
+    let mut summary = match &stored {
         Some(row) => row.value.clone(),
         None => CubbyholeRecord::default(),
     };
-    let mut legacy_secrets = std::mem::take(&mut count.secrets);
+    let mut legacy_secrets = std::mem::take(&mut summary.secrets);
     if legacy_secrets.remove(&path).is_none()
-        && let Some(before) = row(request, &path)?
+        && let Some(previous) = secret_row(request, &path)?
     {
-        count.rows = count.rows.saturating_sub(1);
-        count.bytes = count.bytes.saturating_sub(size(&before.value));
+        summary.rows = summary.rows.saturating_sub(1);
+        summary.bytes = summary.bytes.saturating_sub(size(&previous.value));
     }
     for (path, data) in legacy_secrets {
-        put(request, &mut count, path, data)?;
+        put(request, &mut summary, path, data)?;
     }
     match data {
-        Some(data) => put(request, &mut count, path, data)?,
+        Some(data) => put(request, &mut summary, path, data)?,
         None => {
-            let key = key(request, &path)?;
+            let key = secret_key(request, &path)?;
             request.txn.delete::<CubbyholeSecrets>(&key);
         }
     }
-    if count.rows > CUBBYHOLE_SECRETS_MAX || count.bytes > CUBBYHOLE_BYTES_MAX {
-        return Err(full());
+    if summary.rows > CUBBYHOLE_SECRETS_MAX || summary.bytes > CUBBYHOLE_BYTES_MAX {
+        return Err(cubbyhole_full_error());
     }
     match stored {
-        _ if count.rows == 0 => request.txn.delete::<Cubbyholes>(hash),
-        None => (request.txn).insert::<Cubbyholes>(barrier, hash, &count, request.random)?,
+        _ if summary.rows == 0 => request.txn.delete::<Cubbyholes>(hash),
+        None => (request.txn).insert::<Cubbyholes>(barrier, hash, &summary, request.random)?,
         Some(mut row) => {
-            row.value = count;
+            row.value = summary;
             (request.txn).update::<Cubbyholes>(barrier, &row, request.random)?;
         }
     }
@@ -219,14 +222,14 @@ fn write_or_delete(
 /// Writes a secret's row and adds it to the counts.
 fn put(
     request: &mut Request<'_>,
-    count: &mut CubbyholeRecord,
+    summary: &mut CubbyholeRecord,
     path: String,
     data: Secret<Vec<u8>>,
 ) -> Result<(), RequestError> {
-    let (barrier, key) = (request.context.view.barrier(), key(request, &path)?);
+    let (barrier, key) = (request.context.view.barrier(), secret_key(request, &path)?);
     let record = CubbyholeSecretRecord { path, data };
-    count.rows += 1;
-    count.bytes += size(&record);
+    summary.rows += 1;
+    summary.bytes += size(&record);
     (request.txn).insert::<CubbyholeSecrets>(barrier, &key, &record, request.random)?;
     Ok(())
 }
@@ -237,9 +240,9 @@ fn size(record: &CubbyholeSecretRecord) -> usize {
 
 /// Returns the paths of all secrets, sorted.
 fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
-    let (view, entry) = (scope.context.view, entry(scope)?);
+    let (view, entry) = (scope.context.view, token_entry(scope)?);
     let mut paths = BTreeSet::new();
-    if let Some(row) = load(scope)? {
+    if let Some(row) = load_summary(scope)? {
         paths.extend(row.value.secrets.into_keys());
     }
     let (mut start, end) = range_of::<CubbyholeSecrets>(entry.hash().as_bytes());
@@ -269,8 +272,8 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         directory => format!("{directory}/"),
     };
     let paths = all_paths(request)?;
-    let below = paths.iter().filter_map(|path| path.strip_prefix(&prefix));
-    let names: BTreeSet<_> = below
+    let relative_paths = paths.iter().filter_map(|path| path.strip_prefix(&prefix));
+    let names: BTreeSet<_> = relative_paths
         .map(|rest| match rest.split_once('/') {
             Some((first, _)) => format!("{first}/"),
             None => rest.to_owned(),

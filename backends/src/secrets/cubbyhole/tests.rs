@@ -37,9 +37,9 @@ fn row_counts(cluster: &TestCluster) -> (usize, usize) {
 
 /// Cleans up the cubbyholes of removed tokens, one secret per step.
 fn clean_up(cluster: &mut TestCluster) {
-    while let Some(left) = cluster.rows::<CleanupQueue>().pop() {
-        let CleanupTask::Cubbyhole(token) = left.key else {
-            panic!("{:?}", left.key);
+    while let Some(queued) = cluster.rows::<CleanupQueue>().pop() {
+        let CleanupTask::Cubbyhole(token) = queued.key else {
+            panic!("{:?}", queued.key);
         };
         let step = |context: Context<'_>, _: &mut dyn Random| {
             token::clean_up_cubbyhole(context, &token, 1)
@@ -62,11 +62,11 @@ fn revoke(cluster: &mut TestCluster, token: &TokenId) {
 #[test]
 fn cubbyhole_is_private_to_its_token() {
     let mut cluster = TestCluster::new(1);
-    let (one, other, root) = (cluster.child(), cluster.child(), cluster.root.clone());
-    write(&mut cluster, &one, "cubbyhole/a/b", r#"{"k":"v"}"#).unwrap();
-    write(&mut cluster, &one, "cubbyhole/c", r#"{"k":"v"}"#).unwrap();
+    let (owner, other, root) = (cluster.child(), cluster.child(), cluster.root.clone());
+    write(&mut cluster, &owner, "cubbyhole/a/b", r#"{"k":"v"}"#).unwrap();
+    write(&mut cluster, &owner, "cubbyhole/c", r#"{"k":"v"}"#).unwrap();
     assert_eq!(
-        read(&mut cluster, &one, "cubbyhole/a/b").unwrap(),
+        read(&mut cluster, &owner, "cubbyhole/a/b").unwrap(),
         json!({"k": "v"})
     );
     for non_owner in [&other, &root] {
@@ -76,32 +76,34 @@ fn cubbyhole_is_private_to_its_token() {
         assert_eq!(reason(listed), "SECRET_NOT_FOUND");
     }
     let page = cluster
-        .request_as(&one, "cubbyhole/", TestRequest::List("", 1))
+        .request_as(&owner, "cubbyhole/", TestRequest::List("", 1))
         .unwrap();
     assert_eq!(page.keys, ["a/"]);
     let page = cluster
-        .request_as(&one, "cubbyhole", TestRequest::List(&page.next_page, 1))
+        .request_as(&owner, "cubbyhole", TestRequest::List(&page.next_page, 1))
         .unwrap();
     assert_eq!(
         (page.keys, page.next_page),
         (vec!["c".to_owned()], String::new())
     );
     // A write replaces the whole secret.
-    write(&mut cluster, &one, "cubbyhole/c", r#"{"z":1}"#).unwrap();
+    write(&mut cluster, &owner, "cubbyhole/c", r#"{"z":1}"#).unwrap();
     assert_eq!(
-        read(&mut cluster, &one, "cubbyhole/c").unwrap(),
+        read(&mut cluster, &owner, "cubbyhole/c").unwrap(),
         json!({"z": 1})
     );
     for path in ["cubbyhole/a/b", "cubbyhole/c", "cubbyhole/c"] {
-        cluster.request_as(&one, path, TestRequest::Delete).unwrap();
+        cluster
+            .request_as(&owner, path, TestRequest::Delete)
+            .unwrap();
     }
     assert_eq!(row_counts(&cluster), (0, 0));
     assert_eq!(
-        reason(write(&mut cluster, &one, "cubbyhole/c", "{}")),
+        reason(write(&mut cluster, &owner, "cubbyhole/c", "{}")),
         "INVALID_ARGUMENT"
     );
     assert_eq!(
-        reason(write(&mut cluster, &one, "cubbyhole", r#"{"k":1}"#)),
+        reason(write(&mut cluster, &owner, "cubbyhole", r#"{"k":1}"#)),
         "PERMISSION_DENIED"
     );
 }
@@ -196,24 +198,24 @@ fn legacy_record_is_migrated_on_write() {
         let page = cluster.request_as(&token, "cubbyhole", TestRequest::List("", 10));
         page.unwrap().keys
     };
-    let is = |path: &str| json!({ "is": path });
+    let secret_data = |path: &str| json!({ "is": path });
     assert_eq!(
         read(&mut cluster, &token, "cubbyhole/b/c").unwrap(),
-        is("b/c")
+        secret_data("b/c")
     );
     assert_eq!(names(&mut cluster), ["a", "b/", "d"]);
 
     write(&mut cluster, &token, "cubbyhole/a", r#"{"is":"new"}"#).unwrap();
     assert_eq!(row_counts(&cluster), (3, 1));
-    let count = &cluster.rows::<Cubbyholes>()[0].value;
-    assert_eq!((count.secrets.len(), count.rows), (0, 3));
+    let summary = &cluster.rows::<Cubbyholes>()[0].value;
+    assert_eq!((summary.secrets.len(), summary.rows), (0, 3));
     assert_eq!(
         read(&mut cluster, &token, "cubbyhole/a").unwrap(),
-        is("new")
+        secret_data("new")
     );
     assert_eq!(
         read(&mut cluster, &token, "cubbyhole/b/c").unwrap(),
-        is("b/c")
+        secret_data("b/c")
     );
     assert_eq!(names(&mut cluster), ["a", "b/", "d"]);
     for path in ["a", "b/c", "d"] {
@@ -302,10 +304,10 @@ fn write_on_last_use_is_rejected() {
 fn cubbyhole_size_is_limited() {
     let mut cluster = TestCluster::new(5);
     let token = cluster.child();
-    let half = format!(r#"{{"k":"{}"}}"#, "x".repeat(600_000));
-    write(&mut cluster, &token, "cubbyhole/a", &half).unwrap();
+    let over_half_limit = format!(r#"{{"k":"{}"}}"#, "x".repeat(600_000));
+    write(&mut cluster, &token, "cubbyhole/a", &over_half_limit).unwrap();
     assert_eq!(
-        reason(write(&mut cluster, &token, "cubbyhole/b", &half)),
+        reason(write(&mut cluster, &token, "cubbyhole/b", &over_half_limit)),
         "CUBBYHOLE_FULL"
     );
     write(&mut cluster, &token, "cubbyhole/a", r#"{"k":1}"#).unwrap();

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The default rotation statement.
-const ROTATE: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
+const DEFAULT_ROTATION_SQL: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
 
 /// An unfinished password rotation.
 #[derive(prost::Message)]
@@ -25,25 +25,25 @@ const ROTATE: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
 pub(super) struct PasswordChange {
     /// The new password.
     #[prost(string, tag = "1")]
-    pub next: String,
+    pub new_password: String,
     /// Until this time the current attempt may still take effect, so no other may start. 0 if no
     /// attempt is in progress.
     #[prost(uint64, tag = "2")]
-    unsettled_until_ms: u64,
+    in_flight_until_ms: u64,
     /// Whether an earlier attempt may have taken effect.
     #[prost(bool, tag = "3")]
-    is_repeated: bool,
+    has_earlier_attempt: bool,
     /// The number of consecutive failed attempts.
     #[prost(uint32, tag = "4")]
     failures: u32,
     /// When to retry automatically.
     #[prost(uint64, tag = "5")]
-    retry_ms: u64,
+    retry_at_ms: u64,
     /// Whether the database confirmed that it set the new password. If so, the new password is kept
     /// even if the old one still works: a connection pooler may have its own user list, and a
     /// replica may lag.
     #[prost(bool, tag = "6")]
-    is_set: bool,
+    is_confirmed_by_database: bool,
 }
 
 impl PasswordChange {
@@ -59,30 +59,30 @@ impl PasswordChange {
     ) -> Result<Secret<String>, RequestError> {
         if change
             .as_ref()
-            .is_some_and(|change| change.is_unsettled(now))
+            .is_some_and(|change| change.is_in_flight(now))
         {
-            return Err(pending());
+            return Err(rotation_pending_error());
         }
         let mut attempt = match change.take() {
-            Some(existing) if !existing.next.is_empty() => Self {
-                is_repeated: true,
+            Some(existing) if !existing.new_password.is_empty() => Self {
+                has_earlier_attempt: true,
                 ..existing
             },
             previous => Self {
-                next: generate()?.expose().clone(),
-                is_repeated: false,
+                new_password: generate()?.expose().clone(),
+                has_earlier_attempt: false,
                 ..previous.unwrap_or_default()
             },
         };
-        attempt.unsettled_until_ms = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX).get();
-        let next = Secret::new(attempt.next.clone());
+        attempt.in_flight_until_ms = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX).get();
+        let new_password = Secret::new(attempt.new_password.clone());
         *change = Some(attempt);
-        Ok(next)
+        Ok(new_password)
     }
 
     /// Returns whether an attempt may still take effect.
-    pub fn is_unsettled(&self, now: UnixMillis) -> bool {
-        now.get() < self.unsettled_until_ms
+    pub fn is_in_flight(&self, now: UnixMillis) -> bool {
+        now.get() < self.in_flight_until_ms
     }
 
     /// Returns whether the outcome of the attempt that started at `started_at` may still be
@@ -90,21 +90,21 @@ impl PasswordChange {
     /// another attempt may have started or the connection may have changed.
     pub fn is_current_attempt(&self, started_at: UnixMillis, now: UnixMillis) -> bool {
         let until = started_at.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
-        self.is_unsettled(now) && self.unsettled_until_ms == until.get()
+        self.is_in_flight(now) && self.in_flight_until_ms == until.get()
     }
 
     /// Returns whether an automatic retry is due.
     pub fn is_due(&self, now: UnixMillis) -> bool {
-        !self.is_unsettled(now) && self.retry_ms <= now.get()
+        !self.is_in_flight(now) && self.retry_at_ms <= now.get()
     }
 
     /// Returns whether this is the first attempt.
-    pub fn is_first(&self) -> bool {
-        !self.is_repeated
+    pub fn is_first_attempt(&self) -> bool {
+        !self.has_earlier_attempt
     }
 
     /// Records the outcome of an attempt.
-    pub fn settle(
+    pub fn record_outcome(
         change: &mut Option<Self>,
         password: &mut String,
         outcome: RotationOutcome,
@@ -114,18 +114,18 @@ impl PasswordChange {
             return;
         };
         match outcome {
-            RotationOutcome::Changed => *password = existing.next,
-            RotationOutcome::Unchanged if !existing.is_set => {}
-            RotationOutcome::NotApplied if existing.is_first() => {}
+            RotationOutcome::Changed => *password = existing.new_password,
+            RotationOutcome::Unchanged if !existing.is_confirmed_by_database => {}
+            RotationOutcome::NotApplied if existing.is_first_attempt() => {}
             RotationOutcome::Pending => *change = Some(existing),
             RotationOutcome::Unchanged
             | RotationOutcome::NotApplied
             | RotationOutcome::Unverified
             | RotationOutcome::Unknown => {
-                existing.is_set |= outcome == RotationOutcome::Unverified;
-                existing.unsettled_until_ms = 0;
-                existing.is_repeated = true;
-                existing.retry_ms = now.saturating_add_ms(backoff_ms(existing.failures)).get();
+                existing.is_confirmed_by_database |= outcome == RotationOutcome::Unverified;
+                existing.in_flight_until_ms = 0;
+                existing.has_earlier_attempt = true;
+                existing.retry_at_ms = now.saturating_add_ms(backoff_ms(existing.failures)).get();
                 existing.failures = existing.failures.saturating_add(1);
                 *change = Some(existing);
             }
@@ -141,7 +141,7 @@ fn backoff_ms(failures: u32) -> u64 {
 }
 
 /// Returns the error for a rotation in progress.
-pub(super) fn pending() -> RequestError {
+pub(super) fn rotation_pending_error() -> RequestError {
     RequestError::new(
         ErrorKind::FailedPrecondition,
         "ROTATION_PENDING",
@@ -154,20 +154,20 @@ pub(super) fn pending() -> RequestError {
 /// # Errors
 /// Fails if the user name is not safe to substitute into SQL.
 pub(super) fn set_password(
-    (texts, name): (&[String], &str),
+    (templates, name): (&[String], &str),
     password: Secret<String>,
-    is_plain: bool,
+    sends_plaintext_password: bool,
 ) -> Result<Statements, RequestError> {
     username::check_name(name).map_err(|problem| RequestError::argument("username", problem))?;
-    let mut texts = statement_list::decode(texts);
-    if texts.is_empty() {
-        texts.push(ROTATE.to_owned());
+    let mut templates = statement_list::decode(templates);
+    if templates.is_empty() {
+        templates.push(DEFAULT_ROTATION_SQL.to_owned());
     }
     Ok(Statements {
-        texts,
+        templates,
         name: name.to_owned(),
         password: Some(password),
-        is_plain,
+        sends_plaintext_password,
         ttl: None,
     })
 }
@@ -179,10 +179,11 @@ mod tests {
     const NOW: UnixMillis = UnixMillis::new(1_000_000);
 
     fn begin(change: &mut Option<PasswordChange>, now: UnixMillis, generated: &str) -> String {
-        let next = PasswordChange::begin(change, now, || Ok(Secret::new(generated.to_owned())));
-        next.map_or_else(
+        let new_password =
+            PasswordChange::begin(change, now, || Ok(Secret::new(generated.to_owned())));
+        new_password.map_or_else(
             |error| error.reason.to_owned(),
-            |next| next.expose().clone(),
+            |new_password| new_password.expose().clone(),
         )
     }
 
@@ -193,20 +194,20 @@ mod tests {
         let (mut change, mut password) = (None, "old".to_owned());
         assert_eq!(begin(&mut change, NOW, "a"), "a");
         // The outcome is unknown, and the attempt may still take effect.
-        let settle = |change: &mut _, password: &mut _, outcome| {
-            PasswordChange::settle(change, password, outcome, NOW);
+        let record_outcome = |change: &mut _, password: &mut _, outcome| {
+            PasswordChange::record_outcome(change, password, outcome, NOW);
         };
-        settle(&mut change, &mut password, RotationOutcome::Pending);
+        record_outcome(&mut change, &mut password, RotationOutcome::Pending);
         assert_eq!(begin(&mut change, NOW, "b"), "ROTATION_PENDING");
         let later = NOW.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
         assert_eq!(begin(&mut change, later, "b"), "a");
         // The second attempt changes nothing, but the first may have.
-        settle(&mut change, &mut password, RotationOutcome::NotApplied);
+        record_outcome(&mut change, &mut password, RotationOutcome::NotApplied);
         let existing = change.as_ref().unwrap();
-        assert!(existing.next == "a" && password == "old" && !existing.is_due(NOW));
+        assert!(existing.new_password == "a" && password == "old" && !existing.is_due(NOW));
         assert!(existing.is_due(NOW.saturating_add_ms(ROTATION_RETRY_MS_MIN)));
         assert_eq!(begin(&mut change, later, "b"), "a");
-        settle(&mut change, &mut password, RotationOutcome::Changed);
+        record_outcome(&mut change, &mut password, RotationOutcome::Changed);
         assert!(change.is_none() && password == "a");
     }
 
@@ -216,10 +217,10 @@ mod tests {
         let (mut change, mut password) = (None, "old".to_owned());
         begin(&mut change, NOW, "a");
         for outcome in [RotationOutcome::Unverified, RotationOutcome::Unchanged] {
-            PasswordChange::settle(&mut change, &mut password, outcome, NOW);
+            PasswordChange::record_outcome(&mut change, &mut password, outcome, NOW);
             assert_eq!(begin(&mut change, NOW, "b"), "a", "{outcome:?}");
         }
-        PasswordChange::settle(&mut change, &mut password, RotationOutcome::Changed, NOW);
+        PasswordChange::record_outcome(&mut change, &mut password, RotationOutcome::Changed, NOW);
         assert!(change.is_none() && password == "a");
     }
 
@@ -228,7 +229,7 @@ mod tests {
         for outcome in [RotationOutcome::NotApplied, RotationOutcome::Unchanged] {
             let (mut change, mut password) = (None, "old".to_owned());
             begin(&mut change, NOW, "a");
-            PasswordChange::settle(&mut change, &mut password, outcome, NOW);
+            PasswordChange::record_outcome(&mut change, &mut password, outcome, NOW);
             assert!(change.is_none() && password == "old", "{outcome:?}");
         }
         assert_eq!(backoff_ms(0), ROTATION_RETRY_MS_MIN);

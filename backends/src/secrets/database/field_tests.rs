@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tenure_core::cluster_version::ClusterVersion;
 
-use super::{tests::cluster, *};
+use super::{tests::database_cluster, *};
 use crate::{database::DatabaseOutcome, testing::*};
 
 fn warnings(cluster: &mut TestCluster, path: &str, data: &Value) -> Vec<String> {
@@ -71,25 +71,25 @@ fn unsupported_fields_are_rejected_unless_they_have_the_default_value() {
             json!(null),
         ),
     ] {
-        let (mut world, mut data) = (cluster(), base.clone());
-        let before = world.store.records().clone();
+        let (mut cluster, mut data) = (database_cluster(), base.clone());
+        let before = cluster.store.records().clone();
         data[field] = value;
-        let error = world.write(path, data.clone()).unwrap_err().to_string();
+        let error = cluster.write(path, data.clone()).unwrap_err().to_string();
         assert!(error.starts_with(&format!("{field}: ")), "{error}");
         assert!(
-            *world.store.records() == before,
+            *cluster.store.records() == before,
             "{field} changed the state"
         );
         data[field] = default;
-        assert_eq!(warnings(&mut world, path, &data), [""; 0], "{field}");
+        assert_eq!(warnings(&mut cluster, path, &data), [""; 0], "{field}");
     }
 }
 
 #[test]
 fn live_data_is_not_returned_for_a_snapshot() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     for path in ["db/static-creds/other", "db/static-roles/other"] {
-        let read = world.read_with(path, json!({"read_snapshot_id": "1"}));
+        let read = cluster.read_with(path, json!({"read_snapshot_id": "1"}));
         let error = read.err().unwrap().to_string();
         assert!(
             error.starts_with("read_snapshot_id: not supported"),
@@ -100,7 +100,7 @@ fn live_data_is_not_returned_for_a_snapshot() {
 
 #[test]
 fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let data = json!({
         "plugin_version": "v1.2.3",
         "disable_automated_rotation": true,
@@ -108,23 +108,23 @@ fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
         "max_idle_connections": -1,
         "max_connection_lifetime": "90s",
     });
-    let initial = world.read("db/config/pg").unwrap();
-    world.store.set_cluster_version(ClusterVersion::V1);
-    let ignored = warnings(&mut world, "db/config/pg", &data);
+    let initial = cluster.read("db/config/pg").unwrap();
+    cluster.store.set_cluster_version(ClusterVersion::V1);
+    let ignored = warnings(&mut cluster, "db/config/pg", &data);
     assert_eq!(ignored.len(), 5, "{ignored:?}");
     assert!(ignored[0].starts_with("plugin_version was ignored"));
-    assert_eq!(world.read("db/config/pg").unwrap(), initial);
+    assert_eq!(cluster.read("db/config/pg").unwrap(), initial);
 
-    world.store.set_cluster_version(ClusterVersion::V2);
-    assert_eq!(warnings(&mut world, "db/config/pg", &data), [""; 0]);
-    world.write("db/config/pg", json!({})).unwrap();
+    cluster.store.set_cluster_version(ClusterVersion::V2);
+    assert_eq!(warnings(&mut cluster, "db/config/pg", &data), [""; 0]);
+    cluster.write("db/config/pg", json!({})).unwrap();
     let mut expected = initial.clone();
     expected["plugin_version"] = json!("v1.2.3");
     expected["disable_automated_rotation"] = json!(true);
     expected["connection_details"]["disable_escaping"] = json!(true);
     expected["connection_details"]["max_idle_connections"] = json!(-1);
     expected["connection_details"]["max_connection_lifetime"] = json!("90s");
-    assert_eq!(world.read("db/config/pg").unwrap(), expected);
+    assert_eq!(cluster.read("db/config/pg").unwrap(), expected);
 
     let defaults = json!({
         "plugin_version": "",
@@ -133,32 +133,32 @@ fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
         "max_idle_connections": 0,
         "max_connection_lifetime": "0s",
     });
-    world.write("db/config/pg", defaults).unwrap();
-    assert_eq!(world.read("db/config/pg").unwrap(), initial);
+    cluster.write("db/config/pg", defaults).unwrap();
+    assert_eq!(cluster.read("db/config/pg").unwrap(), initial);
 }
 
 #[test]
 fn a_separate_private_key_is_used_and_never_returned() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let data = json!({"tls_certificate": "certificate", "private_key": "canary-key"});
-    world.write("db/config/pg", data).unwrap();
+    cluster.write("db/config/pg", data).unwrap();
     assert!(
-        !world
+        !cluster
             .read("db/config/pg")
             .unwrap()
             .to_string()
             .contains("canary")
     );
-    world.read("db/creds/app").unwrap();
-    let record = world.rows::<Credentials>()[0].value.clone();
-    let checked = world.commit(|context, _| {
+    cluster.read("db/creds/app").unwrap();
+    let record = cluster.rows::<Credentials>()[0].value.clone();
+    let checked = cluster.commit(|context, _| {
         let crate::CredentialRevocation::Database(server, user) =
             crate::credential_revocation(context, &record)?
         else {
             panic!("not a PostgreSQL user");
         };
         assert_eq!(server.certificate.expose(), "certificate\ncanary-key");
-        assert_eq!(user.source, "db/creds/app");
+        assert_eq!(user.issuing_path, "db/creds/app");
         let txn = Default::default();
         Ok::<_, RequestError>(tenure_core::token::Plan { txn, response: () })
     });
@@ -169,34 +169,34 @@ fn a_separate_private_key_is_used_and_never_returned() {
 fn ignored_keys_of_credential_config_are_named() {
     let data = json!({"credential_config": {"key_bits": 4096, "password_policy": ""}});
     assert_eq!(
-        warnings(&mut cluster(), "db/roles/app", &data),
+        warnings(&mut database_cluster(), "db/roles/app", &data),
         [r#"credential_config: ignored keys ["key_bits"]"#]
     );
 }
 
 #[test]
 fn only_a_new_connection_needs_plugin_name() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let data = json!({"connection_url": "postgresql://db/app"});
-    let error = world.write("db/config/new", data.clone()).unwrap_err();
+    let error = cluster.write("db/config/new", data.clone()).unwrap_err();
     assert_eq!(error.to_string(), "plugin_name: this field is required");
-    world.write("db/config/pg", data).unwrap();
+    cluster.write("db/config/pg", data).unwrap();
 }
 
 #[test]
 fn a_new_admin_is_checked_only_while_users_exist() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let admin = |name: &str| json!({"username": name, "verify_connection": false});
     let denied = DatabaseOutcome::Refused("it cannot revoke them".to_owned());
-    world.database = denied.clone();
-    world.write("db/config/pg", admin("second")).unwrap();
-    world.database = DatabaseOutcome::Done;
-    world.read("db/creds/app").unwrap();
-    world.database = denied;
-    world.write("db/config/pg", admin("second")).unwrap();
-    let rejected = world.write("db/config/pg", admin("third"));
+    cluster.database = denied.clone();
+    cluster.write("db/config/pg", admin("second")).unwrap();
+    cluster.database = DatabaseOutcome::Done;
+    cluster.read("db/creds/app").unwrap();
+    cluster.database = denied;
+    cluster.write("db/config/pg", admin("second")).unwrap();
+    let rejected = cluster.write("db/config/pg", admin("third"));
     assert_eq!(reason(rejected), "CONNECTION_IN_USE");
-    world.database = DatabaseOutcome::Unreachable("no route".to_owned());
-    let warned = warnings(&mut world, "db/config/pg", &admin("third"));
+    cluster.database = DatabaseOutcome::Unreachable("no route".to_owned());
+    let warned = warnings(&mut cluster, "db/config/pg", &admin("third"));
     assert!(warned[0].starts_with("failed to check"), "{warned:?}");
 }

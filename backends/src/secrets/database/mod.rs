@@ -26,7 +26,7 @@ use tenure_core::{
 };
 
 use self::{
-    connection::{Connection, check_server},
+    connection::{Connection, check_database_login},
     role::Role,
 };
 use crate::{
@@ -42,7 +42,7 @@ use crate::{
 };
 
 /// The default renewal statement.
-const RENEW: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
+const DEFAULT_RENEWAL_SQL: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
@@ -175,10 +175,10 @@ pub static BACKEND: Backend = Backend {
         renew: Some(renew),
         revoke: revocation,
         rotate: Some(RotationHooks {
-            connections: servers,
-            due: rotation::due,
-            begin: rotation::begin_due,
-            finish: rotation::finish,
+            connections: scan_connections,
+            find_due: rotation::find_due_rotations,
+            begin: rotation::begin_due_rotation,
+            finish: rotation::finish_attempt,
         }),
     }),
 };
@@ -211,7 +211,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let connection = Connection::load(request, &role.connection)?;
     connection.check_role(name)?;
     let server = connection.server(request, &role.connection);
-    check_server(request, &server)?;
+    check_database_login(request, &server)?;
     let display_name = request
         .caller
         .map_or("", |caller| caller.entry().record().display_name.as_str());
@@ -233,7 +233,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         renewal: role.renewal.clone(),
     };
     let mount = request.mount;
-    let new = NewCredential {
+    let new_credential = NewCredential {
         path,
         mount,
         connection: &role.connection,
@@ -243,16 +243,16 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         renewable: true,
     };
     let statements = Statements {
-        texts: statement_list::decode(&role.creation),
+        templates: statement_list::decode(&role.creation),
         name: username.clone(),
         password: Some(password.clone()),
-        is_plain: connection.is_plain,
+        sends_plaintext_password: connection.sends_plaintext_password,
         // Set below, from the lease's TTL.
         ttl: None,
     };
-    let granted = request.issue(new, |lease| DatabaseCall {
+    let granted = request.issue(new_credential, |lease| DatabaseCall {
         server,
-        work: DatabaseOperation::Run(Statements {
+        operation: DatabaseOperation::Run(Statements {
             ttl: lease.ttl,
             ..statements
         }),
@@ -266,11 +266,11 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 /// Returns the connections in one page of the mount's records, and the cursor for the next page.
-fn servers(
+fn scan_connections(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DatabaseServer>, RequestError> {
-    let rows = rotation::page(scope, after)?;
+    let rows = rotation::read_record_page(scope, after)?;
     let mut servers = Vec::new();
     for row in rows.iter().filter(|row| row.key.kind == Connection::KIND) {
         let connection: Connection = records::decode(&row.value)?;
@@ -288,17 +288,17 @@ fn renew(
 ) -> Result<(), RequestError> {
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
-    let mut texts = statement_list::decode(&user.renewal);
-    if texts.is_empty() {
-        texts.push(RENEW.to_owned());
+    let mut templates = statement_list::decode(&user.renewal);
+    if templates.is_empty() {
+        templates.push(DEFAULT_RENEWAL_SQL.to_owned());
     }
     let call = DatabaseCall {
         server: connection.server(scope, &record.connection),
-        work: DatabaseOperation::Run(Statements {
-            texts,
+        operation: DatabaseOperation::Run(Statements {
+            templates,
             name: user.name,
             password: None,
-            is_plain: false,
+            sends_plaintext_password: false,
             ttl: Some(ttl),
         }),
     };
@@ -313,14 +313,14 @@ fn revocation(
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
     let lease = record.lease.text();
-    let source = lease
+    let issuing_path = lease
         .rsplit_once('/')
         .map_or(lease.as_str(), |(path, _)| path);
     let revocation = DatabaseUserRevocation {
-        source: source.to_owned(),
+        issuing_path: issuing_path.to_owned(),
         is_retry: record.failures > 0,
         name: user.name,
-        texts: statement_list::decode(&user.revocation),
+        templates: statement_list::decode(&user.revocation),
     };
     let server = connection.server(scope, &record.connection);
     Ok(CredentialRevocation::Database(server, revocation))

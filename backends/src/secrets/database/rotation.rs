@@ -12,14 +12,14 @@ use tenure_core::{
 };
 
 use super::{
-    change::{PasswordChange, pending, set_password},
-    connection::{Connection, check_server},
+    change::{PasswordChange, rotation_pending_error, set_password},
+    connection::{Connection, check_database_login},
     static_role::StaticRole,
 };
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation, DatabaseServer},
-    follow_up::{FollowUp, PasswordOwner, PasswordProbes, Rotation, RotationOutcome},
+    follow_up::{FollowUp, PasswordProbes, Rotation, RotationOutcome, RotationTarget},
     hooks::{DuePasswords, ScanPage},
     records::{self, Record},
     request::{Request, Scope},
@@ -31,15 +31,19 @@ pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestErr
     let connection = request.get::<Connection>(name)?;
     let mut connection = connection.ok_or_else(|| RequestError::invalid("unknown connection"))?;
     connection.check_root_rotatable()?;
-    check_server(request, &connection.server(request, name))?;
+    check_database_login(request, &connection.server(request, name))?;
     let (now, mut change) = (request.context.now, connection.password_change.take());
     let generate = || connection.new_password(&request.scope, "", request.random);
-    let next = PasswordChange::begin(&mut change, now, generate)?;
+    let new_password = PasswordChange::begin(&mut change, now, generate)?;
     connection.password_change = change;
-    let texts = (&*connection.rotation_statements, &*connection.username);
-    let statements = set_password(texts, next, connection.is_plain)?;
-    let work = DatabaseOperation::Run(statements);
-    let rotation = root_rotation(request, name, &connection, work);
+    let templates_and_user = (&*connection.rotation_statements, &*connection.username);
+    let statements = set_password(
+        templates_and_user,
+        new_password,
+        connection.sends_plaintext_password,
+    )?;
+    let operation = DatabaseOperation::Run(statements);
+    let rotation = root_rotation(request, name, &connection, operation);
     request.put(name, &connection)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
     Ok(Reply::default())
@@ -61,7 +65,7 @@ fn root_rotation(
     scope: &Scope<'_>,
     name: &str,
     connection: &Connection,
-    work: DatabaseOperation,
+    operation: DatabaseOperation,
 ) -> Rotation {
     let server = connection.server(scope, name);
     let with_password = |password: &Secret<String>| DatabaseServer {
@@ -69,25 +73,28 @@ fn root_rotation(
         next_password: None,
         ..server.clone()
     };
-    let probes = server.next_password.as_ref().map(|next| PasswordProbes {
-        old: with_password(&server.password),
-        next: with_password(next),
-    });
+    let probes = server
+        .next_password
+        .as_ref()
+        .map(|new_password| PasswordProbes {
+            old: with_password(&server.password),
+            new: with_password(new_password),
+        });
     Rotation {
-        owner: PasswordOwner {
+        target: RotationTarget {
             mount: scope.mount.id,
             is_root: true,
             name: name.to_owned(),
         },
         started_at: scope.context.now,
-        call: DatabaseCall { server, work },
+        call: DatabaseCall { server, operation },
         probes,
         request: None,
     }
 }
 
 /// Returns one page of the mount's records, of all kinds.
-pub(super) fn page(
+pub(super) fn read_record_page(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
 ) -> Result<Vec<Row<BackendRows>>, RequestError> {
@@ -100,11 +107,11 @@ pub(super) fn page(
 }
 
 /// Returns the passwords that are due for rotation in one page of the mount's records.
-pub(super) fn due(
+pub(super) fn find_due_rotations(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DuePasswords>, RequestError> {
-    let (now, rows) = (scope.context.now, page(scope, after)?);
+    let (now, rows) = (scope.context.now, read_record_page(scope, after)?);
     let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
     for row in &rows {
         let (connection, is_root) = match row.key.kind {
@@ -121,41 +128,41 @@ pub(super) fn due(
             _ => continue,
         };
         let Some(name) = connection else { continue };
-        let owner = PasswordOwner {
+        let target = RotationTarget {
             mount: scope.mount.id,
             is_root,
             name: row.value.name.clone(),
         };
         if let Some(existing) = due.get_mut(&name) {
-            existing.owners.push(owner);
+            existing.targets.push(target);
         } else if let Some(connection) = scope.get::<Connection>(&name)? {
             let server = connection.server(scope, &name);
-            let owner = vec![owner];
+            let target = vec![target];
             due.insert(
                 name,
                 DuePasswords {
                     server,
-                    owners: owner,
+                    targets: target,
                 },
             );
         }
     }
-    let next = rows.last().map(|row| row.key);
-    Ok((due.into_values().collect(), next))
+    let next_cursor = rows.last().map(|row| row.key);
+    Ok((due.into_values().collect(), next_cursor))
 }
 
 /// Starts a rotation that is due. For a static role, the rotation sets the new password. For a
 /// connection, it only logs in to learn the outcome of the last attempt, because a root password is
 /// changed only at a caller's request.
-pub(super) fn begin_due(
+pub(super) fn begin_due_rotation(
     scope: &Scope<'_>,
-    owner: &PasswordOwner,
+    target: &RotationTarget,
     random: &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError> {
-    let (now, name) = (scope.context.now, owner.name.as_str());
+    let (now, name) = (scope.context.now, target.name.as_str());
     let mut txn = Txn::default();
     let record_id = (scope.mount.id, name.into());
-    if owner.is_root {
+    if target.is_root {
         let connection = scope.get::<Connection>(name)?;
         let Some(mut connection) = connection else {
             return Ok(None);
@@ -166,7 +173,7 @@ pub(super) fn begin_due(
             return Ok(None);
         }
         // The new password already exists, so the generator is never called.
-        PasswordChange::begin(&mut change, now, || Err(pending()))?;
+        PasswordChange::begin(&mut change, now, || Err(rotation_pending_error()))?;
         connection.password_change = change;
         records::write(scope.context, record_id, &connection, &mut txn, random)?;
         let rotation = root_rotation(scope, name, &connection, DatabaseOperation::LogIn);
@@ -186,25 +193,26 @@ pub(super) fn begin_due(
 
 /// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
 /// is stale.
-pub(super) fn finish(
+pub(super) fn finish_attempt(
     scope: &Scope<'_>,
-    (owner, started_at): (&PasswordOwner, UnixMillis),
+    (target, started_at): (&RotationTarget, UnixMillis),
     outcome: RotationOutcome,
     random: &mut dyn Random,
 ) -> Result<Option<Txn>, RequestError> {
-    let (context, name) = (scope.context, owner.name.as_str());
+    let (context, name) = (scope.context, target.name.as_str());
     let mut txn = Txn::default();
     let record_id = (scope.mount.id, name.into());
     let is_current = |change: &PasswordChange| change.is_current_attempt(started_at, context.now);
-    if owner.is_root {
-        let root = scope.get::<Connection>(name)?;
-        let root = root.filter(|root| root.password_change.as_ref().is_some_and(is_current));
-        let Some(mut root) = root else {
+    if target.is_root {
+        let connection = scope.get::<Connection>(name)?;
+        let connection = connection
+            .filter(|connection| connection.password_change.as_ref().is_some_and(is_current));
+        let Some(mut connection) = connection else {
             return Ok(None);
         };
-        let (change, password) = (&mut root.password_change, &mut root.password);
-        PasswordChange::settle(change, password, outcome, context.now);
-        records::write(context, record_id, &root, &mut txn, random)?;
+        let (change, password) = (&mut connection.password_change, &mut connection.password);
+        PasswordChange::record_outcome(change, password, outcome, context.now);
+        records::write(context, record_id, &connection, &mut txn, random)?;
         return Ok(Some(txn));
     }
     let role = scope.get::<StaticRole>(name)?;

@@ -75,7 +75,7 @@ pub(super) fn update(
 }
 
 /// Adds the settings to a connection's read response, where Vault returns them.
-pub(super) fn show(settings: &Settings, response: &mut Value) {
+pub(super) fn add_to_response(settings: &Settings, response: &mut Value) {
     let version = settings.get(PLUGIN_VERSION.name);
     response[PLUGIN_VERSION.name] = json!(version.map_or("", String::as_str));
     response[DISABLE_ROTATION.name] = json!(settings.contains_key(DISABLE_ROTATION.name));

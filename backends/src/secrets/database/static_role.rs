@@ -4,8 +4,8 @@ use serde_json::json;
 use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
 
 use super::{
-    change::{PasswordChange, pending, set_password},
-    connection::{Connection, check_server},
+    change::{PasswordChange, rotation_pending_error, set_password},
+    connection::{Connection, check_database_login},
     role::{CONNECTION, KIND, Role, RolePasswordPolicy},
     unsupported,
 };
@@ -13,7 +13,7 @@ use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation},
     fields::{Field, FieldKind},
-    follow_up::{FollowUp, PasswordOwner, Rotation, RotationOutcome},
+    follow_up::{FollowUp, Rotation, RotationOutcome, RotationTarget},
     json::time,
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
     records::Record,
@@ -56,7 +56,7 @@ pub(super) const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 /// Prevents a static role from managing the connection's own user, even if that user is set only in
 /// the URL.
-const REJECT_CONNECTION_USER: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
+const REJECT_CONNECTION_USER_SQL: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
 RAISE EXCEPTION 'this is the user of the connection: rotate-root changes its password'; END IF; END $tenure$";
 
 /// A stored static role.
@@ -76,7 +76,7 @@ pub(super) struct StaticRole {
     password: String,
     /// The time of the last rotation.
     #[prost(uint64, tag = "6")]
-    changed_ms: u64,
+    last_rotation_ms: u64,
     #[prost(message, optional, tag = "7")]
     pub change: Option<PasswordChange>,
     /// If empty, the connection's policy applies.
@@ -90,7 +90,8 @@ impl Record for StaticRole {
 
 impl StaticRole {
     fn next_rotation(&self) -> UnixMillis {
-        UnixMillis::new(self.changed_ms).saturating_add_ms(self.period_s.saturating_mul(1_000))
+        UnixMillis::new(self.last_rotation_ms)
+            .saturating_add_ms(self.period_s.saturating_mul(1_000))
     }
 
     /// Returns whether the password is due for rotation.
@@ -118,14 +119,18 @@ impl StaticRole {
         }
         let now = scope.context.now;
         let generate = || connection.new_password(scope, &self.password_policy, random);
-        let next = PasswordChange::begin(&mut self.change, now, generate)?;
-        let texts = (&*self.statements, &*self.username);
-        let mut statements = set_password(texts, next, connection.is_plain)?;
+        let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
+        let templates_and_user = (&*self.statements, &*self.username);
+        let mut statements = set_password(
+            templates_and_user,
+            new_password,
+            connection.sends_plaintext_password,
+        )?;
         statements
-            .texts
-            .insert(0, REJECT_CONNECTION_USER.to_owned());
+            .templates
+            .insert(0, REJECT_CONNECTION_USER_SQL.to_owned());
         Ok(Rotation {
-            owner: PasswordOwner {
+            target: RotationTarget {
                 mount: scope.mount.id,
                 is_root: false,
                 name: name.to_owned(),
@@ -133,7 +138,7 @@ impl StaticRole {
             started_at: now,
             call: DatabaseCall {
                 server: connection.server(scope, &self.connection),
-                work: DatabaseOperation::Run(statements),
+                operation: DatabaseOperation::Run(statements),
             },
             // No login probes, because the user may not be allowed to log in from this host.
             probes: None,
@@ -144,7 +149,10 @@ impl StaticRole {
     /// Records the outcome of an attempt. Returns false if the initial rotation failed, in which
     /// case the role must be deleted.
     pub fn finish(&mut self, outcome: RotationOutcome, now: UnixMillis) -> bool {
-        let is_first = self.change.as_ref().is_some_and(PasswordChange::is_first);
+        let is_first = self
+            .change
+            .as_ref()
+            .is_some_and(PasswordChange::is_first_attempt);
         let is_rejected = is_first && outcome == RotationOutcome::NotApplied;
         let outcome = match outcome {
             RotationOutcome::NotApplied if self.password.is_empty() && is_first => return false,
@@ -152,14 +160,14 @@ impl StaticRole {
             RotationOutcome::NotApplied => RotationOutcome::Unknown,
             outcome => outcome,
         };
-        PasswordChange::settle(&mut self.change, &mut self.password, outcome, now);
+        PasswordChange::record_outcome(&mut self.change, &mut self.password, outcome, now);
         if outcome == RotationOutcome::Changed {
-            self.changed_ms = now.get();
+            self.last_rotation_ms = now.get();
         }
         // The database may have rejected this particular password, so the next attempt generates a
         // new one.
         if let Some(change) = self.change.as_mut().filter(|_| is_rejected) {
-            change.next.clear();
+            change.new_password.clear();
         }
         true
     }
@@ -185,8 +193,8 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         KIND.name: "password",
     });
     RolePasswordPolicy::add_to_response(&role.password_policy, &mut data);
-    if role.changed_ms > 0 {
-        data["last_vault_rotation"] = time(UnixMillis::new(role.changed_ms)).into();
+    if role.last_rotation_ms > 0 {
+        data["last_vault_rotation"] = time(UnixMillis::new(role.last_rotation_ms)).into();
     }
     Ok(Reply::json(data.to_string()))
 }
@@ -245,8 +253,8 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let change = role.and_then(|role| role.change);
     // An attempt in flight may still change the user's password. Deleting the role now would lose
     // the new password and invalidate the last one that clients could read.
-    if change.is_some_and(|change| change.is_unsettled(now)) {
-        return Err(pending());
+    if change.is_some_and(|change| change.is_in_flight(now)) {
+        return Err(rotation_pending_error());
     }
     request.delete::<StaticRole>(name);
     Ok(Reply::default())
@@ -256,18 +264,20 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, READ_FIELDS)?;
     let name = request.segment("name");
-    let role = request.get::<StaticRole>(name)?.ok_or_else(unknown)?;
+    let role = request
+        .get::<StaticRole>(name)?
+        .ok_or_else(unknown_role_error)?;
     Connection::load(request, &role.connection)?.check_role(name)?;
     if role.password.is_empty() {
-        return Err(pending());
+        return Err(rotation_pending_error());
     }
-    let left = role.next_rotation().remaining(request.context.now);
+    let remaining = role.next_rotation().remaining(request.context.now);
     let data = json!({
         USERNAME.name: role.username,
         "password": role.password,
         PERIOD.name: role.period_s,
-        "ttl": left.as_seconds(),
-        "last_vault_rotation": time(UnixMillis::new(role.changed_ms)),
+        "ttl": remaining.as_seconds(),
+        "last_vault_rotation": time(UnixMillis::new(role.last_rotation_ms)),
     });
     Ok(Reply::json(data.to_string()))
 }
@@ -275,11 +285,13 @@ pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestErr
 /// Rotates a static role's password immediately.
 pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
-    let role = request.get::<StaticRole>(name)?.ok_or_else(unknown)?;
+    let role = request
+        .get::<StaticRole>(name)?
+        .ok_or_else(unknown_role_error)?;
     change_password(request, name, role)
 }
 
-fn unknown() -> RequestError {
+fn unknown_role_error() -> RequestError {
     RequestError::invalid("unknown static role")
 }
 
@@ -290,7 +302,7 @@ fn change_password(
 ) -> Result<Reply, RequestError> {
     let connection = Connection::load(request, &role.connection)?;
     connection.check_role(name)?;
-    check_server(request, &connection.server(request, &role.connection))?;
+    check_database_login(request, &connection.server(request, &role.connection))?;
     let rotation = role.begin(&request.scope, name, &connection, request.random)?;
     request.put(name, &role)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));

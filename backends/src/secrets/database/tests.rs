@@ -15,14 +15,14 @@ use crate::{
     due_passwords,
     external_call::{ExternalCalls, ExternalResult},
     finish_rotation,
-    follow_up::{PasswordOwner, Rotation, RotationOutcome},
+    follow_up::{Rotation, RotationOutcome, RotationTarget},
     renew_credential,
     testing::*,
 };
 
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 
-pub(super) fn cluster() -> TestCluster {
+pub(super) fn database_cluster() -> TestCluster {
     let mut cluster = TestCluster::new(1);
     cluster.mount("db", &BACKEND);
     let connection = json!({
@@ -50,42 +50,42 @@ fn creds(cluster: &mut TestCluster, role: &str) -> Result<Reply, RequestError> {
 
 #[test]
 fn connection_read_omits_password() {
-    let mut world = cluster();
-    let data = world.read("db/config/pg").unwrap();
+    let mut cluster = database_cluster();
+    let data = cluster.read("db/config/pg").unwrap();
     assert_eq!(data["allowed_roles"], json!(["app", "other"]));
     assert_eq!(data["connection_details"]["username"], "admin");
     assert!(!data.to_string().contains("canary"), "{data}");
     // Omitted fields keep their values.
     let change = json!({"plugin_name": "postgresql-database-plugin", "username": "root"});
-    world.write("db/config/pg", change.clone()).unwrap();
-    let data = world.read("db/config/pg").unwrap();
+    cluster.write("db/config/pg", change.clone()).unwrap();
+    let data = cluster.read("db/config/pg").unwrap();
     assert_eq!(data["allowed_roles"], json!(["app", "other"]));
-    assert_eq!(world.list("db/config").unwrap(), ["pg"]);
+    assert_eq!(cluster.list("db/config").unwrap(), ["pg"]);
     // If the login fails, nothing is written.
-    world.database = DatabaseOutcome::Refused("wrong password".to_owned());
-    let rejected = world.write("db/config/new", change.clone());
+    cluster.database = DatabaseOutcome::Refused("wrong password".to_owned());
+    let rejected = cluster.write("db/config/new", change.clone());
     assert_eq!(
         rejected.unwrap_err().to_string(),
         "connection_url: this field is required"
     );
     let mut new = change;
     new["connection_url"] = json!("postgresql://db");
-    let rejected = world.write("db/config/new", new.clone()).unwrap_err();
+    let rejected = cluster.write("db/config/new", new.clone()).unwrap_err();
     assert!(
         rejected.to_string().ends_with("wrong password"),
         "{rejected}"
     );
-    assert_eq!(world.list("db/config").unwrap(), ["pg"]);
+    assert_eq!(cluster.list("db/config").unwrap(), ["pg"]);
     new["verify_connection"] = json!(false);
-    world.write("db/config/new", new).unwrap();
-    world.delete("db/config/new").unwrap();
-    assert_eq!(reason(world.read("db/config/new")), "SECRET_NOT_FOUND");
+    cluster.write("db/config/new", new).unwrap();
+    cluster.delete("db/config/new").unwrap();
+    assert_eq!(reason(cluster.read("db/config/new")), "SECRET_NOT_FOUND");
 }
 
 #[test]
 fn role_is_stored_as_written() {
-    let mut world = cluster();
-    let role = world.read("db/roles/app").unwrap();
+    let mut cluster = database_cluster();
+    let role = cluster.read("db/roles/app").unwrap();
     assert_eq!(role["creation_statements"], json!([CREATION]));
     // Statements are not split at commas.
     assert_eq!(role["revocation_statements"], json!(["SELECT 1, 2"]));
@@ -99,20 +99,20 @@ fn role_is_stored_as_written() {
         (json!({"creation_statements": []}), "creation_statements"),
         (json!({"db_name": ""}), "db_name"),
     ] {
-        let rejected = world.write("db/roles/app", change).unwrap_err();
+        let rejected = cluster.write("db/roles/app", change).unwrap_err();
         assert!(
             rejected.to_string().starts_with(&format!("{field}: ")),
             "{rejected}"
         );
     }
-    world.delete("db/roles/app").unwrap();
-    assert_eq!(reason(world.read("db/roles/app")), "SECRET_NOT_FOUND");
+    cluster.delete("db/roles/app").unwrap();
+    assert_eq!(reason(cluster.read("db/roles/app")), "SECRET_NOT_FOUND");
 }
 
 #[test]
 fn user_is_issued_with_lease() {
-    let mut world = cluster();
-    let reply = creds(&mut world, "app").unwrap();
+    let mut cluster = database_cluster();
+    let reply = creds(&mut cluster, "app").unwrap();
     let lease = reply.lease.clone().unwrap();
     assert!(
         lease.id.text().starts_with("db/creds/app/"),
@@ -124,14 +124,14 @@ fn user_is_issued_with_lease() {
     let name = user["username"].as_str().unwrap();
     assert!(name.starts_with("v-root-app-"), "{name}");
     // The lease is short until the user's creation is confirmed.
-    let row = &world.rows::<Leases>()[0];
+    let row = &cluster.rows::<Leases>()[0];
     assert!(row.value.is_issuing() && row.value.payload.expose().is_empty());
-    let left = row.value.expires.remaining(world.now).as_seconds();
-    assert!(left <= 20, "{left}");
+    let remaining = row.value.expires.remaining(cluster.now).as_seconds();
+    assert!(remaining <= 20, "{remaining}");
     // Revocation does not need the role.
-    world.delete("db/roles/app").unwrap();
-    let record = world.rows::<Credentials>()[0].value.clone();
-    let revocation = world.commit(|context, _| {
+    cluster.delete("db/roles/app").unwrap();
+    let record = cluster.rows::<Credentials>()[0].value.clone();
+    let revocation = cluster.commit(|context, _| {
         let CredentialRevocation::Database(server, user) = credential_revocation(context, &record)?
         else {
             panic!("expected a PostgreSQL user");
@@ -145,73 +145,73 @@ fn user_is_issued_with_lease() {
     });
     let revocation = revocation.unwrap();
     assert_eq!(
-        (revocation.name.as_str(), revocation.texts),
+        (revocation.name.as_str(), revocation.templates),
         (name, vec!["SELECT 1, 2".to_owned()])
     );
     // It does need the connection, which therefore cannot be deleted or pointed at another
     // database.
-    let rejected = world.request("db/config/pg", TestRequest::Delete);
+    let rejected = cluster.request("db/config/pg", TestRequest::Delete);
     assert_eq!(reason(rejected), "CONNECTION_IN_USE");
     let mut moved = json!({
         "plugin_name": "postgresql-database-plugin",
         "connection_url": "postgresql://{{username}}:{{password}}@new/app",
     });
-    let rejected = world.write("db/config/pg", moved.clone());
+    let rejected = cluster.write("db/config/pg", moved.clone());
     assert_eq!(reason(rejected), "CONNECTION_IN_USE");
     moved["same_database"] = json!(true);
-    world.write("db/config/pg", moved).unwrap();
+    cluster.write("db/config/pg", moved).unwrap();
 }
 
 /// Near the lease's maximum TTL, a renewal requests a shorter TTL each time it is planned again.
 #[test]
 fn longer_renewal_covers_shorter_one() {
-    let mut world = cluster();
-    creds(&mut world, "app").unwrap();
-    let record = world.rows::<Credentials>()[0].value.clone();
+    let mut cluster = database_cluster();
+    creds(&mut cluster, "app").unwrap();
+    let record = cluster.rows::<Credentials>()[0].value.clone();
     let mut calls = ExternalCalls::default();
-    let renew = |world: &mut TestCluster, calls: &ExternalCalls, seconds| {
+    let renew = |cluster: &mut TestCluster, calls: &ExternalCalls, seconds| {
         let ttl = Ttl::from_seconds(seconds).unwrap();
-        world.commit(|context, _| {
+        cluster.commit(|context, _| {
             renew_credential(context, &record, ttl, calls)?;
             let txn = Default::default();
             Ok::<_, RequestError>(Plan { txn, response: () })
         })
     };
-    assert_eq!(reason(renew(&mut world, &calls, 60)), "UNANSWERED");
+    assert_eq!(reason(renew(&mut cluster, &calls, 60)), "UNANSWERED");
     let call = calls.take_pending().unwrap();
     calls.add(call, ExternalResult::Database(DatabaseOutcome::Done));
-    renew(&mut world, &calls, 59).unwrap();
-    assert_eq!(reason(renew(&mut world, &calls, 61)), "UNANSWERED");
+    renew(&mut cluster, &calls, 59).unwrap();
+    assert_eq!(reason(renew(&mut cluster, &calls, 61)), "UNANSWERED");
 }
 
 #[test]
 fn failed_issue_leaves_no_lease() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let other = json!({"db_name": "pg", "creation_statements": CREATION});
-    world.write("db/roles/third", other.clone()).unwrap();
-    let lost = json!({"db_name": "none", "creation_statements": CREATION});
-    world.write("db/roles/other", lost).unwrap();
-    let reasons = ["none", "third", "other"].map(|role| reason(creds(&mut world, role)));
+    cluster.write("db/roles/third", other.clone()).unwrap();
+    let unknown_connection = json!({"db_name": "none", "creation_statements": CREATION});
+    cluster.write("db/roles/other", unknown_connection).unwrap();
+    let reasons = ["none", "third", "other"].map(|role| reason(creds(&mut cluster, role)));
     assert_eq!(
         reasons,
         ["INVALID_ARGUMENT", "ROLE_NOT_ALLOWED", "INVALID_ARGUMENT"]
     );
-    world.database = DatabaseOutcome::Unreachable("no route".to_owned());
-    assert_eq!(reason(creds(&mut world, "app")), "SYSTEM_UNREACHABLE");
-    assert!(world.rows::<Leases>().is_empty() && world.rows::<Credentials>().is_empty());
+    cluster.database = DatabaseOutcome::Unreachable("no route".to_owned());
+    assert_eq!(reason(creds(&mut cluster, "app")), "SYSTEM_UNREACHABLE");
+    assert!(cluster.rows::<Leases>().is_empty() && cluster.rows::<Credentials>().is_empty());
 }
 
 #[test]
 fn unconfirmed_credential_is_queued_for_revocation() {
-    let mut world = cluster();
-    creds(&mut world, "app").unwrap();
-    let key = world.rows::<Leases>()[0].key.clone();
-    let stages = |world: &TestCluster| {
-        let rows = world.rows::<CredentialQueue>();
+    let mut cluster = database_cluster();
+    creds(&mut cluster, "app").unwrap();
+    let key = cluster.rows::<Leases>()[0].key.clone();
+    let stages = |cluster: &TestCluster| {
+        let rows = cluster.rows::<CredentialQueue>();
         rows.iter().map(|row| row.key.stage).collect::<Vec<_>>()
     };
-    assert_eq!(stages(&world), [RevocationStage::Live]);
-    let abandoned = world.commit(|context, random| {
+    assert_eq!(stages(&cluster), [RevocationStage::Live]);
+    let abandoned = cluster.commit(|context, random| {
         let txn = credential::abandon(
             context,
             &key,
@@ -221,13 +221,13 @@ fn unconfirmed_credential_is_queued_for_revocation() {
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
     abandoned.unwrap();
-    assert_eq!(stages(&world), [RevocationStage::Revoked]);
-    assert!(world.rows::<Leases>().is_empty());
-    assert_eq!(world.rows::<Credentials>().len(), 1);
+    assert_eq!(stages(&cluster), [RevocationStage::Revoked]);
+    assert!(cluster.rows::<Leases>().is_empty());
+    assert_eq!(cluster.rows::<Credentials>().len(), 1);
 }
 
 /// Returns the passwords that are due for rotation.
-fn due_now(cluster: &mut TestCluster) -> Vec<PasswordOwner> {
+fn due_now(cluster: &mut TestCluster) -> Vec<RotationTarget> {
     let mount = cluster.rows::<Mounts>()[0].value[0].id;
     let due = cluster.commit(|context, _| {
         let txn = Txn::default();
@@ -236,21 +236,21 @@ fn due_now(cluster: &mut TestCluster) -> Vec<PasswordOwner> {
     });
     due.unwrap()
         .into_iter()
-        .flat_map(|due| due.owners)
+        .flat_map(|due| due.targets)
         .collect()
 }
 
-fn begin(cluster: &mut TestCluster, owner: &PasswordOwner) -> Rotation {
+fn begin(cluster: &mut TestCluster, target: &RotationTarget) -> Rotation {
     let result = cluster.commit(|context, random| {
-        let (txn, response) = begin_rotation(context, owner, random)?.unwrap();
+        let (txn, response) = begin_rotation(context, target, random)?.unwrap();
         Ok::<_, RequestError>(Plan { txn, response })
     });
     result.unwrap()
 }
 
-fn finish(cluster: &mut TestCluster, owner: &PasswordOwner, outcome: RotationOutcome) {
+fn finish(cluster: &mut TestCluster, target: &RotationTarget, outcome: RotationOutcome) {
     let finished = cluster.commit(|context, random| {
-        let txn = finish_rotation(context, (owner, context.now), outcome, random)?;
+        let txn = finish_rotation(context, (target, context.now), outcome, random)?;
         let txn = txn.unwrap();
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
@@ -260,47 +260,47 @@ fn finish(cluster: &mut TestCluster, owner: &PasswordOwner, outcome: RotationOut
 /// The new password must be kept while the outcome of an attempt is unknown.
 #[test]
 fn both_root_passwords_are_kept_until_one_is_verified() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     assert_eq!(
-        reason(world.write("db/rotate-root/none", json!({}))),
+        reason(cluster.write("db/rotate-root/none", json!({}))),
         "INVALID_ARGUMENT"
     );
-    world.write("db/rotate-root/pg", json!({})).unwrap();
+    cluster.write("db/rotate-root/pg", json!({})).unwrap();
     // An attempt is in progress.
-    let again = world.write("db/rotate-root/pg", json!({}));
+    let again = cluster.write("db/rotate-root/pg", json!({}));
     assert_eq!(reason(again), "ROTATION_PENDING");
     let plugin = "postgresql-database-plugin";
-    let given = json!({"plugin_name": plugin, "password": "other"});
-    let rejected = world.write("db/config/pg", given.clone());
+    let new_password_config = json!({"plugin_name": plugin, "password": "other"});
+    let rejected = cluster.write("db/config/pg", new_password_config.clone());
     assert_eq!(reason(rejected), "ROTATION_PENDING");
-    assert!(due_now(&mut world).is_empty());
+    assert!(due_now(&mut cluster).is_empty());
     // The attempt times out with an unknown outcome.
-    world.now = world.now.saturating_add_ms(20_000);
-    let due = due_now(&mut world);
+    cluster.now = cluster.now.saturating_add_ms(20_000);
+    let due = due_now(&mut cluster);
     assert!(due[0].is_root && due[0].name == "pg", "{due:?}");
     let other = json!({"plugin_name": plugin, "username": "other"});
-    let rejected = world.write("db/config/pg", other).unwrap_err();
+    let rejected = cluster.write("db/config/pg", other).unwrap_err();
     assert!(rejected.to_string().starts_with("username: "), "{rejected}");
-    let rotation = begin(&mut world, &due[0]);
+    let rotation = begin(&mut cluster, &due[0]);
     let probes = rotation.probes.unwrap();
     assert_eq!(probes.old.password.expose(), "canary");
-    assert!(probes.next.password != probes.old.password);
-    assert!(rotation.call.work == DatabaseOperation::LogIn);
-    assert!(rotation.call.server.next_password.as_ref() == Some(&probes.next.password));
-    finish(&mut world, &due[0], RotationOutcome::Changed);
-    world.write("db/rotate-root/pg", json!({})).unwrap();
-    world.now = world.now.saturating_add_ms(20_000);
-    let rotation = begin(&mut world, &due[0]);
-    assert!(rotation.probes.unwrap().old.password == probes.next.password);
+    assert!(probes.new.password != probes.old.password);
+    assert!(rotation.call.operation == DatabaseOperation::LogIn);
+    assert!(rotation.call.server.next_password.as_ref() == Some(&probes.new.password));
+    finish(&mut cluster, &due[0], RotationOutcome::Changed);
+    cluster.write("db/rotate-root/pg", json!({})).unwrap();
+    cluster.now = cluster.now.saturating_add_ms(20_000);
+    let rotation = begin(&mut cluster, &due[0]);
+    assert!(rotation.probes.unwrap().old.password == probes.new.password);
     // An operator sets another password manually and updates the connection.
-    world.now = world.now.saturating_add_ms(20_000);
-    world.write("db/config/pg", given).unwrap();
-    assert!(due_now(&mut world).is_empty());
+    cluster.now = cluster.now.saturating_add_ms(20_000);
+    cluster.write("db/config/pg", new_password_config).unwrap();
+    assert!(due_now(&mut cluster).is_empty());
 }
 
 #[test]
 fn static_role_stores_and_rotates_password() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let role = json!({"db_name": "pg", "username": "report", "rotation_period": "1h"});
     for (change, field) in [
         (json!({"db_name": ""}), "db_name"),
@@ -315,65 +315,67 @@ fn static_role_stores_and_rotates_password() {
         role.as_object_mut()
             .unwrap()
             .extend(change.as_object().unwrap().clone());
-        let rejected = world.write("db/static-roles/other", role).unwrap_err();
+        let rejected = cluster.write("db/static-roles/other", role).unwrap_err();
         assert!(rejected.to_string().starts_with(field), "{rejected}");
     }
     assert_eq!(
-        reason(world.write("db/static-roles/app", role.clone())),
+        reason(cluster.write("db/static-roles/app", role.clone())),
         "INVALID_ARGUMENT"
     );
-    world.write("db/static-roles/other", role.clone()).unwrap();
+    cluster
+        .write("db/static-roles/other", role.clone())
+        .unwrap();
     assert_eq!(
-        reason(world.read("db/static-creds/other")),
+        reason(cluster.read("db/static-creds/other")),
         "ROTATION_PENDING"
     );
-    let taken = json!({"db_name": "pg", "creation_statements": CREATION});
+    let same_name_role = json!({"db_name": "pg", "creation_statements": CREATION});
     assert_eq!(
-        reason(world.write("db/roles/other", taken)),
+        reason(cluster.write("db/roles/other", same_name_role)),
         "INVALID_ARGUMENT"
     );
-    let owner = PasswordOwner {
-        mount: world.rows::<Mounts>()[0].value[0].id,
+    let target = RotationTarget {
+        mount: cluster.rows::<Mounts>()[0].value[0].id,
         is_root: false,
         name: "other".to_owned(),
     };
     // The role is deleted if its first rotation changed nothing.
-    finish(&mut world, &owner, RotationOutcome::NotApplied);
+    finish(&mut cluster, &target, RotationOutcome::NotApplied);
     assert_eq!(
-        reason(world.read("db/static-roles/other")),
+        reason(cluster.read("db/static-roles/other")),
         "SECRET_NOT_FOUND"
     );
-    world.write("db/static-roles/other", role).unwrap();
-    finish(&mut world, &owner, RotationOutcome::Changed);
-    let first = world.read("db/static-creds/other").unwrap();
+    cluster.write("db/static-roles/other", role).unwrap();
+    finish(&mut cluster, &target, RotationOutcome::Changed);
+    let first = cluster.read("db/static-creds/other").unwrap();
     assert_eq!(
         (&first["username"], &first["ttl"]),
         (&json!("report"), &json!(3600))
     );
-    assert!(due_now(&mut world).is_empty());
-    world.now = world.now.saturating_add_ms(3_600_000);
-    assert_eq!(due_now(&mut world), std::slice::from_ref(&owner));
-    begin(&mut world, &owner);
+    assert!(due_now(&mut cluster).is_empty());
+    cluster.now = cluster.now.saturating_add_ms(3_600_000);
+    assert_eq!(due_now(&mut cluster), std::slice::from_ref(&target));
+    begin(&mut cluster, &target);
     // The old password is served until the new one is confirmed.
     assert_eq!(
-        world.read("db/static-creds/other").unwrap()["password"],
+        cluster.read("db/static-creds/other").unwrap()["password"],
         first["password"]
     );
-    finish(&mut world, &owner, RotationOutcome::NotApplied);
-    assert!(due_now(&mut world).is_empty());
-    world.now = world.now.saturating_add_ms(10_000);
-    begin(&mut world, &owner);
-    finish(&mut world, &owner, RotationOutcome::Changed);
-    let second = world.read("db/static-creds/other").unwrap();
+    finish(&mut cluster, &target, RotationOutcome::NotApplied);
+    assert!(due_now(&mut cluster).is_empty());
+    cluster.now = cluster.now.saturating_add_ms(10_000);
+    begin(&mut cluster, &target);
+    finish(&mut cluster, &target, RotationOutcome::Changed);
+    let second = cluster.read("db/static-creds/other").unwrap();
     assert!(second["password"] != first["password"] && second["ttl"] == 3600);
-    let data = world.read("db/static-roles/other").unwrap();
+    let data = cluster.read("db/static-roles/other").unwrap();
     assert!(data["last_vault_rotation"].is_string() && data.get("password").is_none());
 }
 
 /// A static role cannot be moved to another connection, or manage the connection's own user.
 #[test]
 fn static_role_is_restricted_by_its_connection() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let role = json!({"db_name": "pg", "username": "report", "rotation_period": "1h"});
     let with = |field: &str, value: &str| {
         let mut role = role.clone();
@@ -381,54 +383,56 @@ fn static_role_is_restricted_by_its_connection() {
         role
     };
     for username in ["admin", "x\" SUPERUSER; --", "x'"] {
-        let rejected = world.write("db/static-roles/other", with("username", username));
+        let rejected = cluster.write("db/static-roles/other", with("username", username));
         let rejected = rejected.unwrap_err().to_string();
         assert!(rejected.starts_with("username: "), "{rejected}");
     }
-    world.write("db/static-roles/other", role.clone()).unwrap();
-    let owner = PasswordOwner {
-        mount: world.rows::<Mounts>()[0].value[0].id,
+    cluster
+        .write("db/static-roles/other", role.clone())
+        .unwrap();
+    let target = RotationTarget {
+        mount: cluster.rows::<Mounts>()[0].value[0].id,
         is_root: false,
         name: "other".to_owned(),
     };
     // A role cannot be deleted while a rotation is in progress.
-    let rejected = world.request("db/static-roles/other", TestRequest::Delete);
+    let rejected = cluster.request("db/static-roles/other", TestRequest::Delete);
     assert_eq!(reason(rejected), "ROTATION_PENDING");
-    finish(&mut world, &owner, RotationOutcome::Changed);
-    let rejected = world.write("db/static-roles/other", with("db_name", "second"));
+    finish(&mut cluster, &target, RotationOutcome::Changed);
+    let rejected = cluster.write("db/static-roles/other", with("db_name", "second"));
     let rejected = rejected.unwrap_err().to_string();
     assert!(rejected.starts_with("db_name: "), "{rejected}");
     // A periodic rotation checks `allowed_roles` again.
     let plugin = "postgresql-database-plugin";
-    let closed = json!({"plugin_name": plugin, "allowed_roles": "app"});
-    world.write("db/config/pg", closed).unwrap();
-    world.now = world.now.saturating_add_ms(3_600_000);
-    let result = world.commit(|context, random| {
-        begin_rotation(context, &owner, random)?;
+    let restricted = json!({"plugin_name": plugin, "allowed_roles": "app"});
+    cluster.write("db/config/pg", restricted).unwrap();
+    cluster.now = cluster.now.saturating_add_ms(3_600_000);
+    let result = cluster.commit(|context, random| {
+        begin_rotation(context, &target, random)?;
         let txn = Txn::default();
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
     assert_eq!(reason(result), "ROLE_NOT_ALLOWED");
-    world.delete("db/static-roles/other").unwrap();
+    cluster.delete("db/static-roles/other").unwrap();
 }
 
 /// Recording a stale outcome could discard a password that is in effect.
 #[test]
 fn stale_rotation_outcome_is_ignored() {
-    let mut world = cluster();
-    world.write("db/rotate-root/pg", json!({})).unwrap();
-    let first = world.now;
-    let rejected = world.request("db/config/pg", TestRequest::Delete);
+    let mut cluster = database_cluster();
+    cluster.write("db/rotate-root/pg", json!({})).unwrap();
+    let first = cluster.now;
+    let rejected = cluster.request("db/config/pg", TestRequest::Delete);
     assert_eq!(reason(rejected), "ROTATION_PENDING");
     let moved = json!({
         "plugin_name": "postgresql-database-plugin",
         "connection_url": "postgresql://{{username}}:{{password}}@new/app",
     });
-    let rejected = world.write("db/config/pg", moved);
+    let rejected = cluster.write("db/config/pg", moved);
     assert_eq!(reason(rejected), "ROTATION_PENDING");
-    let finish_stale = |world: &mut TestCluster, owner: &PasswordOwner| {
-        let recorded = world.commit(|context, random| {
-            let attempt = (owner, first);
+    let finish_stale = |cluster: &mut TestCluster, target: &RotationTarget| {
+        let recorded = cluster.commit(|context, random| {
+            let attempt = (target, first);
             let txn = finish_rotation(context, attempt, RotationOutcome::Unchanged, random)?;
             let response = txn.is_some();
             let txn = txn.unwrap_or_default();
@@ -436,52 +440,54 @@ fn stale_rotation_outcome_is_ignored() {
         });
         recorded.unwrap()
     };
-    world.now = world.now.saturating_add_ms(20_000);
-    let owner = due_now(&mut world).remove(0);
+    cluster.now = cluster.now.saturating_add_ms(20_000);
+    let target = due_now(&mut cluster).remove(0);
     assert!(
-        !finish_stale(&mut world, &owner),
+        !finish_stale(&mut cluster, &target),
         "the attempt has timed out"
     );
-    let next = begin(&mut world, &owner).call.server.next_password;
+    let next = begin(&mut cluster, &target).call.server.next_password;
     assert!(
-        !finish_stale(&mut world, &owner),
+        !finish_stale(&mut cluster, &target),
         "another attempt has started"
     );
-    finish(&mut world, &owner, RotationOutcome::Unknown);
-    world.now = world.now.saturating_add_ms(20_000);
-    assert!(begin(&mut world, &owner).call.server.next_password == next);
+    finish(&mut cluster, &target, RotationOutcome::Unknown);
+    cluster.now = cluster.now.saturating_add_ms(20_000);
+    assert!(begin(&mut cluster, &target).call.server.next_password == next);
 }
 
 #[test]
 fn generated_passwords_follow_policy() {
-    let mut world = cluster();
+    let mut cluster = database_cluster();
     let policy = json!({"policy": r#"length = 8 rule "charset" { charset = "01" }"#});
     let plugin = "postgresql-database-plugin";
     let change = json!({"plugin_name": plugin, "password_policy": "short"});
-    world.write("db/config/pg", change).unwrap();
-    assert_eq!(reason(creds(&mut world, "app")), "INVALID_ARGUMENT");
-    world
+    cluster.write("db/config/pg", change).unwrap();
+    assert_eq!(reason(creds(&mut cluster, "app")), "INVALID_ARGUMENT");
+    cluster
         .write("sys/policies/password/short", policy.clone())
         .unwrap();
-    assert_eq!(world.list("sys/policies/password").unwrap(), ["short"]);
-    assert_eq!(world.read("sys/policies/password/short").unwrap(), policy);
+    assert_eq!(cluster.list("sys/policies/password").unwrap(), ["short"]);
+    assert_eq!(cluster.read("sys/policies/password/short").unwrap(), policy);
     let is_short = |password: &Value| {
         let password = password.as_str().unwrap();
         password.len() == 8 && password.bytes().all(|byte| b"01".contains(&byte))
     };
-    let generated = world.read("sys/policies/password/short/generate").unwrap();
+    let generated = cluster
+        .read("sys/policies/password/short/generate")
+        .unwrap();
     assert!(is_short(&generated["password"]), "{generated}");
-    let user = reply_json(creds(&mut world, "app").unwrap());
+    let user = reply_json(creds(&mut cluster, "app").unwrap());
     assert!(is_short(&user["password"]), "{user}");
     // A role can override the connection's policy.
     let long = json!({"policy": r#"length = 30 rule "charset" { charset = "abc" }"#});
-    world.write("sys/policies/password/long", long).unwrap();
+    cluster.write("sys/policies/password/long", long).unwrap();
     let role_config = json!({"credential_config": {"password_policy": "long"}});
-    world.write("db/roles/app", role_config.clone()).unwrap();
-    let role = world.read("db/roles/app").unwrap();
+    cluster.write("db/roles/app", role_config.clone()).unwrap();
+    let role = cluster.read("db/roles/app").unwrap();
     assert_eq!(role["credential_config"], role_config["credential_config"]);
-    let user = reply_json(creds(&mut world, "app").unwrap());
+    let user = reply_json(creds(&mut cluster, "app").unwrap());
     assert_eq!(user["password"].as_str().map(str::len), Some(30));
-    world.delete("sys/policies/password/long").unwrap();
-    assert_eq!(reason(creds(&mut world, "app")), "INVALID_ARGUMENT");
+    cluster.delete("sys/policies/password/long").unwrap();
+    assert_eq!(reason(creds(&mut cluster, "app")), "INVALID_ARGUMENT");
 }

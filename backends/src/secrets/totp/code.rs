@@ -27,18 +27,21 @@ fn require_key(request: &Request<'_>) -> Result<Key, RequestError> {
 }
 
 /// Returns the code for a time step, counted from the Unix epoch.
-pub(super) fn code(key: &Key, period: u64) -> Result<String, RequestError> {
+pub(super) fn code(key: &Key, time_step: u64) -> Result<String, RequestError> {
     let malformed = || ReadError::Malformed {
         table: BackendRows::NAME,
     };
-    let secret = hmac::Key::new(key.hash().ok_or_else(malformed)?, key.secret.expose());
-    let digest = hmac::sign(&secret, &period.to_be_bytes());
+    let secret = hmac::Key::new(
+        key.hmac_algorithm().ok_or_else(malformed)?,
+        key.secret.expose(),
+    );
+    let digest = hmac::sign(&secret, &time_step.to_be_bytes());
     // Dynamic truncation: the digest's last four bits give the offset of the number.
-    let from = digest
+    let offset = digest
         .as_ref()
         .last()
         .map_or(0, |last| usize::from(last & 0x0f));
-    let number = digest.as_ref().get(from..from + 4);
+    let number = digest.as_ref().get(offset..offset + 4);
     let number = number
         .and_then(|bytes| bytes.try_into().ok())
         .ok_or_else(malformed)?;
@@ -49,34 +52,37 @@ pub(super) fn code(key: &Key, period: u64) -> Result<String, RequestError> {
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (key, now) = (require_key(request)?, request.context.now.as_seconds());
-    let period = now / key.period_s.max(1);
+    let time_step = now / key.period_s.max(1);
     let data = json!({
-        "code": code(&key, period)?,
+        "code": code(&key, time_step)?,
         "generated": now,
-        "expire_time": (period + 1).saturating_mul(key.period_s),
+        "expire_time": (time_step + 1).saturating_mul(key.period_s),
         "period": go_duration(Ttl::from_seconds(key.period_s).ok()),
     });
     Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn check(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut key = require_key(request)?;
     let submitted = request.secret(&CODE)?;
     let submitted = submitted.filter(|code| code.expose().len() == key.digits as usize);
     let submitted = submitted.ok_or_else(|| {
         RequestError::argument(CODE.name, "invalid number of digits for the code")
     })?;
-    let now = request.context.now.as_seconds() / key.period_s.max(1);
-    let first = now.saturating_sub(key.skew);
+    let current_step = request.context.now.as_seconds() / key.period_s.max(1);
+    let first_step = current_step.saturating_sub(key.skew);
     // Two time steps may have the same code.
     let mut matching = Vec::new();
-    for period in first..=now.saturating_add(key.skew) {
-        let code = code(&key, period)?;
+    for time_step in first_step..=current_step.saturating_add(key.skew) {
+        let code = code(&key, time_step)?;
         if verify_slices_are_equal(code.as_bytes(), submitted.expose().as_bytes()).is_ok() {
-            matching.push(period);
+            matching.push(time_step);
         }
     }
-    if matching.iter().any(|period| key.used.contains(period)) {
+    if matching
+        .iter()
+        .any(|time_step| key.used_time_steps.contains(time_step))
+    {
         return Err(RequestError::invalid(
             "code already used; wait until the next time period",
         ));
@@ -85,9 +91,9 @@ pub(super) fn check(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if is_valid {
         // The use is committed before the response, so a concurrent request on any node is
         // rejected.
-        let oldest = now.saturating_sub(SKEW_MAX);
-        key.used.retain(|period| *period >= oldest);
-        key.used.extend(matching);
+        let oldest = current_step.saturating_sub(SKEW_MAX);
+        key.used_time_steps.retain(|time_step| *time_step >= oldest);
+        key.used_time_steps.extend(matching);
         request.put(request.segment("name"), &key)?;
     }
     Ok(Reply::json(json!({ "valid": is_valid }).to_string()))

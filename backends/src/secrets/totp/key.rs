@@ -123,7 +123,7 @@ pub(super) struct Key {
     /// The time steps whose codes were accepted, kept for as long as the largest skew would allow
     /// them.
     #[prost(uint64, repeated, tag = "8")]
-    pub used: Vec<u64>,
+    pub used_time_steps: Vec<u64>,
 }
 
 impl Record for Key {
@@ -132,7 +132,7 @@ impl Record for Key {
 
 impl Key {
     /// Returns the HMAC algorithm, or `None` if this version does not recognize it.
-    pub fn hash(&self) -> Option<hmac::Algorithm> {
+    pub fn hmac_algorithm(&self) -> Option<hmac::Algorithm> {
         match self.algorithm.as_str() {
             "SHA1" => Some(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
             "SHA256" => Some(hmac::HMAC_SHA256),
@@ -158,7 +158,7 @@ impl Key {
     fn check(&self) -> Result<(), RequestError> {
         let (field, problem) = match self {
             _ if self.digits != 6 && self.digits != 8 => (DIGITS, "must be 6 or 8"),
-            _ if self.hash().is_none() => (ALGORITHM, "must be SHA1, SHA256 or SHA512"),
+            _ if self.hmac_algorithm().is_none() => (ALGORITHM, "must be SHA1, SHA256 or SHA512"),
             _ if self.period_s == 0 => (PERIOD, "must be greater than zero"),
             _ if Ttl::from_seconds(self.period_s).is_err() => (PERIOD, "is too long"),
             _ if self.skew > SKEW_MAX => (SKEW, "must be 0 or 1"),
@@ -209,7 +209,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         algorithm: algorithm.unwrap_or_else(|| "SHA1".to_owned()),
         digits: u32::try_from(number(&DIGITS, 6)?).unwrap_or(0),
         skew: number(&SKEW, 1)?,
-        used: Vec::new(),
+        used_time_steps: Vec::new(),
     };
     let secret_field = |field| {
         Ok::<_, RequestError>(
@@ -242,8 +242,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     };
     // Rewriting the same key must not make used codes valid again.
-    let before = find(request)?.filter(|before| before.has_same_codes(&key));
-    key.used = before.map_or_else(Vec::new, |before| before.used);
+    let existing = find(request)?.filter(|existing| existing.has_same_codes(&key));
+    key.used_time_steps = existing.map_or_else(Vec::new, |existing| existing.used_time_steps);
     request.put(request.segment("name"), &key)?;
     Ok(reply)
 }
@@ -252,8 +252,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, RequestError> {
     let invalid = |problem| RequestError::argument(field.name, problem);
     let secret = secret.ok_or_else(|| invalid("a key is required unless generate is true"))?;
-    let is_part = |letter: &char| !letter.is_whitespace() && *letter != '=';
-    let text = secret.expose().chars().filter(is_part);
+    let is_significant = |letter: &char| !letter.is_whitespace() && *letter != '=';
+    let text = secret.expose().chars().filter(is_significant);
     let text = Zeroizing::new(text.collect::<String>().to_uppercase());
     // Some services generate random letters rather than bytes, so ignore the trailing bits.
     let mut base32 = BASE32_NOPAD.specification();

@@ -52,7 +52,7 @@ pub static BACKEND: Backend = Backend {
             ..Endpoint::new(
                 Verb::Write,
                 "code/{name}",
-                code::check,
+                code::validate,
                 "Validate a code. A valid code cannot be used again.",
             )
         },

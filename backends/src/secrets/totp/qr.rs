@@ -23,10 +23,10 @@ pub(super) fn render_png(text: &str, pixels: u32) -> Result<Zeroizing<Vec<u8>>, 
             "must be at least {modules} pixels for this QR code"
         ));
     }
-    let begin = (pixels - scale * modules) / 2;
+    let offset = (pixels - scale * modules) / 2;
     // Maps a pixel to its module. Pixels outside the code are light.
     let module = |at: u32| {
-        let at = at.checked_sub(begin).map_or(modules, |at| at / scale);
+        let at = at.checked_sub(offset).map_or(modules, |at| at / scale);
         i32::try_from(at).unwrap_or(i32::MAX)
     };
     let row_bytes = pixels.div_ceil(8) as usize;
@@ -57,7 +57,13 @@ mod tests {
     use super::*;
 
     /// Decodes the PNG and samples the center of each module.
-    fn sample_modules(file: &[u8], pixels: u32, scale: u32, begin: u32, modules: u32) -> Vec<bool> {
+    fn sample_modules(
+        file: &[u8],
+        pixels: u32,
+        scale: u32,
+        offset: u32,
+        modules: u32,
+    ) -> Vec<bool> {
         let mut reader = png::Decoder::new(Cursor::new(file)).read_info().unwrap();
         let mut bits = vec![0; reader.output_buffer_size().unwrap()];
         let info = reader.next_frame(&mut bits).unwrap();
@@ -66,8 +72,8 @@ mod tests {
             let byte = bits[y as usize * info.line_size + (x / 8) as usize];
             byte & (0x80 >> (x % 8)) == 0
         };
-        assert!(!is_dark(0, 0) || begin == 0);
-        let middle = |at| begin + at * scale + scale / 2;
+        assert!(!is_dark(0, 0) || offset == 0);
+        let middle = |at| offset + at * scale + scale / 2;
         let coordinates = (0..modules).flat_map(|y| (0..modules).map(move |x| (x, y)));
         coordinates
             .map(|(x, y)| is_dark(middle(x), middle(y)))
@@ -88,9 +94,9 @@ mod tests {
             (511, 511 / (modules + 8)),
         ] {
             let file = render_png(text, pixels).unwrap();
-            let begin = (pixels - scale * modules) / 2;
+            let offset = (pixels - scale * modules) / 2;
             assert!(
-                sample_modules(&file, pixels, scale, begin, modules) == expected,
+                sample_modules(&file, pixels, scale, offset, modules) == expected,
                 "{pixels}"
             );
         }

@@ -8,7 +8,7 @@ use crate::{secret_bytes::SecretBytes, testing::*};
 /// The key from the RFC 6238 test vectors, in base32.
 const KEY: &str = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
 
-fn cluster(seed: u64) -> TestCluster {
+fn totp_cluster(seed: u64) -> TestCluster {
     let mut cluster = TestCluster::new(seed);
     cluster.mount("t", &BACKEND);
     cluster
@@ -61,7 +61,7 @@ fn codes_match_rfc_6238_vectors() {
             algorithm: algorithm.to_owned(),
             digits: 8,
             skew: 1,
-            used: Vec::new(),
+            used_time_steps: Vec::new(),
         };
         let times = [
             59,
@@ -82,76 +82,79 @@ fn codes_match_rfc_6238_vectors() {
 /// Covers "totp" in `docs/semantics.md`.
 #[test]
 fn code_is_accepted_only_once() {
-    let mut world = cluster(1);
-    world
+    let mut cluster = totp_cluster(1);
+    cluster
         .write("t/keys/k", json!({"key": KEY, "digits": 8}))
         .unwrap();
-    world.now = UnixMillis::new(59_000);
-    assert_eq!(code(&mut world, "k"), "94287082");
-    let response = world.read("t/code/k").unwrap();
+    cluster.now = UnixMillis::new(59_000);
+    assert_eq!(code(&mut cluster, "k"), "94287082");
+    let response = cluster.read("t/code/k").unwrap();
     assert_eq!(
         (&response["expire_time"], &response["period"]),
         (&json!(60), &json!("30s"))
     );
-    assert_eq!(check(&mut world, "k", "00000000"), "false");
-    assert_eq!(check(&mut world, "k", "00000000"), "false");
-    let used = "code already used; wait until the next time period";
-    assert_eq!(check(&mut world, "k", "94287082"), "true");
-    assert_eq!(check(&mut world, "k", "94287082"), used);
+    assert_eq!(check(&mut cluster, "k", "00000000"), "false");
+    assert_eq!(check(&mut cluster, "k", "00000000"), "false");
+    let already_used_error = "code already used; wait until the next time period";
+    assert_eq!(check(&mut cluster, "k", "94287082"), "true");
+    assert_eq!(check(&mut cluster, "k", "94287082"), already_used_error);
     // Rewriting the key does not make the code valid again.
-    world
+    cluster
         .write("t/keys/k", json!({"key": KEY, "digits": 8}))
         .unwrap();
-    assert_eq!(check(&mut world, "k", "94287082"), used);
+    assert_eq!(check(&mut cluster, "k", "94287082"), already_used_error);
     // A code is within the skew for only one more period.
-    world.advance_seconds(30);
-    assert_eq!(check(&mut world, "k", "94287082"), used);
-    let next = code(&mut world, "k");
-    world.advance_seconds(30);
-    assert_eq!(check(&mut world, "k", "94287082"), "false");
-    assert_eq!(check(&mut world, "k", &next), "true");
+    cluster.advance_seconds(30);
+    assert_eq!(check(&mut cluster, "k", "94287082"), already_used_error);
+    let next = code(&mut cluster, "k");
+    cluster.advance_seconds(30);
+    assert_eq!(check(&mut cluster, "k", "94287082"), "false");
+    assert_eq!(check(&mut cluster, "k", &next), "true");
     // A code from the next period is accepted too, since a phone's clock may be ahead.
-    world.advance_seconds(60);
-    let ahead = code(&mut world, "k");
-    world.now = UnixMillis::new(world.now.get() - 30_000);
-    assert_eq!(check(&mut world, "k", &ahead), "true");
+    cluster.advance_seconds(60);
+    let ahead = code(&mut cluster, "k");
+    cluster.now = UnixMillis::new(cluster.now.get() - 30_000);
+    assert_eq!(check(&mut cluster, "k", &ahead), "true");
     for invalid in ["", "123456", "1234567890"] {
-        let message = check(&mut world, "k", invalid);
+        let message = check(&mut cluster, "k", invalid);
         assert!(message.starts_with("code: "), "{message}");
     }
     for result in [
-        world.read("t/code/none"),
-        world.write("t/code/none", json!({"code": "000000"})),
+        cluster.read("t/code/none"),
+        cluster.write("t/code/none", json!({"code": "000000"})),
     ] {
         assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
-    world
+    cluster
         .write("t/keys/exact", json!({"key": KEY, "skew": 0}))
         .unwrap();
-    let old = code(&mut world, "exact");
-    world.advance_seconds(30);
-    assert_eq!(check(&mut world, "exact", &old), "false");
+    let old = code(&mut cluster, "exact");
+    cluster.advance_seconds(30);
+    assert_eq!(check(&mut cluster, "exact", &old), "false");
     // Rewriting the key with a larger skew or fewer digits does not make a used code valid again.
-    let write = |world: &mut TestCluster, skew: u64, digits: u64| {
+    let write = |cluster: &mut TestCluster, skew: u64, digits: u64| {
         let key = json!({"key": KEY, "skew": skew, "digits": digits});
-        world.write("t/keys/exact", key).unwrap();
+        cluster.write("t/keys/exact", key).unwrap();
     };
-    write(&mut world, 0, 8);
-    let first = code(&mut world, "exact");
-    assert_eq!(check(&mut world, "exact", &first), "true");
-    world.advance_seconds(30);
-    let second = code(&mut world, "exact");
-    assert_eq!(check(&mut world, "exact", &second), "true");
-    write(&mut world, 1, 8);
-    assert_eq!(check(&mut world, "exact", &first), used);
-    write(&mut world, 1, 6);
-    assert_eq!(check(&mut world, "exact", &second[2..]), used);
+    write(&mut cluster, 0, 8);
+    let first = code(&mut cluster, "exact");
+    assert_eq!(check(&mut cluster, "exact", &first), "true");
+    cluster.advance_seconds(30);
+    let second = code(&mut cluster, "exact");
+    assert_eq!(check(&mut cluster, "exact", &second), "true");
+    write(&mut cluster, 1, 8);
+    assert_eq!(check(&mut cluster, "exact", &first), already_used_error);
+    write(&mut cluster, 1, 6);
+    assert_eq!(
+        check(&mut cluster, "exact", &second[2..]),
+        already_used_error
+    );
 }
 
 /// A generated key that is imported from its URL produces the same codes.
 #[test]
 fn keys_are_generated_with_url_and_qr_code() {
-    let mut world = cluster(2);
+    let mut cluster = totp_cluster(2);
     for (options, code_length) in [
         (json!({}), 6),
         (
@@ -164,7 +167,7 @@ fn keys_are_generated_with_url_and_qr_code() {
         for (name, value) in options.as_object().unwrap() {
             request[name] = value.clone();
         }
-        let generated = world.write("t/keys/own", request).unwrap();
+        let generated = cluster.write("t/keys/own", request).unwrap();
         let link = generated["url"].as_str().unwrap();
         assert!(
             link.starts_with("otpauth://totp/Shop%20%26%20Co:ann%3Ax@example.com?algorithm=SHA"),
@@ -176,19 +179,19 @@ fn keys_are_generated_with_url_and_qr_code() {
                 .unwrap()
                 .starts_with("iVBORw0KGgo")
         );
-        world.write("t/keys/app", json!({"url": link})).unwrap();
-        let data = world.read("t/keys/own").unwrap();
+        cluster.write("t/keys/app", json!({"url": link})).unwrap();
+        let data = cluster.read("t/keys/own").unwrap();
         assert_eq!(data["account_name"], "ann:x@example.com");
-        assert_eq!(data, world.read("t/keys/app").unwrap());
-        let generated = code(&mut world, "app");
+        assert_eq!(data, cluster.read("t/keys/app").unwrap());
+        let generated = code(&mut cluster, "app");
         assert_eq!(generated.len(), code_length);
-        assert_eq!(check(&mut world, "own", &generated), "true");
+        assert_eq!(check(&mut cluster, "own", &generated), "true");
     }
     let base = json!({"generate": true, "issuer": "i", "account_name": "a"});
     let mut with = |name: &str, value: Value| {
         let mut request = base.clone();
         request[name] = value;
-        world
+        cluster
             .write("t/keys/k", request)
             .map_err(|error| error.to_string())
     };
@@ -216,24 +219,24 @@ fn keys_are_generated_with_url_and_qr_code() {
 
 #[test]
 fn keys_are_imported() {
-    let mut world = cluster(3);
+    let mut cluster = totp_cluster(3);
     // Keys are accepted with spaces, padding and lower case.
-    world
+    cluster
         .write(
             "t/keys/k",
             json!({"key": "gezd gnbv gy3t qojq gezd gnbv gy3t qojq===="}),
         )
         .unwrap();
-    world.write("t/keys/same", json!({"key": KEY})).unwrap();
-    assert_eq!(code(&mut world, "k"), code(&mut world, "same"));
-    world
+    cluster.write("t/keys/same", json!({"key": KEY})).unwrap();
+    assert_eq!(code(&mut cluster, "k"), code(&mut cluster, "same"));
+    cluster
         .write("t/keys/k", json!({"key": "GEZDGNBVGY"}))
         .unwrap();
-    world
+    cluster
         .write("t/keys/same", json!({"key": "GEZDGNBVGZ"}))
         .unwrap();
-    assert_eq!(code(&mut world, "k"), code(&mut world, "same"));
-    assert_eq!(world.list("t/keys").unwrap(), ["k", "same"]);
+    assert_eq!(code(&mut cluster, "k"), code(&mut cluster, "same"));
+    assert_eq!(cluster.list("t/keys").unwrap(), ["k", "same"]);
     for (link, issuer, account) in [
         (
             "otpauth://totp/V:%20a%40x?secret=GEZDGNBV&image=x",
@@ -251,10 +254,10 @@ fn keys_are_imported() {
             "a",
         ),
     ] {
-        world
+        cluster
             .write("t/keys/u", json!({"url": link, "issuer": "Field"}))
             .unwrap();
-        let data = world.read("t/keys/u").unwrap();
+        let data = cluster.read("t/keys/u").unwrap();
         assert_eq!(
             (&data["issuer"], &data["account_name"]),
             (&json!(issuer), &json!(account))
@@ -272,13 +275,13 @@ fn keys_are_imported() {
         ("url", "otpauth://totp/%ff?secret=GEZDGNBV"),
         ("url", "otpauth://totp/a?secret=GEZDGNBV&period=x"),
     ] {
-        let result = world.write("t/keys/none", json!({name: invalid}));
+        let result = cluster.write("t/keys/none", json!({name: invalid}));
         let message = result.err().unwrap().to_string();
         assert!(message.starts_with(name), "{message}");
     }
-    let endless = "otpauth://totp/a?secret=GEZDGNBV&period=18446744073709551615";
-    let result = world.write("t/keys/none", json!({"url": endless}));
+    let huge_period_url = "otpauth://totp/a?secret=GEZDGNBV&period=18446744073709551615";
+    let result = cluster.write("t/keys/none", json!({"url": huge_period_url}));
     assert_eq!(result.err().unwrap().to_string(), "period: is too long");
-    world.delete("t/keys/u").unwrap();
-    assert_eq!(reason(world.read("t/keys/u")), "SECRET_NOT_FOUND");
+    cluster.delete("t/keys/u").unwrap();
+    assert_eq!(reason(cluster.read("t/keys/u")), "SECRET_NOT_FOUND");
 }

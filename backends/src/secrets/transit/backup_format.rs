@@ -59,7 +59,7 @@ pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
             entries.push(',');
         }
         entries.push_str(&format!("\"{number}\":"));
-        entries.push_str(&entry(key_type, key.convergent, version)?);
+        entries.push_str(&format_version(key_type, key.convergent, version)?);
     }
     let (kdf, convergent_version) = (u8::from(key.derived), if key.convergent { -1 } else { 0 });
     let nanoseconds = key.auto_rotate_s.saturating_mul(1_000_000_000);
@@ -93,14 +93,18 @@ pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(Zeroizing::new(out.into_bytes()))
 }
 
-fn entry(key_type: KeyType, convergent: bool, version: &Version) -> Option<Zeroizing<String>> {
+fn format_version(
+    key_type: KeyType,
+    convergent: bool,
+    version: &Version,
+) -> Option<Zeroizing<String>> {
     let Version {
         created_ms,
         material,
     } = version;
     let created = UnixMillis::new(*created_ms);
     let private = material.private.expose();
-    let parts = match (key_type.curve(), key_type.rsa()) {
+    let key_fields = match (key_type.curve(), key_type.rsa()) {
         (Some(curve), _) => {
             let pair = EcdsaKeyPair::from_pkcs8(curve.sign_asn1, private).ok()?;
             let number: EcPrivateKeyBin<'_> = pair.private_key().as_be_bytes().ok()?;
@@ -130,11 +134,11 @@ fn entry(key_type: KeyType, convergent: bool, version: &Version) -> Option<Zeroi
             format!("\"key\":\"{private}\",\"public_key\":\"{public}\"")
         }
     };
-    let parts = Zeroizing::new(parts);
+    let key_fields = Zeroizing::new(key_fields);
     Some(Zeroizing::new(format!(
-        "{{{parts},\"hmac_key\":\"{hmac}\",\"time\":\"{time}\",\"creation_time\":{seconds},\
+        "{{{key_fields},\"hmac_key\":\"{hmac}\",\"time\":\"{time}\",\"creation_time\":{seconds},\
          \"convergent_version\":{convergent_version}}}",
-        parts = *parts,
+        key_fields = *key_fields,
         hmac = STANDARD.encode(material.hmac.expose()),
         time = json::time(created),
         seconds = created.as_seconds(),
@@ -205,7 +209,11 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
         let entry = current
             .get(&number.to_string())
             .or_else(|| archived.get(index));
-        versions.push(version(key_type, key.convergent, &inner_object(entry?)?)?);
+        versions.push(parse_version(
+            key_type,
+            key.convergent,
+            &inner_object(entry?)?,
+        )?);
     }
     let last = versions.last()?;
     key.rotated_ms = last.created_ms;
@@ -220,7 +228,7 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
     })
 }
 
-fn version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Option<Version> {
+fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Option<Version> {
     let text = |name| entry.get(name).and_then(|text| json::string(text));
     let bytes = |name| {
         text(name)
@@ -231,8 +239,8 @@ fn version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Option<Ve
         return None;
     }
     let private = match (key_type.curve(), key_type.rsa()) {
-        (Some(curve), _) => ecdsa(curve, entry)?,
-        (_, Some(_)) => rsa(&inner_object(entry.get("rsa_key")?)?)?,
+        (Some(curve), _) => parse_ecdsa_key(curve, entry)?,
+        (_, Some(_)) => parse_rsa_key(&inner_object(entry.get("rsa_key")?)?)?,
         _ => bytes("key")?,
     };
     let length = u64::try_from(private.expose().len()).ok()?;
@@ -251,7 +259,7 @@ fn version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Option<Ve
     })
 }
 
-fn ecdsa(curve: &Curve, entry: &Object<'_>) -> Option<SecretBytes> {
+fn parse_ecdsa_key(curve: &Curve, entry: &Object<'_>) -> Option<SecretBytes> {
     let number = |name| decimal::parse(entry.get(name)?, curve.bytes);
     let (d, x, y) = (number("ec_d")?, number("ec_x")?, number("ec_y")?);
     let point = [&[4], x.as_slice(), y.as_slice()].concat();
@@ -261,7 +269,7 @@ fn ecdsa(curve: &Curve, entry: &Object<'_>) -> Option<SecretBytes> {
     ))
 }
 
-fn rsa(key: &Object<'_>) -> Option<SecretBytes> {
+fn parse_rsa_key(key: &Object<'_>) -> Option<SecretBytes> {
     let primes = items(key.get("Primes")?)?;
     let [p, q] = primes.as_slice() else {
         return None;

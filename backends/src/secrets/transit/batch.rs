@@ -10,7 +10,7 @@ use crate::{
     json::{Object, base64, inner_object},
     limits::BATCH_ITEMS_MAX,
     request::Request,
-    unsupported::{Unsupported, is_empty, review, warning},
+    unsupported::{Unsupported, check_unused_fields, is_empty, warning},
 };
 
 pub(super) const INPUT: Field =
@@ -141,7 +141,7 @@ impl<'a> Batch<'a> {
         let unused = sent
             .map(|(name, value)| (&**name, *value))
             .filter(|(name, _)| !is_read(name));
-        let mut ignored = review(unsupported, unused)?;
+        let mut ignored = check_unused_fields(unsupported, unused)?;
         ignored.sort_unstable();
         ignored.dedup();
         // Only key_version serves as a default for the items.
@@ -166,15 +166,15 @@ impl<'a> Batch<'a> {
 
     /// Runs `run` on each item. An invalid argument fails only that item; any other error fails the
     /// request.
-    pub fn each<T>(
+    pub fn map_items<T>(
         &self,
         mut run: impl FnMut(&Item<'a>) -> Result<T, RequestError>,
     ) -> Result<Vec<Result<T, RequestError>>, RequestError> {
-        let done = self.items.iter().map(|item| match run(item) {
+        let results = self.items.iter().map(|item| match run(item) {
             Err(error) if error.kind != ErrorKind::InvalidArgument => Err(error),
-            done => Ok(done),
+            results => Ok(results),
         });
-        done.collect()
+        results.collect()
     }
 
     /// Returns the response, with the results in item order.
@@ -208,8 +208,8 @@ impl<'a> Batch<'a> {
     ) -> Result<Reply, RequestError> {
         let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();
         let is_partial = failed < outcomes.len();
-        let chosen = request.number(&PARTIAL_STATUS)?.filter(|_| is_partial);
-        let status = match chosen {
+        let requested_status = request.number(&PARTIAL_STATUS)?.filter(|_| is_partial);
+        let status = match requested_status {
             None | Some(0) => 400,
             // Allow only statuses whose responses have a body.
             Some(status @ (200..=203 | 206..=299 | 400..=599)) => status,

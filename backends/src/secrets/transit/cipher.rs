@@ -27,7 +27,7 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
             .ok()?;
         return Some(SecretBytes::new(out));
     };
-    let (key, nonce_key) = keys(job, algorithm)?;
+    let (key, nonce_key) = encryption_keys(job, algorithm)?;
     let mut nonce = [0; NONCE_LEN];
     match job.convergent {
         true => nonce = convergent_nonce(&nonce_key, plaintext, &job.associated_data)?,
@@ -56,7 +56,7 @@ pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
         out.truncate(length);
         return Some(out);
     };
-    let (key, _) = keys(job, algorithm)?;
+    let (key, _) = encryption_keys(job, algorithm)?;
     let (nonce, text) = ciphertext.split_at_checked(NONCE_LEN)?;
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
     let mut out = SecretBytes::new(text.to_vec());
@@ -69,15 +69,15 @@ pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
 
 /// Returns the encryption key and, for convergent encryption, the nonce key. One derivation
 /// produces both.
-fn keys(job: &Job, algorithm: &'static Algorithm) -> Option<(LessSafeKey, SecretBytes)> {
-    let bound = |key: &[u8]| Some(LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?));
+fn encryption_keys(job: &Job, algorithm: &'static Algorithm) -> Option<(LessSafeKey, SecretBytes)> {
+    let aead_key = |key: &[u8]| Some(LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?));
     if job.context.is_empty() {
-        return Some((bound(job.key.expose())?, SecretBytes::default()));
+        return Some((aead_key(job.key.expose())?, SecretBytes::default()));
     }
     let nonce_key_bytes = if job.convergent { NONCE_KEY_BYTES } else { 0 };
-    let both = derive(job, algorithm.key_len() + nonce_key_bytes)?;
-    let (key, nonce_key) = both.expose().split_at_checked(algorithm.key_len())?;
-    Some((bound(key)?, SecretBytes::new(nonce_key.to_vec())))
+    let derived = derive(job, algorithm.key_len() + nonce_key_bytes)?;
+    let (key, nonce_key) = derived.expose().split_at_checked(algorithm.key_len())?;
+    Some((aead_key(key)?, SecretBytes::new(nonce_key.to_vec())))
 }
 
 /// An HKDF output length, in bytes.

@@ -105,14 +105,14 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
 pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [PLAINTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
     let batch = Batch::from_request(request, &item_fields, unsupported::ENCRYPT)?;
-    let texts = batch.each(|item| required(item.bytes(&PLAINTEXT)?, &PLAINTEXT))?;
-    if texts.iter().all(Result::is_err) {
+    let plaintexts = batch.map_items(|item| required(item.bytes(&PLAINTEXT)?, &PLAINTEXT))?;
+    if plaintexts.iter().all(Result::is_err) {
         // Do not create a key if no item is valid.
-        let errors = texts.into_iter().map(|text| text.map(|_| Map::new()));
+        let errors = plaintexts.into_iter().map(|text| text.map(|_| Map::new()));
         return batch.reply_with_status(request, errors.collect());
     }
     let mut loaded = find_or_create(request, &batch)?;
-    let outcomes = encrypt_each(request, &mut loaded, &batch, texts)?;
+    let outcomes = encrypt_each(request, &mut loaded, &batch, plaintexts)?;
     batch.reply_with_status(request, outcomes)
 }
 
@@ -120,8 +120,8 @@ pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA];
     let batch = Batch::from_request(request, &item_fields, unsupported::DECRYPT)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
-    let texts = decrypt_each(request, &mut loaded, &batch)?;
-    let outcomes = texts.into_iter().map(|text| {
+    let plaintexts = decrypt_each(request, &mut loaded, &batch)?;
+    let outcomes = plaintexts.into_iter().map(|text| {
         let text = STANDARD.encode(text?.expose());
         Ok(fields(json!({ "plaintext": text })))
     });
@@ -132,8 +132,8 @@ pub(super) fn rewrap(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
     let batch = Batch::from_request(request, &item_fields, unsupported::ENCRYPT)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
-    let texts = decrypt_each(request, &mut loaded, &batch)?;
-    let outcomes = encrypt_each(request, &mut loaded, &batch, texts)?;
+    let plaintexts = decrypt_each(request, &mut loaded, &batch)?;
+    let outcomes = encrypt_each(request, &mut loaded, &batch, plaintexts)?;
     batch.reply(outcomes)
 }
 
@@ -158,7 +158,7 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     request.random.fill(key.expose_mut());
     let text = STANDARD.encode(key.expose());
     let item = Item::from_request(request);
-    let job = job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
+    let job = build_job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
     // Encrypt inline. The input is small, and a call to the compute pool would need the same random
     // key each time the request is planned.
     let mut response = ciphertext_fields(&job.result()?);
@@ -173,17 +173,17 @@ fn encrypt_each(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
-    texts: Vec<Result<SecretBytes, RequestError>>,
+    plaintexts: Vec<Result<SecretBytes, RequestError>>,
 ) -> Result<Vec<Outcome>, RequestError> {
-    let mut texts = texts.into_iter();
-    let jobs = batch.each(|item| {
-        let text = texts.next().unwrap_or_else(|| Err(key_not_found()));
+    let mut plaintexts = plaintexts.into_iter();
+    let jobs = batch.map_items(|item| {
+        let text = plaintexts.next().unwrap_or_else(|| Err(key_not_found()));
         let requested = match item.number(&KEY_VERSION)? {
             None => request.number(&KEY_VERSION)?,
             requested => requested,
         };
         let version = loaded.key.version_to_use(requested)?;
-        let job = job(request, loaded, item, Task::Encrypt, version, text?)?;
+        let job = build_job(request, loaded, item, Task::Encrypt, version, text?)?;
         if job.bytes() > KEY_USE_BYTES_MAX {
             let problem = format!(
                 "must be at most {KEY_USE_BYTES_MAX} bytes including context and associated \
@@ -205,21 +205,21 @@ fn decrypt_each(
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
 ) -> Result<Vec<Result<SecretBytes, RequestError>>, RequestError> {
-    let jobs = batch.each(|item| {
+    let jobs = batch.map_items(|item| {
         let text = required(item.text(&CIPHERTEXT)?, &CIPHERTEXT)?;
         let (version, text) = loaded.key.split_version(&text, "ciphertext")?;
         let bytes = STANDARD.decode(text);
         let bytes = bytes
             .map_err(|_| RequestError::invalid("invalid ciphertext: could not decode base64"))?;
         let input = SecretBytes::new(bytes);
-        job(request, loaded, item, Task::Decrypt, version, input)
+        build_job(request, loaded, item, Task::Decrypt, version, input)
     })?;
     let outputs = run(request, jobs)?.into_iter();
     Ok(outputs.map(|output| Ok(output?.bytes)).collect())
 }
 
 /// Builds the job for an item.
-fn job(
+fn build_job(
     scope: &Scope<'_>,
     loaded: &mut LoadedKey,
     item: &Item<'_>,

@@ -25,7 +25,7 @@ use crate::{
 /// The kind of key material to export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-enum Part {
+enum ExportType {
     Encryption = 0,
     Signing = 1,
     Hmac = 2,
@@ -44,7 +44,7 @@ const FORMAT_KEYS: Computation = Computation {
 struct Versions {
     #[prost(enumeration = "KeyType", tag = "1")]
     key_type: i32,
-    #[prost(enumeration = "Part", tag = "2")]
+    #[prost(enumeration = "ExportType", tag = "2")]
     part: i32,
     #[prost(message, repeated, tag = "3")]
     versions: Vec<Material>,
@@ -57,17 +57,17 @@ fn format_keys(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let texts = versions
         .versions
         .iter()
-        .map(|one| format_key(key_type, part, one));
+        .map(|material| format_key(key_type, part, material));
     let texts = texts.collect::<Option<Vec<_>>>()?;
     Some(Zeroizing::new(serde_json::to_vec(&texts).ok()?))
 }
 
 pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let part = match request.segment("part") {
-        "encryption-key" => Part::Encryption,
-        "signing-key" => Part::Signing,
-        "hmac-key" => Part::Hmac,
-        "public-key" => Part::Public,
+        "encryption-key" => ExportType::Encryption,
+        "signing-key" => ExportType::Signing,
+        "hmac-key" => ExportType::Hmac,
+        "public-key" => ExportType::Public,
         _ => {
             let problem =
                 "the export type must be encryption-key, signing-key, hmac-key or public-key";
@@ -76,17 +76,17 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let mut loaded = LoadedKey::find(request)?.ok_or(NOT_FOUND)?;
     let (key, key_type) = (loaded.key.clone(), loaded.key.checked_type()?);
-    if !key.exportable && part != Part::Public {
+    if !key.exportable && part != ExportType::Public {
         return Err(RequestError::invalid(
             "private key material is not exportable",
         ));
     }
     let is_supported = match part {
-        Part::Encryption => key_type.encrypts(),
-        Part::Signing => key_type.signs(),
-        Part::Hmac => true,
+        ExportType::Encryption => key_type.encrypts(),
+        ExportType::Signing => key_type.signs(),
+        ExportType::Hmac => true,
         // A derived key's own public key verifies no signature.
-        Part::Public => key_type.signs() && !key.derived,
+        ExportType::Public => key_type.signs() && !key.derived,
     };
     if !is_supported {
         let message = format!(
@@ -133,13 +133,15 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     Ok(Reply::json(data.to_string()))
 }
 
-fn format_key(key_type: KeyType, part: Part, material: &Material) -> Option<String> {
+fn format_key(key_type: KeyType, part: ExportType, material: &Material) -> Option<String> {
     let private = material.private.expose();
     Some(match (part, key_type.curve(), key_type.rsa()) {
-        (Part::Hmac, ..) => STANDARD.encode(material.hmac.expose()),
-        (Part::Public, None, None) => STANDARD.encode(&material.public),
-        (Part::Public, Some(_), _) => pem("PUBLIC KEY", &material.public).trim_end().to_owned(),
-        (Part::Public, ..) => pem("PUBLIC KEY", &material.public),
+        (ExportType::Hmac, ..) => STANDARD.encode(material.hmac.expose()),
+        (ExportType::Public, None, None) => STANDARD.encode(&material.public),
+        (ExportType::Public, Some(_), _) => {
+            pem("PUBLIC KEY", &material.public).trim_end().to_owned()
+        }
+        (ExportType::Public, ..) => pem("PUBLIC KEY", &material.public),
         (_, Some(curve), _) => {
             let pair = EcdsaKeyPair::from_pkcs8(curve.sign_asn1, private).ok()?;
             let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;

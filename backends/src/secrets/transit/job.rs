@@ -28,7 +28,7 @@ pub(super) struct Scheme {
     pub short_salt: bool,
     /// For ECDSA: use the fixed-length JWS encoding instead of ASN.1.
     #[prost(bool, tag = "4")]
-    pub fixed: bool,
+    pub jws_encoding: bool,
     /// Whether the input is already a digest.
     #[prost(bool, tag = "5")]
     pub prehashed: bool,

@@ -98,8 +98,9 @@ impl Key {
     pub fn checked_type(&self) -> Result<KeyType, RequestError> {
         let message = "this node does not support the key's type; the key was created by a newer \
              server version";
-        let newer = RequestError::new(ErrorKind::Unimplemented, "UNSUPPORTED_OPERATION", message);
-        KeyType::try_from(self.key_type).map_err(|_| newer)
+        let unknown_type_error =
+            RequestError::new(ErrorKind::Unimplemented, "UNSUPPORTED_OPERATION", message);
+        KeyType::try_from(self.key_type).map_err(|_| unknown_type_error)
     }
 
     /// Returns the oldest stored version.
@@ -132,9 +133,10 @@ impl Key {
     pub fn split_version<'t>(
         &self,
         text: &'t str,
-        what: &str,
+        input_kind: &str,
     ) -> Result<(u32, &'t str), RequestError> {
-        let invalid = |problem: &str| RequestError::invalid(format!("invalid {what}: {problem}"));
+        let invalid =
+            |problem: &str| RequestError::invalid(format!("invalid {input_kind}: {problem}"));
         let rest = text.strip_prefix("vault:v");
         let rest = rest.ok_or_else(|| invalid("no prefix"))?;
         let (version, rest) = rest.split_once(':').ok_or_else(|| invalid("no version"))?;

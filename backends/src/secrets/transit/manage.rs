@@ -221,7 +221,7 @@ pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestErro
 pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = require_key(request)?;
     let key = &mut loaded.key;
-    let version = |field: &Field, stored: &mut u32, min: u32| {
+    let update_min_version = |field: &Field, stored: &mut u32, min: u32| {
         let Some(requested) = request.number(field)? else {
             return Ok(());
         };
@@ -234,8 +234,8 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError
         Ok(())
     };
     let (mut min_decryption, mut min_encryption) = (key.min_decryption, key.min_encryption);
-    version(&MIN_DECRYPTION_VERSION, &mut min_decryption, 1)?;
-    version(&MIN_ENCRYPTION_VERSION, &mut min_encryption, 0)?;
+    update_min_version(&MIN_DECRYPTION_VERSION, &mut min_decryption, 1)?;
+    update_min_version(&MIN_ENCRYPTION_VERSION, &mut min_encryption, 0)?;
     if min_encryption > 0 && min_encryption < min_decryption {
         let problem = "must not be less than min_decryption_version";
         return Err(RequestError::argument(MIN_ENCRYPTION_VERSION.name, problem));
@@ -329,10 +329,10 @@ fn key_reply_with_context(
     if key_type == KeyType::Hmac {
         out["key_size"] = key.key_bytes.into();
     }
-    let first = key.oldest_readable();
-    let from = first.max(key.latest.saturating_sub(KEY_VERSIONS_SHOWN_MAX - 1));
+    let oldest_readable = key.oldest_readable();
+    let first_shown = oldest_readable.max(key.latest.saturating_sub(KEY_VERSIONS_SHOWN_MAX - 1));
     let mut versions = Map::new();
-    for number in from..=key.latest {
+    for number in first_shown..=key.latest {
         let version = loaded.version(scope, number)?;
         let created = UnixMillis::new(version.created_ms);
         let public = &version.material.public;
@@ -359,7 +359,7 @@ fn key_reply_with_context(
     }
     out["keys"] = Value::from(versions);
     let mut reply = Reply::json(out.to_string());
-    if from > first {
+    if first_shown > oldest_readable {
         let warning = format!("only the latest {KEY_VERSIONS_SHOWN_MAX} versions are shown");
         reply.warnings.push(warning);
     }

@@ -89,20 +89,22 @@ impl SignatureOptions {
             let message = format!("key type {} does not support signing", key_type.name());
             return Err(RequestError::invalid(message));
         }
-        let names = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
+        let hash_fields = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
         let allowed = match key_type {
             KeyType::Ed25519 => &SIGNED_HASHES[..],
             _ => &SIGNED_HASHES[..SIGNED_HASHES.len() - 1],
         };
-        let hash = Hash::from_request(request, &names, allowed)?;
-        let is = |field, text| Ok::<_, RequestError>(request.text(field)?.as_deref() == Some(text));
+        let hash = Hash::from_request(request, &hash_fields, allowed)?;
+        let field_equals =
+            |field, text| Ok::<_, RequestError>(request.text(field)?.as_deref() == Some(text));
         Ok(Self {
             key_type,
             scheme: Scheme {
                 hash: hash.into(),
-                pkcs1: is(&SIGNATURE_ALGORITHM, "pkcs1v15")?,
-                short_salt: is(&SALT_LENGTH, "hash")? || is(&SALT_LENGTH, "-1")?,
-                fixed: is(&MARSHALING_ALGORITHM, "jws")?,
+                pkcs1: field_equals(&SIGNATURE_ALGORITHM, "pkcs1v15")?,
+                short_salt: field_equals(&SALT_LENGTH, "hash")?
+                    || field_equals(&SALT_LENGTH, "-1")?,
+                jws_encoding: field_equals(&MARSHALING_ALGORITHM, "jws")?,
                 prehashed: request.boolean(&PREHASHED)?.unwrap_or(false),
             },
         })
@@ -138,15 +140,15 @@ impl SignatureOptions {
         })
     }
 
-    fn write(&self, signature: &[u8]) -> String {
-        match self.scheme.fixed {
+    fn encode_signature(&self, signature: &[u8]) -> String {
+        match self.scheme.jws_encoding {
             true => URL_SAFE_NO_PAD.encode(signature),
             false => STANDARD.encode(signature),
         }
     }
 
-    fn parse(&self, signature: &str) -> Result<Vec<u8>, RequestError> {
-        let bytes = match self.scheme.fixed {
+    fn decode_signature(&self, signature: &str) -> Result<Vec<u8>, RequestError> {
+        let bytes = match self.scheme.jws_encoding {
             true => URL_SAFE_NO_PAD.decode(signature),
             false => STANDARD.decode(signature),
         };
@@ -160,10 +162,11 @@ pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
     let options = SignatureOptions::read(request, &loaded)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
-    let jobs = batch.each(|item| options.job(request, &mut loaded, (Task::Sign, version), item))?;
+    let jobs =
+        batch.map_items(|item| options.job(request, &mut loaded, (Task::Sign, version), item))?;
     let outcomes = run(request, jobs)?.into_iter().map(|signed| {
         let signed = signed?;
-        let signature = options.write(signed.bytes.expose());
+        let signature = options.encode_signature(signed.bytes.expose());
         let signature = format!("vault:v{version}:{signature}");
         let mut result = fields(json!({ "signature": signature, "key_version": version }));
         if !signed.public_key.is_empty() {
@@ -188,10 +191,10 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         1.. => hmacs_to_verify(request, &mut loaded, &batch)?,
         0 => {
             let options = SignatureOptions::read(request, &loaded)?;
-            batch.each(|item| {
+            batch.map_items(|item| {
                 let signature = required(item.text(&SIGNATURE)?, &SIGNATURE)?;
                 let (version, signature) = loaded.key.split_version(&signature, "signature")?;
-                let signature = options.parse(signature)?;
+                let signature = options.decode_signature(signature)?;
                 let job = options.job(request, &mut loaded, (Task::Verify, version), item)?;
                 Ok(Job { signature, ..job })
             })?
@@ -207,7 +210,7 @@ pub(super) fn hmac(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
     let hash = Hash::from_request(request, &[&HMAC_ALGORITHM], &HMAC_HASHES)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
-    let jobs = batch.each(|item| {
+    let jobs = batch.map_items(|item| {
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
         hmac_job(request, &mut loaded, (Task::Hmac, version), hash, input)
     })?;
@@ -223,9 +226,9 @@ fn hmacs_to_verify(
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
 ) -> Result<Vec<Result<Job, RequestError>>, RequestError> {
-    let names = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
-    let hash = Hash::from_request(request, &names, &HMAC_HASHES)?;
-    batch.each(|item| {
+    let hash_fields = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
+    let hash = Hash::from_request(request, &hash_fields, &HMAC_HASHES)?;
+    batch.map_items(|item| {
         if item.has(&SIGNATURE) {
             let problem = "cannot be combined with hmac";
             return Err(RequestError::argument(SIGNATURE.name, problem));

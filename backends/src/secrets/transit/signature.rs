@@ -35,7 +35,7 @@ fn message(job: &Job) -> SecretBytes {
     }
 }
 
-fn ed25519(job: &Job) -> Option<Ed25519KeyPair> {
+fn ed25519_key_pair(job: &Job) -> Option<Ed25519KeyPair> {
     match job.context.is_empty() {
         true => Ed25519KeyPair::from_seed_unchecked(job.key.expose().get(..SEED_BYTES)?).ok(),
         false => Ed25519KeyPair::from_seed_unchecked(derive(job, SEED_BYTES)?.expose()).ok(),
@@ -49,7 +49,7 @@ pub(super) fn derived_public_key(private: &SecretBytes, context: &[u8]) -> Optio
         context: context.to_vec(),
         ..Job::default()
     };
-    Some(ed25519(&job)?.public_key().as_ref().to_vec())
+    Some(ed25519_key_pair(&job)?.public_key().as_ref().to_vec())
 }
 
 /// Signs the job's input. Returns `None` if the key type does not support the digest. For a derived
@@ -59,7 +59,7 @@ pub(super) fn sign(job: &Job, public_key: &mut Vec<u8>) -> Option<SecretBytes> {
     let input = message.expose();
     let signature = match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
-            let algorithm = match scheme.fixed {
+            let algorithm = match scheme.jws_encoding {
                 true => curve.sign_fixed,
                 false => curve.sign_asn1,
             };
@@ -69,14 +69,14 @@ pub(super) fn sign(job: &Job, public_key: &mut Vec<u8>) -> Option<SecretBytes> {
         }
         (_, Some(_)) => {
             let key = rsa::KeyPair::from_pkcs8(key).ok()?;
-            let (encoding, algorithm) = encoding(scheme)?;
+            let (encoding, algorithm) = rsa_signing_encoding(scheme)?;
             let digest = Digest::import_less_safe(input, algorithm).ok()?;
             let mut signature = vec![0; key.public_modulus_len()];
             key.sign_digest(encoding, &digest, &mut signature).ok()?;
             signature
         }
         _ => {
-            let key = ed25519(job)?;
+            let key = ed25519_key_pair(job)?;
             if !job.context.is_empty() {
                 *public_key = key.public_key().as_ref().to_vec();
             }
@@ -92,7 +92,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
     let (input, signature) = (message.expose(), job.signature.as_slice());
     Some(match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
-            let algorithm = match scheme.fixed {
+            let algorithm = match scheme.jws_encoding {
                 true => curve.verify_fixed,
                 false => curve.verify_asn1,
             };
@@ -101,7 +101,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
                 .is_ok()
         }
         (_, Some(_)) => {
-            let (parameters, algorithm) = parameters(scheme)?;
+            let (parameters, algorithm) = rsa_verification_parameters(scheme)?;
             let Ok(digest) = Digest::import_less_safe(input, algorithm) else {
                 return Some(false);
             };
@@ -114,7 +114,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
         _ => {
             let key = match job.context.is_empty() {
                 true => key.to_vec(),
-                false => ed25519(job)?.public_key().as_ref().to_vec(),
+                false => ed25519_key_pair(job)?.public_key().as_ref().to_vec(),
             };
             let key = UnparsedPublicKey::new(&ED25519, key);
             key.verify(input, signature).is_ok()
@@ -143,7 +143,7 @@ fn fit_digest_to_curve(digest: &[u8], curve: &Curve) -> Option<Digest> {
 
 type Encoding = (&'static RsaSignatureEncoding, &'static digest::Algorithm);
 
-fn encoding(scheme: &Scheme) -> Option<Encoding> {
+fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
     const MAX: RsaPssSaltLength = RsaPssSaltLength::Max;
     let hash = scheme.hash();
     let encoding = match (hash, scheme.pkcs1, scheme.short_salt) {
@@ -166,7 +166,7 @@ type Parameters = (
     &'static digest::Algorithm,
 );
 
-fn parameters(scheme: &Scheme) -> Option<Parameters> {
+fn rsa_verification_parameters(scheme: &Scheme) -> Option<Parameters> {
     const MAX: RsaPssSaltLength = RsaPssSaltLength::Max;
     let hash = scheme.hash();
     let parameters: &[&RsaParameters] = match (hash, scheme.pkcs1) {

@@ -120,13 +120,13 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
     let mut keys = keys.map_err(|error| failed("initialize the cluster", error))?;
     let root = cluster.with_token(keys.root_token.clone());
     let root = root.map_err(|error| failed("use the root token", error))?;
-    for (joined, url) in urls.iter().enumerate() {
+    for (node_index, url) in urls.iter().enumerate() {
         let client = connect(std::slice::from_ref(url))?.with_deadline(SETUP_TIMEOUT);
         for share in &keys.shares {
             let unsealed = client.unseal(share).await;
             unsealed.map_err(|error| failed(&format!("unseal {url}"), error))?;
         }
-        while unsealed_voters(&root).await <= joined {
+        while unsealed_voters(&root).await <= node_index {
             sleep(POLL_INTERVAL).await;
         }
     }

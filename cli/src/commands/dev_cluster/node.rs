@@ -50,11 +50,11 @@ pub(super) fn start_all(directory: &Path, first: SocketAddr) -> Result<Vec<Node>
 /// requests to a server that is already running there.
 fn choose_addresses(first: SocketAddr) -> io::Result<Vec<Addresses>> {
     let any_port = SocketAddr::new(first.ip(), 0);
-    let mut held = Vec::new();
+    let mut reserved_listeners = Vec::new();
     let mut reserve = |address: SocketAddr| {
         let listener = TcpListener::bind(address)?;
         let bound = listener.local_addr();
-        held.push(listener);
+        reserved_listeners.push(listener);
         bound
     };
     let choose = |index| {
@@ -66,7 +66,7 @@ fn choose_addresses(first: SocketAddr) -> io::Result<Vec<Addresses>> {
     (0..NODES).map(choose).collect()
 }
 
-fn config(
+fn node_config_json(
     name: &str,
     data: &Path,
     addresses: Addresses,
@@ -111,7 +111,10 @@ impl Node {
     ) -> io::Result<Self> {
         let data = directory.join(name);
         let (config_path, log) = (data.with_extension("json"), data.with_extension("log"));
-        fs::write(&config_path, config(name, &data, addresses, members)?)?;
+        fs::write(
+            &config_path,
+            node_config_json(name, &data, addresses, members)?,
+        )?;
         let output = File::create(&log)?;
         let mut command = Command::new(std::env::current_exe()?);
         for variable in conflicting_variables() {

@@ -48,7 +48,7 @@ pub(super) struct Metadata {
     pub(super) version: u64,
 }
 
-pub(super) fn parse(data: &[u8]) -> Result<SecretVersion, Failure> {
+pub(super) fn parse_secret_version(data: &[u8]) -> Result<SecretVersion, Failure> {
     serde_json::from_slice(data)
         .map_err(|_| Failure::local("Error: the server's response is not a valid secret version"))
 }
@@ -94,7 +94,7 @@ pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> R
     location.require_versioned()?;
     let unwrapped = location.without_wrapping();
     let (latest_response, _) = read(&unwrapped, 0).await?;
-    let current = parse(&latest_response)?.metadata.version;
+    let current = parse_secret_version(&latest_response)?.metadata.version;
     let (old, deleted) = read(&unwrapped, args.version).await?;
     if deleted {
         return Err(Failure::not_found(
@@ -102,7 +102,7 @@ pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> R
         ));
     }
     // Check-and-set rejects the rollback if another client wrote in the meantime.
-    let body = version_body(parse(&old)?.data.get(), Some(current));
+    let body = version_body(parse_secret_version(&old)?.data.get(), Some(current));
     let response = location.write("data", &body).await?;
     print_write_response(
         &args.path,

@@ -72,11 +72,14 @@ impl SecretLocation {
 
     /// Returns the API path with `segment`, such as `data` or `metadata`, after the mount. Version
     /// 1 paths have no such segment.
-    pub(super) fn path(&self, part: &str) -> String {
-        let middle = if self.versioned { part } else { "" };
-        let parts = [self.mount.as_str(), middle, self.name.as_str()];
-        let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-        parts.join("/")
+    pub(super) fn path(&self, segment: &str) -> String {
+        let version_segment = if self.versioned { segment } else { "" };
+        let segments = [self.mount.as_str(), version_segment, self.name.as_str()];
+        let segments: Vec<_> = segments
+            .into_iter()
+            .filter(|segment| !segment.is_empty())
+            .collect();
+        segments.join("/")
     }
 
     /// Fails unless the engine is version 2.
@@ -92,35 +95,35 @@ impl SecretLocation {
 
     pub(super) async fn write(
         &self,
-        part: &str,
+        segment: &str,
         data: &str,
     ) -> Result<proto::WriteResponse, Failure> {
         let request = proto::WriteRequest {
-            path: self.path(part),
+            path: self.path(segment),
             data: data.as_bytes().to_vec(),
             request_id: new_request_id(),
         };
         let written = self.client.write(request).await;
-        written.map_err(|error| Failure::call_at("writing", &self.path(part), &error))
+        written.map_err(|error| Failure::call_at("writing", &self.path(segment), &error))
     }
 
     pub(super) async fn patch(
         &self,
-        part: &str,
+        segment: &str,
         data: &str,
     ) -> Result<proto::PatchResponse, Failure> {
         let request = proto::PatchRequest {
-            path: self.path(part),
+            path: self.path(segment),
             data: data.as_bytes().to_vec(),
             request_id: new_request_id(),
         };
         let patched = self.client.patch(request).await;
-        patched.map_err(|error| Failure::call_at("patching", &self.path(part), &error))
+        patched.map_err(|error| Failure::call_at("patching", &self.path(segment), &error))
     }
 
-    pub(super) async fn delete(&self, part: &str) -> Result<proto::DeleteResponse, Failure> {
-        let deleted = self.client.delete(&self.path(part)).await;
-        deleted.map_err(|error| Failure::call_at("deleting", &self.path(part), &error))
+    pub(super) async fn delete(&self, segment: &str) -> Result<proto::DeleteResponse, Failure> {
+        let deleted = self.client.delete(&self.path(segment)).await;
+        deleted.map_err(|error| Failure::call_at("deleting", &self.path(segment), &error))
     }
 }
 

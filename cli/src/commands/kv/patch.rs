@@ -67,7 +67,7 @@ async fn read_and_merge(
             "Error: cannot patch a deleted or destroyed version",
         ));
     }
-    let current = get::parse(&response)?;
+    let current = get::parse_secret_version(&response)?;
     let mut fields: Fields = serde_json::from_str(current.data.get())
         .map_err(|_| Failure::local("Error: the secret is not a JSON object"))?;
     for (name, value) in updates {

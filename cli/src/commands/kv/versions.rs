@@ -42,15 +42,15 @@ pub(super) async fn delete(args: DeleteArgs, context: &mut Context<'_>) -> Resul
 
 /// Writes the version numbers to `endpoint`, which is `delete`, `undelete` or `destroy`.
 pub(super) async fn run(
-    part: &str,
+    endpoint: &str,
     args: VersionsArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let location = args.path.resolve(context).await?;
     location.require_versioned()?;
     let response = location
-        .write(part, &json!({"versions": args.versions}).to_string())
+        .write(endpoint, &json!({"versions": args.versions}).to_string())
         .await?;
-    let message = format!("Success! Data written to: {}", location.path(part));
+    let message = format!("Success! Data written to: {}", location.path(endpoint));
     context.success(&args.path.common, &message, &response.warnings)
 }

@@ -21,7 +21,7 @@ use crate::{
 /// The maximum size of the lease IDs read from standard input.
 const IDS_BYTES_MAX: u64 = 32 << 20;
 /// How long to retry interrupted requests before any server has responded.
-const FIRST_RESPONSE_WITHIN: Duration = Duration::from_secs(15);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Flags of `tenure lease keep-alive`.
 #[derive(Args, Clone, Debug)]
@@ -54,7 +54,7 @@ pub(super) const HELP: &str = "Renews each lease immediately, and again before t
 pub(crate) async fn run(args: KeepAliveArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let format = args.lines.format(context.env)?;
     let increment = args.increment.filter(|increment| !increment.is_zero());
-    let ids = ids(&args.ids).await?;
+    let ids = collect_lease_ids(&args.ids).await?;
     if ids.is_empty() && !args.and_token {
         return Err(Failure::local("Error: no lease IDs were specified"));
     }
@@ -113,7 +113,7 @@ async fn print_events(
 /// transport error or timeout may instead mean that the node has just failed, so those are retried
 /// until `FIRST_RESPONSE_TIMEOUT` has passed.
 fn is_misconfigured(kind: ErrorKind, waited: Duration) -> bool {
-    !matches!(kind, ErrorKind::Transport | ErrorKind::Deadline) || waited >= FIRST_RESPONSE_WITHIN
+    !matches!(kind, ErrorKind::Transport | ErrorKind::Deadline) || waited >= FIRST_RESPONSE_TIMEOUT
 }
 
 fn print_event(
@@ -166,7 +166,7 @@ fn print_event(
 }
 
 /// Returns the distinct lease IDs from the arguments and standard input.
-async fn ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
+async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
     let mut ids = BTreeSet::new();
     for argument in arguments {
         if argument != "-" {
@@ -207,7 +207,7 @@ mod tests {
     fn a_failover_during_the_first_renewal_is_retried_for_a_limited_time() {
         for kind in [ErrorKind::Transport, ErrorKind::Deadline] {
             assert!(!is_misconfigured(kind, Duration::from_secs(3)));
-            assert!(is_misconfigured(kind, FIRST_RESPONSE_WITHIN));
+            assert!(is_misconfigured(kind, FIRST_RESPONSE_TIMEOUT));
         }
         assert!(is_misconfigured(ErrorKind::Connect, Duration::ZERO));
     }

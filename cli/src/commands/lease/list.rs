@@ -38,8 +38,8 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     let client = context.client(&args.common)?;
     let (mut leases, mut page_token) = (Vec::new(), String::new());
     let mut warnings = Vec::new();
-    let progress = Progress::start("Listing leases", Unit::ListMatch);
-    let more = loop {
+    let progress = Progress::start("Listing leases", Unit::Rows);
+    let is_truncated = loop {
         let prefix = trim_slashes(&args.prefix);
         let page = match args.readable {
             false => client.list_leases(prefix, PAGE_ROWS, &page_token).await,
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     args.common
         .output
         .show(&leases_report(&leases), context.env, context.console)?;
-    if more {
+    if is_truncated {
         let message = format!(
             "More leases exist: the output was truncated at -limit={}",
             args.limit

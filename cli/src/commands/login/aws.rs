@@ -29,7 +29,7 @@ Parameters:
 
 /// Returns a signed `GetCallerIdentity` request as login credentials.
 pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredentials, Failure> {
-    let known = [
+    let accepted_parameters = [
         "role",
         "header_value",
         "region",
@@ -37,9 +37,9 @@ pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredenti
         "aws_secret_access_key",
         "aws_security_token",
     ];
-    let params = parameters(arguments, &known)?;
+    let params = parameters(arguments, &accepted_parameters)?;
     let text = |name: &str| params.get(name).copied().unwrap_or_default();
-    let keys = keys(&params)
+    let keys = resolve_credentials(&params)
         .await
         .map_err(|error| Failure::local(format!("Error: {error}")))?;
     let data = login(&keys, text("role"), text("region"), text("header_value"));
@@ -52,7 +52,7 @@ pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredenti
 }
 
 /// Returns the AWS credentials from the parameters, or else from the default credential chain.
-async fn keys(params: &BTreeMap<&str, &str>) -> Result<AwsKeys, String> {
+async fn resolve_credentials(params: &BTreeMap<&str, &str>) -> Result<AwsKeys, String> {
     let text = |name: &str| params.get(name).filter(|text| !text.is_empty());
     match (text("aws_access_key_id"), text("aws_secret_access_key")) {
         (Some(id), Some(secret)) => Ok(AwsKeys::new(

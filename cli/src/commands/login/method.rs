@@ -51,17 +51,17 @@ impl Method {
     /// Returns the output of `tenure auth help`.
     pub(crate) fn help(self) -> &'static str {
         match self {
-            Self::Token => TOKEN,
-            Self::Userpass => USERPASS,
-            Self::Approle => APPROLE,
-            Self::Kubernetes => KUBERNETES,
-            Self::Github => GITHUB,
+            Self::Token => TOKEN_HELP,
+            Self::Userpass => USERPASS_HELP,
+            Self::Approle => APPROLE_HELP,
+            Self::Kubernetes => KUBERNETES_HELP,
+            Self::Github => GITHUB_HELP,
             Self::Aws => aws::HELP,
         }
     }
 }
 
-const TOKEN: &str = "\
+const TOKEN_HELP: &str = "\
 Usage: tenure login [TOKEN]
 
   Stores an existing token, such as one from `tenure token create`, for later commands. Prompts for
@@ -70,7 +70,7 @@ Usage: tenure login [TOKEN]
       $ tenure login
       Token (will be hidden):";
 
-const USERPASS: &str = "\
+const USERPASS_HELP: &str = "\
 Usage: tenure login -method=userpass username=NAME [password=PASSWORD]
 
   Logs in with a username and password.
@@ -84,7 +84,7 @@ Parameters:
   password    Password. Default: prompt. Use password=- to read it from standard input, or
               password=@file.";
 
-const APPROLE: &str = "\
+const APPROLE_HELP: &str = "\
 Usage: tenure login -method=approle role_id=ID [secret_id=SECRET_ID]
 
   Logs in with a role ID and one of the role's secret IDs.
@@ -96,7 +96,7 @@ Parameters:
   role_id      Role ID.
   secret_id    Secret ID, if the role requires one. Use secret_id=- to read it from standard input,
                or secret_id=@file.";
-const KUBERNETES: &str = "\
+const KUBERNETES_HELP: &str = "\
 Usage: tenure login -method=kubernetes role=ROLE [jwt=TOKEN]
 
   Logs in with the service account of the current pod.
@@ -109,7 +109,7 @@ Parameters:
   jwt     Service account token. Default: the token mounted in the pod. Use jwt=- to read it from
           standard input, or jwt=@file.";
 
-const GITHUB: &str = "\
+const GITHUB_HELP: &str = "\
 Usage: tenure login -method=github [token=TOKEN]
 
   Logs in with a GitHub personal access token that has the read:org scope.

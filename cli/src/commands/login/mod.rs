@@ -95,7 +95,7 @@ async fn log_in(
                 };
                 return Ok((auth, None));
             }
-            let client = context.anonymous(&args.common)?;
+            let client = context.anonymous_client(&args.common)?;
             let client = client.with_token(token).map_err(failed)?;
             let found = client.lookup_self().await.map_err(failed)?;
             return Ok((auth_from_lookup(found), client.last_request_id()));
@@ -106,10 +106,10 @@ async fn log_in(
         Method::Github => method::github(&args.words, context).await?,
         Method::Aws => aws::signed_request(&args.words).await?,
     };
-    let mut client = context.anonymous(&args.common)?;
+    let mut client = context.anonymous_client(&args.common)?;
     // Wrap only if the token is not stored: a stored token must be directly usable.
     if args.no_store || args.token_only {
-        client = context.wrapping(client, &args.common)?;
+        client = context.with_requested_wrapping(client, &args.common)?;
     }
     let mount = args.path.as_deref().unwrap_or(&args.method);
     let path = format!("{}/{}", mount.trim_matches('/'), credentials.path);

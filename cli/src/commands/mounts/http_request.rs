@@ -15,7 +15,7 @@ use super::{
     },
     MountsCommand,
     enable::EnableArgs,
-    kind::{AUTH, Kind},
+    kind::{AUTH_PREFIX, Kind},
     settings::options,
     tune::TuneArgs,
 };
@@ -42,7 +42,7 @@ pub(crate) fn translate(kind: Kind, command: MountsCommand) -> Result<HttpReques
 /// Returns the API path that manages the mount at `path`.
 fn endpoint(kind: Kind, path: &str) -> String {
     let path = kind.path(trim_slashes(path));
-    match path.starts_with(AUTH) {
+    match path.starts_with(AUTH_PREFIX) {
         true => format!("sys/{path}"),
         false => format!("sys/mounts/{path}"),
     }

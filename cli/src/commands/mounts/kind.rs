@@ -1,7 +1,7 @@
 //! The differences between secrets engines and auth methods, for the commands that manage both.
 
 /// The path prefix of auth mounts.
-pub(super) const AUTH: &str = "auth/";
+pub(super) const AUTH_PREFIX: &str = "auth/";
 
 /// Whether a command manages secrets engines or auth methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ impl Kind {
     pub(super) fn path(self, relative: &str) -> String {
         match self {
             Self::Secrets => relative.to_owned(),
-            Self::Auth => format!("{AUTH}{relative}"),
+            Self::Auth => format!("{AUTH_PREFIX}{relative}"),
         }
     }
 }

@@ -10,7 +10,7 @@ mod tune;
 use clap::{Args, Subcommand};
 use tenure_client::{Error, proto};
 
-use self::kind::AUTH;
+use self::kind::AUTH_PREFIX;
 pub(super) use self::kind::Kind;
 use super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
@@ -105,7 +105,7 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
         Kind::Auth => client.list_auth_methods().await,
     };
     let mounts = mounts.map_err(failed)?.into_iter().filter_map(|mount| {
-        let path = match (kind, mount.path.strip_prefix(AUTH)) {
+        let path = match (kind, mount.path.strip_prefix(AUTH_PREFIX)) {
             (Kind::Auth, Some(path)) => path.to_owned(),
             (Kind::Secrets, None) => mount.path.clone(),
             _ => return None,

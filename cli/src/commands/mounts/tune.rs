@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The built-in token auth method, which has its own tuning RPC.
-const TOKEN: &str = "auth/token";
+const TOKEN_MOUNT_PATH: &str = "auth/token";
 
 /// Flags of `tune`. Omitted settings keep their values.
 #[derive(Args, Clone, Debug)]
@@ -105,8 +105,8 @@ pub(super) async fn run(
         options: options(args.version, &args.options)?,
         token_type: TokenKind::to_proto(args.token_type),
         user_lockout_config: None,
-        audit_non_hmac_request_keys: keys(args.audit_non_hmac_request_keys),
-        audit_non_hmac_response_keys: keys(args.audit_non_hmac_response_keys),
+        audit_non_hmac_request_keys: audit_keys(args.audit_non_hmac_request_keys),
+        audit_non_hmac_response_keys: audit_keys(args.audit_non_hmac_response_keys),
         seal_wrap: args.seal_wrap,
         local: args.local,
         external_entropy_access: args.external_entropy_access,
@@ -116,7 +116,7 @@ pub(super) async fn run(
             .map(|values| Texts { values }),
         allowed_response_headers: args.allowed_response_headers.map(|values| Texts { values }),
     };
-    let tuned = match request.path == TOKEN {
+    let tuned = match request.path == TOKEN_MOUNT_PATH {
         true => client.tune_tokens(token_tune_request(request)?).await,
         false => client.tune_mount(request).await.map(drop),
     };
@@ -126,7 +126,7 @@ pub(super) async fn run(
     Ok(code::OK)
 }
 
-fn keys(names: Option<Vec<String>>) -> Option<AuditKeys> {
+fn audit_keys(names: Option<Vec<String>>) -> Option<AuditKeys> {
     names.map(|keys| AuditKeys { keys })
 }
 
@@ -136,16 +136,16 @@ fn token_tune_request(request: TuneMountRequest) -> Result<TuneTokensRequest, Fa
         default_lease_ttl: request.default_lease_ttl,
         max_lease_ttl: request.max_lease_ttl,
     };
-    let rest = TuneMountRequest {
+    let other_settings = TuneMountRequest {
         default_lease_ttl: None,
         max_lease_ttl: None,
         ..request
     };
     let empty = TuneMountRequest {
-        path: TOKEN.to_owned(),
+        path: TOKEN_MOUNT_PATH.to_owned(),
         ..TuneMountRequest::default()
     };
-    match rest == empty {
+    match other_settings == empty {
         true => Ok(ttls),
         false => Err(Failure::local(
             "Error: token/ supports only -default-lease-ttl and -max-lease-ttl",

@@ -23,7 +23,7 @@ use crate::{
 /// The prompt's label.
 const PROMPT_LABEL: &str = "Unseal Key";
 /// The label of the one-time password that encodes the token.
-const OTP: &str = "the one-time password";
+const OTP_LABEL: &str = "the one-time password";
 /// The length of a one-time password, which must equal the length of a token.
 const OTP_CHARS: usize = TokenId::ISSUED_CHARS;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -75,7 +75,7 @@ pub(crate) struct GenerateRootArgs {
 
 /// The fields of Vault's generate-root status.
 #[derive(Serialize)]
-struct Body {
+struct GenerateRootBody {
     started: bool,
     nonce: String,
     progress: u32,
@@ -126,7 +126,7 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
         let started =
             started.map_err(|error| Failure::call("initializing root generation", &error))?;
         let otp = Zeroizing::new(started.otp);
-        return show(
+        return show_status(
             &args,
             &started.status.unwrap_or_default(),
             &otp,
@@ -145,9 +145,9 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
     }
     if args.status {
         let status = status(&client).await?;
-        return show(&args, &status, "", None, context);
+        return show_status(&args, &status, "", None, context);
     }
-    update(&args, &client, context).await
+    submit_key_share(&args, &client, context).await
 }
 
 async fn status(client: &Client) -> Result<GenerateRootStatus, Failure> {
@@ -155,7 +155,7 @@ async fn status(client: &Client) -> Result<GenerateRootStatus, Failure> {
     status.map_err(|error| Failure::call("getting root generation status", &error))
 }
 
-async fn update(
+async fn submit_key_share(
     args: &GenerateRootArgs,
     client: &Client,
     context: &mut Context<'_>,
@@ -177,7 +177,7 @@ async fn update(
     let response = client.update_generate_root(&nonce, &share).await;
     let response = response.map_err(|error| Failure::call("posting unseal key", &error))?;
     let encoded = response.complete.then_some(response.encoded_token.as_str());
-    show(
+    show_status(
         args,
         &response.status.unwrap_or_default(),
         "",
@@ -192,8 +192,8 @@ async fn read_otp(
 ) -> Result<Option<Secret>, Failure> {
     match &args.otp {
         Some(source) => {
-            let source = Source::parse(source, OTP)?;
-            source.read(OTP, context.console).await.map(Some)
+            let source = Source::parse(source, OTP_LABEL)?;
+            source.read(OTP_LABEL, context.console).await.map(Some)
         }
         None if args.decode.is_some() => Err(Failure::local(
             "Error: -decode requires the one-time password in -otp",
@@ -238,14 +238,14 @@ fn decode(encoded: &str, otp: &Secret) -> Result<Zeroizing<String>, Failure> {
     Ok(Zeroizing::new(token))
 }
 
-fn show(
+fn show_status(
     args: &GenerateRootArgs,
     status: &GenerateRootStatus,
     otp: &str,
     encoded: Option<&str>,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let body = Body {
+    let body = GenerateRootBody {
         started: status.started,
         nonce: status.nonce.clone(),
         progress: status.progress,

@@ -74,7 +74,7 @@ struct InitBody {
 }
 
 pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let client = context.anonymous(&args.common)?;
+    let client = context.anonymous_client(&args.common)?;
     if args.status {
         return status(&client, context).await;
     }
@@ -86,7 +86,7 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
     let auto_unseal = auto_unseal
         .map_err(|error| Failure::call("initializing", &error))?
         .recovery_seal;
-    let with_keys = InitRequest {
+    let base_request = InitRequest {
         pgp_keys: pgp_key::read_all(&args.pgp_keys)?,
         recovery_pgp_keys: pgp_key::read_all(&args.recovery_pgp_keys)?,
         root_token_pgp_key: match &args.root_token_pgp_key {
@@ -99,13 +99,13 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
         InitRequest {
             recovery_shares: args.recovery_shares,
             recovery_threshold: args.recovery_threshold,
-            ..with_keys
+            ..base_request
         }
     } else {
         InitRequest {
             secret_shares: args.key_shares,
             secret_threshold: args.key_threshold,
-            ..with_keys
+            ..base_request
         }
     };
     let keys = progress::wait("Initializing", client.init_with(request))
@@ -153,11 +153,11 @@ fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> 
         recovery_keys_threshold: threshold_for(recovery),
         root_token: keys.root_token.expose().to_owned(),
     };
-    let table = text(&body);
+    let table = init_instructions(&body);
     Report::flat(table, body)
 }
 
-fn text(body: &InitBody) -> String {
+fn init_instructions(body: &InitBody) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
     for (index, key) in body.unseal_keys_b64.iter().enumerate() {

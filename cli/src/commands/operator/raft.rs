@@ -195,8 +195,8 @@ fn peers_report(
     status: &GetClusterStatusResponse,
     request_id: Option<String>,
 ) -> Report<Envelope<PeersBody, ()>> {
-    let servers: Vec<PeerBody> = status.members.iter().map(peer).collect();
-    let rows: Vec<Vec<String>> = servers.iter().map(row).collect();
+    let servers: Vec<PeerBody> = status.members.iter().map(peer_body).collect();
+    let rows: Vec<Vec<String>> = servers.iter().map(peer_row).collect();
     let body = PeersBody {
         config: PeersConfig {
             index: status.committed_index,
@@ -222,7 +222,7 @@ fn peers_report(
     }
 }
 
-fn peer(member: &Member) -> PeerBody {
+fn peer_body(member: &Member) -> PeerBody {
     let state = member.state.as_ref();
     PeerBody {
         node_id: member.name.clone(),
@@ -242,7 +242,7 @@ fn peer(member: &Member) -> PeerBody {
     }
 }
 
-fn row(peer: &PeerBody) -> Vec<String> {
+fn peer_row(peer: &PeerBody) -> Vec<String> {
     let state = match (peer.leader, peer.sealed) {
         (true, _) => "leader",
         (false, Some(_)) => "follower",

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use tenure_server::recover::{Survivor, recover};
+use tenure_server::recover::{SurvivingNode, recover};
 
 use super::super::common::Context;
 use crate::{
@@ -29,7 +29,7 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
-    let survivor = Survivor::open(&args.data_dir)
+    let survivor = SurvivingNode::open(&args.data_dir)
         .await
         .map_err(|e| failed(&e))?;
     context.console.line(&describe(&survivor))?;
@@ -46,14 +46,14 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
     ))
 }
 
-fn describe(survivor: &Survivor) -> String {
-    let last = survivor.last_write_ms().map_or_else(
+fn describe(survivor: &SurvivingNode) -> String {
+    let last_write = survivor.last_write_ms().map_or_else(
         || "none".to_owned(),
         |ms| {
-            let (seconds, rest) = (ms / 1_000, ms % 1_000);
+            let (seconds, subsec_millis) = (ms / 1_000, ms % 1_000);
             time(&tenure_client::proto::Timestamp {
                 seconds: i64::try_from(seconds).unwrap_or(i64::MAX),
-                nanos: i32::try_from(rest * 1_000_000).unwrap_or(0),
+                nanos: i32::try_from(subsec_millis * 1_000_000).unwrap_or(0),
             })
         },
     );
@@ -63,7 +63,7 @@ fn describe(survivor: &Survivor) -> String {
         .collect();
     let facts = key_values(&[
         ("This server".to_owned(), survivor.name().to_owned()),
-        ("Last write".to_owned(), last),
+        ("Last write".to_owned(), last_write),
         ("Last log entry".to_owned(), {
             let (term, index) = (survivor.last_term(), survivor.last_index());
             format!("term {term}, index {index}")

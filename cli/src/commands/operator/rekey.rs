@@ -182,7 +182,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
             show_verification(&args, &status, false, context)
         }
         (_, _, true) => submit_verification(&args, &client, context).await,
-        (_, _, false) => update(&args, &client, context).await,
+        (_, _, false) => submit_key_share(&args, &client, context).await,
     }
 }
 
@@ -202,13 +202,13 @@ async fn shares_and_threshold(args: &RekeyArgs, client: &Client) -> Result<(u32,
     ))
 }
 
-pub(super) fn not_started(operation: &str) -> Failure {
+pub(super) fn not_started_error(operation: &str) -> Failure {
     Failure::local(format!(
         "Error: {operation} is in progress. Start a rekey with \"tenure operator rekey -init\""
     ))
 }
 
-async fn update(
+async fn submit_key_share(
     args: &RekeyArgs,
     client: &Client,
     context: &mut Context<'_>,
@@ -220,7 +220,7 @@ async fn update(
             let status = client.rekey_status(target).await;
             let status = status.map_err(|error| Failure::call("reading rekey status", &error))?;
             if !status.started {
-                return Err(not_started("no rekey"));
+                return Err(not_started_error("no rekey"));
             }
             key_share::require_nonce(status.nonce)?
         }

@@ -6,7 +6,7 @@ use tenure_client::{Client, proto::RekeyVerificationStatus};
 use super::{
     super::common::Context,
     key_share,
-    rekey::{PROMPT_LABEL, RekeyArgs, not_started},
+    rekey::{PROMPT_LABEL, RekeyArgs, not_started_error},
 };
 use crate::{
     failure::{Failure, code},
@@ -37,7 +37,7 @@ pub(super) async fn submit_verification(
             let status = client.rekey_verification(target).await;
             let status = status.map_err(|error| Failure::call("reading status", &error))?;
             if !status.started {
-                return Err(not_started("no rekey verification"));
+                return Err(not_started_error("no rekey verification"));
             }
             key_share::require_nonce(status.nonce)?
         }

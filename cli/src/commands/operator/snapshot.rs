@@ -198,7 +198,7 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     // Reject a corrupt or truncated file before uploading it.
     verify_file(&args.file)?;
     let path = args.file.clone();
-    let progress = Progress::start("Restoring snapshot", file_size(&path));
+    let progress = Progress::start("Restoring snapshot", file_progress_unit(&path));
     let counter = progress.counter().clone();
     let restored = client
         .restore_snapshot(args.force, move || Ok(counter.track(File::open(&path)?)))
@@ -289,8 +289,8 @@ fn format_time_ms(ms: u64) -> String {
 }
 
 /// Returns the unit for the progress of reading the file at `path`.
-fn file_size(path: &Path) -> Unit {
-    fs::metadata(path).map_or(Unit::Bytes, |metadata| Unit::BytesOf(metadata.len()))
+fn file_progress_unit(path: &Path) -> Unit {
+    fs::metadata(path).map_or(Unit::Bytes, |metadata| Unit::BytesWithTotal(metadata.len()))
 }
 
 /// Verifies a snapshot file, saved by this CLI or by a Vault client, and returns its summary.
@@ -298,7 +298,7 @@ fn verify_file(path: &Path) -> Result<Summary, Failure> {
     let failed = |error: std::io::Error| {
         Failure::local(format!("Error reading {}: {error}", path.display()))
     };
-    let progress = Progress::start("Verifying snapshot", file_size(path));
+    let progress = Progress::start("Verifying snapshot", file_progress_unit(path));
     let mut file = progress.counter().track(File::open(path).map_err(failed)?);
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     let mut buffer = vec![0; READ_BYTES];
@@ -344,11 +344,11 @@ pub(crate) async fn expiration(
 ) -> Result<u8, Failure> {
     let ExpirationCommand::Resume(args) = command;
     let client = args.connection.client(context.env, context.console)?;
-    let held = client
+    let held_since = client
         .resume_expiration()
         .await
         .map_err(|error| Failure::call("resuming expiration", &error))?;
-    let since = held.as_ref().map_or_else(|| "n/a".to_owned(), time);
+    let since = held_since.as_ref().map_or_else(|| "n/a".to_owned(), time);
     context.console.line(&format!(
         "Success! Resumed expiration. It was held since {since}."
     ))?;

@@ -34,7 +34,7 @@ pub(crate) struct UnsealArgs {
 }
 
 pub(crate) async fn run(args: UnsealArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let client = context.anonymous(&args.common)?;
+    let client = context.anonymous_client(&args.common)?;
     let response = if args.reset {
         client.reset_unseal().await
     } else {

@@ -83,8 +83,8 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         ancestor: String::new(),
     };
     let mut tokens = Vec::new();
-    let progress = Progress::start("Listing tokens", Unit::ListMatch);
-    let more = loop {
+    let progress = Progress::start("Listing tokens", Unit::Rows);
+    let is_truncated = loop {
         let page = client.list_tokens(request.clone()).await;
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
         progress.counter().add(page.tokens.len());
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     }
     let output = &args.common.output;
     output.show(&tokens_report(&tokens), context.env, context.console)?;
-    if more {
+    if is_truncated {
         let message = format!(
             "More tokens exist: the output was truncated at -limit={}",
             args.limit

@@ -41,8 +41,8 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         ..ListAccessorsRequest::default()
     };
     let mut tokens = Vec::new();
-    let progress = Progress::start("Listing tokens", Unit::ListMatch);
-    let more = loop {
+    let progress = Progress::start("Listing tokens", Unit::Rows);
+    let is_truncated = loop {
         let page = client.list_tokens(request.clone()).await;
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
         progress.counter().add(page.tokens.len());
@@ -62,7 +62,7 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
     args.common
         .output
         .show(&report, context.env, context.console)?;
-    if more {
+    if is_truncated {
         let message = format!(
             "More tokens exist: the output was truncated at -limit={}. Tokens whose parent \
              was omitted appear as roots",
@@ -75,10 +75,12 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
 
 /// Returns the tokens and their depths in depth-first order, with older siblings first.
 fn depth_first(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
-    let known: BTreeSet<String> = tokens.iter().map(|token| token.accessor.clone()).collect();
+    let listed_accessors: BTreeSet<String> =
+        tokens.iter().map(|token| token.accessor.clone()).collect();
     let mut children: BTreeMap<String, Vec<TokenSummary>> = BTreeMap::new();
     for token in tokens {
-        let parent = Some(&token.parent_accessor).filter(|parent| known.contains(*parent));
+        let parent =
+            Some(&token.parent_accessor).filter(|parent| listed_accessors.contains(*parent));
         let parent = parent.cloned().unwrap_or_default();
         children.entry(parent).or_default().push(token);
     }

@@ -19,7 +19,7 @@ impl RenewerState {
     /// Applies the result of a message that was sent at `sent_at`.
     pub(in crate::renewer) fn apply_response(
         &self,
-        sent: Instant,
+        sent_at: Instant,
         contents: &BatchContents,
         response: Result<v1::KeepAliveResponse, Error>,
     ) {
@@ -27,11 +27,11 @@ impl RenewerState {
         match response {
             Ok(response) => {
                 for result in response.results {
-                    state.apply_lease_result(sent, result);
+                    state.apply_lease_result(sent_at, result);
                 }
                 for ((name, is_renewed, _), response) in contents.tokens.iter().zip(response.tokens)
                 {
-                    state.apply_token_result(sent, name, *is_renewed, response);
+                    state.apply_token_result(sent_at, name, *is_renewed, response);
                 }
             }
             Err(error) => {
@@ -42,14 +42,14 @@ impl RenewerState {
                 let leases_of = |(_, _, leases): &(_, _, Vec<String>)| leases.clone();
                 let leases = contents.tokens.iter().flat_map(leases_of);
                 for id in contents.leases.iter().cloned().chain(leases) {
-                    state.record_failure(sent, Renewable::Lease(id), &error);
+                    state.record_failure(sent_at, Renewable::Lease(id), &error);
                 }
                 for (name, _, _) in contents
                     .tokens
                     .iter()
                     .filter(|(_, is_renewed, _)| *is_renewed)
                 {
-                    state.record_failure(sent, Renewable::NamedToken(name.clone()), &error);
+                    state.record_failure(sent_at, Renewable::NamedToken(name.clone()), &error);
                 }
             }
         }
@@ -61,7 +61,7 @@ impl RenewerState {
 impl State {
     /// Returns the plan that a message sent at `sent_at` applies to. Returns `None` if the entry
     /// has since been removed or added again.
-    fn current_plan(&mut self, sent: Instant, key: &Renewable) -> Option<&mut RenewalPlan> {
+    fn current_plan(&mut self, sent_at: Instant, key: &Renewable) -> Option<&mut RenewalPlan> {
         let (added_at, plan) = match key {
             Renewable::Token => return None,
             Renewable::Lease(id) => {
@@ -73,11 +73,11 @@ impl State {
                 (token.added_at, &mut token.plan)
             }
         };
-        (added_at <= sent).then_some(plan)
+        (added_at <= sent_at).then_some(plan)
     }
 
-    fn record_failure(&mut self, sent: Instant, key: Renewable, error: &Error) {
-        let Some(plan) = self.current_plan(sent, &key) else {
+    fn record_failure(&mut self, sent_at: Instant, key: Renewable, error: &Error) {
+        let Some(plan) = self.current_plan(sent_at, &key) else {
             return;
         };
         plan.record_failure(Instant::now(), random_u64());
@@ -88,9 +88,9 @@ impl State {
         self.emit(key, event);
     }
 
-    fn apply_lease_result(&mut self, sent: Instant, result: v1::LeaseRenewed) {
+    fn apply_lease_result(&mut self, sent_at: Instant, result: v1::LeaseRenewed) {
         let key = Renewable::Lease(result.lease_id);
-        let Some(plan) = self.current_plan(sent, &key) else {
+        let Some(plan) = self.current_plan(sent_at, &key) else {
             return;
         };
         let event = match result.reason.as_str() {
@@ -99,7 +99,7 @@ impl State {
                     .lease_duration
                     .map(to_std_duration)
                     .unwrap_or_default();
-                let outcome = plan.record_success(sent, ttl, random_u64());
+                let outcome = plan.record_success(sent_at, ttl, random_u64());
                 match renewal_event(outcome, plan, result.warnings) {
                     Some(event) => event,
                     None => return,
@@ -122,7 +122,7 @@ impl State {
             NOT_TRIED => return,
             reason => {
                 let error = Error::from_reason(reason, &result.message);
-                return self.record_failure(sent, key, &error);
+                return self.record_failure(sent_at, key, &error);
             }
         };
         self.emit(key, event);
@@ -138,27 +138,27 @@ impl State {
 
     fn apply_token_result(
         &mut self,
-        sent: Instant,
+        sent_at: Instant,
         name: &str,
         is_renewed: bool,
         response: v1::TokenRenewed,
     ) {
         let key = Renewable::NamedToken(name.to_owned());
         if response.reason == INVALID_TOKEN {
-            let is_current = self.current_plan(sent, &key).is_some();
+            let is_current = self.current_plan(sent_at, &key).is_some();
             return if is_current {
                 self.mark_gone(&key, INVALID_TOKEN)
             };
         }
         for result in response.results {
-            self.apply_lease_result(sent, result);
+            self.apply_lease_result(sent_at, result);
         }
-        let Some(plan) = self.current_plan(sent, &key).filter(|_| is_renewed) else {
+        let Some(plan) = self.current_plan(sent_at, &key).filter(|_| is_renewed) else {
             return;
         };
         let event = match (response.reason.as_str(), response.lease_duration) {
             ("", Some(duration)) => {
-                let outcome = plan.record_success(sent, to_std_duration(duration), random_u64());
+                let outcome = plan.record_success(sent_at, to_std_duration(duration), random_u64());
                 renewal_event(outcome, plan, response.warnings)
             }
             ("", None) => {
@@ -172,7 +172,7 @@ impl State {
             }
             (reason, _) => {
                 let error = Error::from_reason(reason, &response.message);
-                return self.record_failure(sent, key, &error);
+                return self.record_failure(sent_at, key, &error);
             }
         };
         if let Some(event) = event {

@@ -60,7 +60,7 @@ pub fn issue(
         issuing: true,
         max_ttl: new.max_ttl,
     };
-    let bounds = bounds(new.mount, context.ttl, new.max_ttl);
+    let bounds = ttl_bounds(new.mount, context.ttl, new.max_ttl);
     let lease = NewLease {
         path: new.path,
         payload: Secret::new(Vec::new()),
@@ -117,7 +117,7 @@ pub fn grant_self_expiring(
 }
 
 /// Returns the mount's default and max TTLs, capped at `max`.
-fn bounds(mount: &MountRecord, system: &TtlConfig, max: Option<Ttl>) -> TtlConfig {
+fn ttl_bounds(mount: &MountRecord, system: &TtlConfig, max: Option<Ttl>) -> TtlConfig {
     let bounds = mount.effective_ttls(system);
     let max = max.map_or(bounds.max_ttl(), |max| max.min(bounds.max_ttl()));
     TtlConfig::new(bounds.default_ttl().min(max), max).unwrap_or(bounds)
@@ -169,9 +169,12 @@ pub fn confirm(
     };
     let record = &mut lease.row.value;
     txn.delete::<TimeIndex>(&due(record.expires));
-    let end = context.now.saturating_add(record.creation_ttl);
-    let last = record.batch.as_ref().map_or(end, |batch| batch.expires);
-    record.expires = end.min(last);
+    let full_expiry = context.now.saturating_add(record.creation_ttl);
+    let batch_token_expiry = record
+        .batch
+        .as_ref()
+        .map_or(full_expiry, |batch| batch.expires);
+    record.expires = full_expiry.min(batch_token_expiry);
     if let Some(credential) = &mut record.credential {
         credential.issuing = false;
     }

@@ -66,10 +66,10 @@ pub fn any_under_prefix(view: &View<'_>, prefix: &NameChain) -> Result<bool, Rea
 fn termination_is_committed(
     context: Context<'_>,
     key: &NameChain,
-    created: u64,
+    create_revision: u64,
 ) -> Result<bool, ReadError> {
     let lease = context.view.peek_revision::<Leases>(key)?;
-    Ok(lease.is_none() || context.revocations.revokes_lease(key, created))
+    Ok(lease.is_none() || context.revocations.revokes_lease(key, create_revision))
 }
 
 /// Returns the status of the revocation that `end` identifies, or `None` if it is complete. The
@@ -92,8 +92,8 @@ pub fn pending(
                     return Ok(None);
                 };
                 start = successor(&key_of::<Credentials>(last));
-                for (key, created) in &page {
-                    if !termination_is_committed(context, key, *created)? {
+                for (key, create_revision) in &page {
+                    if !termination_is_committed(context, key, *create_revision)? {
                         continue;
                     }
                     let row = view.peek_row::<Credentials>(key)?;
@@ -130,11 +130,11 @@ pub fn pending(
 /// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn retry_now(
     context: Context<'_>,
-    end: &RevocationTarget,
+    target: &RevocationTarget,
     random: &mut dyn Random,
 ) -> Result<Txn, LeaseError> {
     let (view, mut txn) = (context.view, Txn::default());
-    let keys: Vec<NameChain> = match end {
+    let keys: Vec<NameChain> = match target {
         RevocationTarget::Prefix(prefix, _) => {
             let range = range_of::<Credentials>(prefix.as_bytes());
             let rows = view.peek_keys::<Credentials>(range, PAGE_ROWS_MAX)?;
@@ -185,9 +185,10 @@ pub fn force_delete(
         let Some(last) = rows.last() else { break };
         start = successor(&key_of::<Credentials>(&last.key));
         for row in &rows {
-            let unsettled = row.value.creation_deadline;
-            let is_settled = unsettled.is_none_or(|until| until <= context.now);
-            if is_settled && termination_is_committed(context, &row.key, row.create_revision)? {
+            let creation_deadline = row.value.creation_deadline;
+            let is_creation_over = creation_deadline.is_none_or(|until| until <= context.now);
+            if is_creation_over && termination_is_committed(context, &row.key, row.create_revision)?
+            {
                 view.depend_on::<Credentials>(&row.key);
                 delete_credential(view, &mut txn, row);
                 deleted += 1;

@@ -62,12 +62,12 @@ impl TestCluster {
         issued.unwrap().info.id
     }
 
-    fn commit_rule(
+    fn commit_txn(
         &mut self,
-        rule: impl FnOnce(Context<'_>, &mut dyn Random) -> Result<crate::state::Txn, LeaseError>,
+        build_txn: impl FnOnce(Context<'_>, &mut dyn Random) -> Result<crate::state::Txn, LeaseError>,
     ) {
         let committed = self.commit(|context, random| {
-            let mut txn = rule(context, random)?;
+            let mut txn = build_txn(context, random)?;
             quota::update_lease_counts(context.view, &mut txn, random)?;
             Ok::<_, LeaseError>(Plan { txn, response: () })
         });
@@ -106,7 +106,7 @@ impl TestCluster {
             .map(|row| (row, result.clone()))
             .collect();
         assert!(!results.is_empty());
-        self.commit_rule(|context, random| credential::record_results(context, &results, random));
+        self.commit_txn(|context, random| credential::record_results(context, &results, random));
     }
 
     fn expire_all(&mut self) {
@@ -187,7 +187,7 @@ fn credential_with_creation_in_flight_is_revoked_again() {
     // that name.
     let id = cluster.issue(&root, &mount);
     let key = cluster.barrier.name_chain(id.segments());
-    cluster.commit_rule(|context, random| {
+    cluster.commit_txn(|context, random| {
         credential::abandon(context, &key, CreationOutcome::NotCreated, random)
     });
     assert_eq!(cluster.credential_rows().1, 0);
@@ -220,13 +220,13 @@ fn credential_stays_visible_while_revocation_fails() {
     assert!(cluster.due_credentials().is_empty());
     let prefix = cluster.barrier.name_chain(path("db").segments());
     let target = RevocationTarget::Prefix(prefix.clone(), None);
-    cluster.commit_rule(|context, random| credential::retry_now(context, &target, random));
+    cluster.commit_txn(|context, random| credential::retry_now(context, &target, random));
     assert_eq!(cluster.due_credentials()[0].stage, RevocationStage::Revoked);
     let pending = cluster
         .read(|context| credential::pending(context, &target))
         .unwrap();
     assert_eq!(pending.unwrap().last_failure.unwrap().0, "it has tables");
-    cluster.commit_rule(|context, _| credential::force_delete(context, &prefix, 10));
+    cluster.commit_txn(|context, _| credential::force_delete(context, &prefix, 10));
     assert_eq!(cluster.credential_rows(), (0, 0, 0));
     assert_eq!(
         cluster
@@ -286,10 +286,11 @@ fn an_expired_token_can_be_revoked_while_expiration_is_held() {
         };
         cluster.wait("1000h");
         assert!(!cluster.revoke(&root, target.clone()).unwrap().found);
-        let mut hold = crate::state::Txn::default();
-        hold.insert_plain::<ExpirationHolds>(&(), &cluster.now)
+        let mut pause = crate::state::Txn::default();
+        pause
+            .insert_plain::<ExpirationHolds>(&(), &cluster.now)
             .unwrap();
-        cluster.apply(hold);
+        cluster.apply(pause);
         assert!(cluster.due_credentials().is_empty());
         assert!(cluster.revoke(&root, target.clone()).unwrap().found);
         assert_eq!(cluster.due_credentials()[0].stage, RevocationStage::Revoked);
@@ -321,12 +322,12 @@ fn pending_reports_only_the_targeted_revocations() {
     cluster.record_all_results(&RevocationResult::Revoked(now));
     let id = cluster.issue(&root, &mount);
     let key = cluster.barrier.name_chain(id.segments());
-    cluster.commit_rule(|context, random| {
+    cluster.commit_txn(|context, random| {
         credential::abandon(context, &key, CreationOutcome::Interrupted, random)
     });
     for (wait, left) in [(0, 2), (CREDENTIAL_ISSUE_MS_MAX, 1)] {
         cluster.advance_ms(wait);
-        cluster.commit_rule(|context, _| credential::force_delete(context, &prefix, 10));
+        cluster.commit_txn(|context, _| credential::force_delete(context, &prefix, 10));
         assert_eq!(cluster.credential_rows().1, left);
     }
 }
@@ -368,11 +369,11 @@ fn mount_is_removed_after_its_last_credential() {
     );
     let prefix = cluster.barrier.name_chain(path("db").segments());
     cluster.clean_up_prefix(&prefix, 10);
-    cluster.commit_rule(|context, random| Ok(mount::finish_unmounts(context, random).unwrap()));
+    cluster.commit_txn(|context, random| Ok(mount::finish_unmounts(context, random).unwrap()));
     assert_eq!(mounts(&cluster).len(), 1);
     let now = cluster.now;
     cluster.record_all_results(&RevocationResult::Revoked(now));
-    cluster.commit_rule(|context, random| Ok(mount::finish_unmounts(context, random).unwrap()));
+    cluster.commit_txn(|context, random| Ok(mount::finish_unmounts(context, random).unwrap()));
     assert!(mounts(&cluster).is_empty());
     assert_eq!(cluster.credential_rows(), (0, 0, 0));
 }

@@ -272,10 +272,14 @@ impl Model {
         let increment = TtlRequest::from(minutes(count));
         let renewed = self.cluster.renew_lease(&caller, &id, increment);
         if renewed.is_ok() {
-            let last = self.leases[lease]
+            let max_expiry = self.leases[lease]
                 .created
                 .saturating_add(self.cluster.ttl.max_ttl());
-            self.leases[lease].expires = self.cluster.now.saturating_add(minutes(count)).min(last);
+            self.leases[lease].expires = self
+                .cluster
+                .now
+                .saturating_add(minutes(count))
+                .min(max_expiry);
         }
         assert_eq!(reason(renewed), expected);
     }
@@ -289,14 +293,14 @@ impl Model {
         if let Some(marker) = marker {
             self.cluster.sweep(&marker);
         }
-        let Some(top) = self.cluster.revocations.next_tombstone(None).copied() else {
+        let Some(revoked_root) = self.cluster.revocations.next_tombstone(None).copied() else {
             return;
         };
         let mut cursor = TreeCursor::default();
         for _ in 0..steps {
             let next = self
                 .cluster
-                .commit(|context, _| clean_up(context, &top, cursor, CLEANUP_ROWS_MAX));
+                .commit(|context, _| clean_up(context, &revoked_root, cursor, CLEANUP_ROWS_MAX));
             let TreeProgress::More(next) = next.unwrap() else {
                 return;
             };
@@ -337,7 +341,7 @@ impl Model {
         }
     }
 
-    fn check_settled(&mut self) {
+    fn check_after_cleanup(&mut self) {
         self.cluster.run_all_cleanup();
         self.check();
         self.check_lists();
@@ -401,10 +405,10 @@ proptest! {
             model.check();
         }
         model.check_lists();
-        model.check_settled();
+        model.check_after_cleanup();
         // Once everything has expired, no lease rows remain.
         model.cluster.wait("200000h");
-        model.check_settled();
+        model.check_after_cleanup();
         prop_assert_eq!(model.cluster.lease_rows(), (0, 0));
     }
 }

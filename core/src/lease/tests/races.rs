@@ -10,15 +10,19 @@ use crate::{
     },
 };
 
-fn plan_grant(cluster: &mut TestCluster, caller: &TokenId, under: &str) -> (ViewReadSet, Txn) {
+fn plan_grant(cluster: &mut TestCluster, caller: &TokenId, lease_path: &str) -> (ViewReadSet, Txn) {
     plan(cluster, |context, random| -> Result<_, LeaseError> {
         let caller = identify(context, caller)?;
-        let permit = authorize(context, &caller, GrantLease(path(under)))?;
+        let permit = authorize(context, &caller, GrantLease(path(lease_path)))?;
         grant(&permit, request(TtlRequest::Default), random)
     })
 }
 
-fn plan_prefix(cluster: &mut TestCluster, caller: &TokenId, prefix: &str) -> (ViewReadSet, Txn) {
+fn plan_revoke_prefix(
+    cluster: &mut TestCluster,
+    caller: &TokenId,
+    prefix: &str,
+) -> (ViewReadSet, Txn) {
     plan(cluster, |context, random| -> Result<_, LeaseError> {
         let caller = identify(context, caller)?;
         let action = RevokePrefix::Allowed(path(prefix));
@@ -49,9 +53,12 @@ fn plan_revoke_token(
 #[test]
 fn grant_conflicts_with_revocation_of_its_token_or_an_ancestor() {
     let (mut cluster, root) = TestCluster::with_root(1);
-    let top = cluster.create(&root, CreateRequest::default()).unwrap().id;
-    let owner = cluster.create(&top, CreateRequest::default()).unwrap().id;
-    for revoked in [&top, &owner] {
+    let parent = cluster.create(&root, CreateRequest::default()).unwrap().id;
+    let owner = cluster
+        .create(&parent, CreateRequest::default())
+        .unwrap()
+        .id;
+    for revoked in [&parent, &owner] {
         let (grant_reads, grant) = plan_grant(&mut cluster, &owner, "a");
         let (revoke_reads, revoke) = plan_revoke_token(&mut cluster, &root, revoked);
         assert!(conflict(&grant_reads, revoke));
@@ -73,26 +80,26 @@ fn grant_and_renewal_conflict_with_prefix_revocation() {
     let owner = cluster.child(&root, "app");
     // The revocation depends on the prefix being empty.
     let (_, grant) = plan_grant(&mut cluster, &owner, "a/b");
-    let (prefix_reads, _) = plan_prefix(&mut cluster, &root, "a");
+    let (prefix_reads, _) = plan_revoke_prefix(&mut cluster, &root, "a");
     assert!(conflict(&prefix_reads, grant));
     let id = cluster.grant_default(&owner, "a/b");
     for caller in [&root, &owner] {
         let (grant_reads, grant) = plan_grant(&mut cluster, &owner, "a/b/c");
         let (renew_reads, _) = plan_renew(&mut cluster, &owner, &id);
-        let (prefix_reads, _) = plan_prefix(&mut cluster, caller, "a");
+        let (prefix_reads, _) = plan_revoke_prefix(&mut cluster, caller, "a");
         // Root's tombstone also revokes the new lease. The owner deletes only the leases it has
         // read.
         assert!(caller == &root || conflict(&prefix_reads, grant));
-        let (_, revoke) = plan_prefix(&mut cluster, caller, "a");
+        let (_, revoke) = plan_revoke_prefix(&mut cluster, caller, "a");
         assert!(conflict(&renew_reads, revoke));
-        let (_, revoke) = plan_prefix(&mut cluster, &root, "a");
+        let (_, revoke) = plan_revoke_prefix(&mut cluster, &root, "a");
         assert!(conflict(&grant_reads, revoke));
     }
     // Two grants do not conflict, and neither does a revocation of another prefix.
     let (other_reads, other) = plan_grant(&mut cluster, &owner, "b");
     let (grant_reads, _) = plan_grant(&mut cluster, &owner, "a/b");
     assert!(!conflict(&grant_reads, other));
-    let (_, revoke) = plan_prefix(&mut cluster, &root, "a");
+    let (_, revoke) = plan_revoke_prefix(&mut cluster, &root, "a");
     assert!(!conflict(&other_reads, revoke));
 }
 
@@ -127,7 +134,7 @@ fn cleanup_never_deletes_a_newer_tombstone() {
     let (reads, _) = plan(&mut cluster, |context, _| {
         clean_up_prefix(context, &prefix, PrefixCursor::default(), 100)
     });
-    let (_, revoke) = plan_prefix(&mut cluster, &root, "a");
+    let (_, revoke) = plan_revoke_prefix(&mut cluster, &root, "a");
     assert!(conflict(&reads, revoke));
     assert_eq!(reason(cluster.lookup_lease(&root, &second)), "OK");
 }

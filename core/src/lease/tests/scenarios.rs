@@ -115,7 +115,7 @@ fn lease_is_revoked_when_its_token_expires_or_is_revoked() {
         }),
         ("expired", |cluster, _, _| cluster.wait("1h")),
     ];
-    for (how, terminate) in terminations {
+    for (cause, terminate) in terminations {
         let (mut cluster, root) = TestCluster::with_root(2);
         let admin = cluster.create(&root, CreateRequest::default()).unwrap().id;
         let ttl = ttl_request("1h");
@@ -130,21 +130,21 @@ fn lease_is_revoked_when_its_token_expires_or_is_revoked() {
         assert_eq!(
             reason(cluster.lookup_lease(&root, &id)),
             "LEASE_NOT_FOUND",
-            "{how}"
+            "{cause}"
         );
         assert_eq!(
             cluster.list_lease_ids(&root, "a", 10),
             [other.text()],
-            "{how}"
+            "{cause}"
         );
         cluster.run_all_cleanup();
-        assert_eq!(cluster.lease_rows(), (1, 1), "{how}");
+        assert_eq!(cluster.lease_rows(), (1, 1), "{cause}");
         assert_eq!(
             cluster.revocations,
             crate::token::Revocations::default(),
-            "{how}"
+            "{cause}"
         );
-        assert_eq!(reason(cluster.lookup_lease(&root, &other)), "OK", "{how}");
+        assert_eq!(reason(cluster.lookup_lease(&root, &other)), "OK", "{cause}");
     }
 }
 
@@ -196,12 +196,12 @@ fn prefix_revocation_matches_whole_segments_and_spares_later_grants() {
     let (mut cluster, root, ann, bob) = cluster_with_two_tokens();
     let mut grant = |caller: &TokenId, under| cluster.grant_default(caller, under);
     let (deep, at) = (grant(&ann, "a/b/c"), grant(&bob, "a/b"));
-    let (beside, above) = (grant(&ann, "a/bb"), grant(&ann, "a"));
+    let (sibling, above) = (grant(&ann, "a/bb"), grant(&ann, "a"));
     cluster.revoke_leases(&root, "a/b").unwrap();
     for id in [&deep, &at] {
         assert_eq!(reason(cluster.lookup_lease(&root, id)), "LEASE_NOT_FOUND");
     }
-    for id in [&beside, &above] {
+    for id in [&sibling, &above] {
         assert_eq!(reason(cluster.lookup_lease(&root, id)), "OK");
     }
     let later = cluster.grant_default(&bob, "a/b");

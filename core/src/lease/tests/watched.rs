@@ -41,7 +41,7 @@ fn each_named_token_receives_its_own_events_while_valid() {
     cluster.write_policy("operator", operator);
     let parent = cluster.child(&root, "operator");
     let child = cluster.child(&parent, "operator");
-    let (one, unauthorized) = (
+    let (watcher_token, unauthorized) = (
         cluster.child(&root, "watcher"),
         cluster.child(&root, "none"),
     );
@@ -56,79 +56,88 @@ fn each_named_token_receives_its_own_events_while_valid() {
         names_tokens: true,
         ends_only: true,
     };
-    let mut ids = [&root, &one, &unauthorized, &revoked, &child]
+    let mut ids = [&root, &watcher_token, &unauthorized, &revoked, &child]
         .map(|id| Some(id.clone()))
         .to_vec();
     ids.push(None);
-    let named = cluster.read(|context| WatchedTokens::open(context, &watch, &ids));
-    let mut named: WatchedTokens = named.unwrap();
-    assert_eq!(named.take_notices(), [(2, Denied), (3, Ended), (5, Ended)]);
+    let watched_tokens = cluster.read(|context| WatchedTokens::open(context, &watch, &ids));
+    let mut watched_tokens: WatchedTokens = watched_tokens.unwrap();
+    assert_eq!(
+        watched_tokens.take_notices(),
+        [(2, Denied), (3, Ended), (5, Ended)]
+    );
 
     let start = View::new(&cluster.store, &cluster.barrier).revision();
-    for (token, path) in [(&one, "one"), (&unauthorized, "blind"), (&child, "child")] {
+    for (token, path) in [
+        (&watcher_token, "one"),
+        (&unauthorized, "blind"),
+        (&child, "child"),
+    ] {
         let id = cluster.grant_default(token, path);
         cluster.revoke_lease(token, &id).unwrap();
     }
-    cluster.grant_default(&one, "kept");
+    cluster.grant_default(&watcher_token, "kept");
     let delivered = ["Revoked one", "Revoked child"].map(str::to_owned).to_vec();
     assert_eq!(
-        deliveries(&cluster, &mut named, start),
+        deliveries(&cluster, &mut watched_tokens, start),
         (delivered, Vec::new())
     );
 
     let now = View::new(&cluster.store, &cluster.barrier).revision();
     cluster.revoke(&root, TokenTarget::Id(parent)).unwrap();
     assert_eq!(
-        deliveries(&cluster, &mut named, now),
+        deliveries(&cluster, &mut watched_tokens, now),
         (Vec::new(), vec![(4, Ended)])
     );
     // Past events are filtered by the current state.
     let delivered = vec!["Revoked one".to_owned()];
     assert_eq!(
-        deliveries(&cluster, &mut named, start),
+        deliveries(&cluster, &mut watched_tokens, start),
         (delivered, Vec::new())
     );
 
     // A policy change emits no event. The round-robin check detects it.
     cluster.write_policy("watcher", "");
-    let recheck_all = |named: &mut WatchedTokens, cluster: &TestCluster| {
+    let recheck_all = |watched_tokens: &mut WatchedTokens, cluster: &TestCluster| {
         let mut notices = Vec::new();
         for _ in 0..3 {
-            let result = cluster.read(|context| named.recheck_next(context, 2));
+            let result = cluster.read(|context| watched_tokens.recheck_next(context, 2));
             result.unwrap();
-            notices.extend(named.take_notices());
+            notices.extend(watched_tokens.take_notices());
         }
         notices
     };
     // A state that may be stale yields no notice.
-    named.begin(false);
+    watched_tokens.begin(false);
     assert!(
         cluster
-            .read(|context| named.recheck_next(context, 6))
+            .read(|context| watched_tokens.recheck_next(context, 6))
             .is_err()
     );
-    assert_eq!(named.take_notices(), []);
-    named.begin(true);
-    assert_eq!(recheck_all(&mut named, &cluster), [(1, Denied)]);
+    assert_eq!(watched_tokens.take_notices(), []);
+    watched_tokens.begin(true);
+    assert_eq!(recheck_all(&mut watched_tokens, &cluster), [(1, Denied)]);
     cluster.write_policy("watcher", watcher);
-    assert_eq!(recheck_all(&mut named, &cluster), []);
+    assert_eq!(recheck_all(&mut watched_tokens, &cluster), []);
     let now = View::new(&cluster.store, &cluster.barrier).revision();
-    let id = cluster.grant_default(&one, "again");
-    cluster.revoke_lease(&one, &id).unwrap();
+    let id = cluster.grant_default(&watcher_token, "again");
+    cluster.revoke_lease(&watcher_token, &id).unwrap();
     let delivered = vec!["Revoked again".to_owned()];
     assert_eq!(
-        deliveries(&cluster, &mut named, now),
+        deliveries(&cluster, &mut watched_tokens, now),
         (delivered, Vec::new())
     );
     cluster.write_policy("watcher", "");
-    assert_eq!(recheck_all(&mut named, &cluster), [(1, Denied)]);
+    assert_eq!(recheck_all(&mut watched_tokens, &cluster), [(1, Denied)]);
     let now = View::new(&cluster.store, &cluster.barrier).revision();
-    cluster.revoke(&root, TokenTarget::Id(one)).unwrap();
+    cluster
+        .revoke(&root, TokenTarget::Id(watcher_token))
+        .unwrap();
     assert_eq!(
-        deliveries(&cluster, &mut named, now),
+        deliveries(&cluster, &mut watched_tokens, now),
         (Vec::new(), vec![(1, Ended)])
     );
-    assert_eq!(recheck_all(&mut named, &cluster), []);
+    assert_eq!(recheck_all(&mut watched_tokens, &cluster), []);
 }
 
 /// A batch token records only its parent, but is also revoked with that parent's ancestors.
@@ -150,14 +159,15 @@ fn batch_token_revoked_through_its_grandparent_is_reported_immediately() {
         names_tokens: true,
         ends_only: true,
     };
-    let named = cluster.read(|context| WatchedTokens::open(context, &watch, &[Some(batch)]));
-    let mut named: WatchedTokens = named.unwrap();
-    named.take_notices();
+    let watched_tokens =
+        cluster.read(|context| WatchedTokens::open(context, &watch, &[Some(batch)]));
+    let mut watched_tokens: WatchedTokens = watched_tokens.unwrap();
+    watched_tokens.take_notices();
     let start = View::new(&cluster.store, &cluster.barrier).revision();
     cluster.revoke(&root, TokenTarget::Id(grandparent)).unwrap();
     let expected = vec![(0, TokenNotice::Ended)];
     assert_eq!(
-        deliveries(&cluster, &mut named, start),
+        deliveries(&cluster, &mut watched_tokens, start),
         (Vec::new(), expected)
     );
 }
@@ -174,7 +184,7 @@ fn default_policy_allows_watching_own_leases() {
     cluster.write_policy("denied", denied);
     let wide = r#"path "sys/leases/watch/*" { capabilities = ["sudo"] }"#;
     cluster.write_policy("sudo", wide);
-    let sudo = |cluster: &mut TestCluster, policy: &str| {
+    let has_sudo_with_policy = |cluster: &mut TestCluster, policy: &str| {
         let caller = cluster.child(&root, policy);
         let watch = WatchLeases {
             prefix: Some(path("db")),
@@ -189,9 +199,9 @@ fn default_policy_allows_watching_own_leases() {
         });
         permitted.ok()
     };
-    assert_eq!(sudo(&mut cluster, "none"), Some(false));
-    assert_eq!(sudo(&mut cluster, "operator"), Some(true));
-    assert_eq!(sudo(&mut cluster, "denied"), None);
+    assert_eq!(has_sudo_with_policy(&mut cluster, "none"), Some(false));
+    assert_eq!(has_sudo_with_policy(&mut cluster, "operator"), Some(true));
+    assert_eq!(has_sudo_with_policy(&mut cluster, "denied"), None);
     // `sudo` has no effect on a rule that does not also allow the operation.
-    assert_eq!(sudo(&mut cluster, "sudo"), Some(false));
+    assert_eq!(has_sudo_with_policy(&mut cluster, "sudo"), Some(false));
 }

@@ -6,13 +6,16 @@ use crate::{
     state::MountAttributes,
 };
 
-fn with(at: &str, configure: impl FnOnce(&mut MountAttributes)) -> NewMount {
-    let mut new = kv(at);
+fn mount_with_attributes(
+    mount_path: &str,
+    configure: impl FnOnce(&mut MountAttributes),
+) -> NewMount {
+    let mut new = kv(mount_path);
     configure(&mut new.attributes);
     new
 }
 
-fn change(configure: impl FnOnce(&mut AttributesChange)) -> MountChange {
+fn attributes_change(configure: impl FnOnce(&mut AttributesChange)) -> MountChange {
     let mut change = MountChange::default();
     configure(&mut change.attributes);
     change
@@ -22,21 +25,21 @@ fn change(configure: impl FnOnce(&mut AttributesChange)) -> MountChange {
 fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
     let (mut cluster, root) = TestCluster::with_root(1);
     for new in [
-        with("seal_wrap", |attributes| attributes.seal_wrap = true),
-        with("local", |attributes| attributes.local = true),
-        with("external_entropy_access", |attributes| {
+        mount_with_attributes("seal_wrap", |attributes| attributes.seal_wrap = true),
+        mount_with_attributes("local", |attributes| attributes.local = true),
+        mount_with_attributes("external_entropy_access", |attributes| {
             attributes.external_entropy_access = true
         }),
-        with("force_no_cache", |attributes| {
+        mount_with_attributes("force_no_cache", |attributes| {
             attributes.force_no_cache = true
         }),
-        with("listing_visibility", |attributes| {
+        mount_with_attributes("listing_visibility", |attributes| {
             attributes.listing_visibility = "unauth".into()
         }),
-        with("passthrough_request_headers", |attributes| {
+        mount_with_attributes("passthrough_request_headers", |attributes| {
             attributes.passthrough_request_headers = vec!["A".into()]
         }),
-        with("allowed_response_headers", |attributes| {
+        mount_with_attributes("allowed_response_headers", |attributes| {
             attributes.allowed_response_headers = vec!["A".into()]
         }),
     ] {
@@ -60,13 +63,13 @@ fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
 fn defaults_work_before_the_cluster_version_is_raised() {
     let (mut cluster, root) = TestCluster::with_root(1);
     cluster.store.set_cluster_version(ClusterVersion::V1);
-    let new = with("a", |attributes| {
+    let new = mount_with_attributes("a", |attributes| {
         attributes.listing_visibility = "hidden".into();
         attributes.generic_alias = true;
     });
     let mounted = cluster.mount(&root, new).unwrap();
     assert_eq!(mounted.mount.attributes, MountAttributes::default());
-    let seal_wrap = |value| change(|change| change.seal_wrap = Some(value));
+    let seal_wrap = |value| attributes_change(|change| change.seal_wrap = Some(value));
     assert_eq!(reason(cluster.tune(&root, "a", seal_wrap(false))), "OK");
     assert_eq!(
         reason(cluster.tune(&root, "a", seal_wrap(true))),
@@ -81,13 +84,13 @@ fn defaults_work_before_the_cluster_version_is_raised() {
 fn invalid_attributes_are_rejected_by_name() {
     let (mut cluster, root) = TestCluster::with_root(1);
     for new in [
-        with("listing_visibility", |attributes| {
+        mount_with_attributes("listing_visibility", |attributes| {
             attributes.listing_visibility = "public".into()
         }),
-        with("passthrough_request_headers", |attributes| {
+        mount_with_attributes("passthrough_request_headers", |attributes| {
             attributes.passthrough_request_headers = vec![String::new(); 257]
         }),
-        with("allowed_response_headers", |attributes| {
+        mount_with_attributes("allowed_response_headers", |attributes| {
             attributes.allowed_response_headers = vec!["A\r\nB".into()]
         }),
     ] {

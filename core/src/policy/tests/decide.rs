@@ -3,15 +3,15 @@
 use super::*;
 use crate::policy::Operation::*;
 
-fn reads(rules: &str, path: &str) -> bool {
+fn allows_read(rules: &str, path: &str) -> bool {
     allows(&acl(&[rules]), Read, path)
 }
 
 /// Returns a rule that grants `read` on `path`.
-fn read(path: &str) -> String {
+fn read_rule(path: &str) -> String {
     format!("path \"{path}\" {{ capabilities = [\"read\"] }}\n")
 }
-fn deny(path: &str) -> String {
+fn deny_rule(path: &str) -> String {
     format!("path \"{path}\" {{ capabilities = [\"deny\"] }}\n")
 }
 
@@ -28,7 +28,7 @@ fn nothing_is_allowed_by_default() {
 
 #[test]
 fn root_may_do_everything_on_canonical_paths() {
-    let other = parse(&deny("*")).unwrap();
+    let other = parse(&deny_rule("*")).unwrap();
     for policies in [vec![&Policy::root()], vec![&other, &Policy::root()]] {
         let acl = Acl::compile(&policies, None, UnixMillis::new(0));
         for operation in Operation::ALL {
@@ -90,10 +90,10 @@ fn paths_match_exactly_by_prefix_and_by_segment() {
         ("", &[], &["a"]),
     ] {
         for path in matching {
-            assert!(reads(&read(pattern), path), "{pattern} {path}");
+            assert!(allows_read(&read_rule(pattern), path), "{pattern} {path}");
         }
         for path in non_matching {
-            assert!(!reads(&read(pattern), path), "{pattern} {path}");
+            assert!(!allows_read(&read_rule(pattern), path), "{pattern} {path}");
         }
     }
 }
@@ -133,11 +133,11 @@ fn only_the_most_specific_rule_applies() {
         for order in [false, true] {
             let both = |a: String, b: String| if order { a + &b } else { b + &a };
             assert!(
-                reads(&both(read(winner), deny(loser)), path),
+                allows_read(&both(read_rule(winner), deny_rule(loser)), path),
                 "{winner} {loser}"
             );
             assert!(
-                !reads(&both(deny(winner), read(loser)), path),
+                !allows_read(&both(deny_rule(winner), read_rule(loser)), path),
                 "{winner} {loser}"
             );
         }
@@ -163,11 +163,14 @@ fn a_more_specific_rule_may_grant_less() {
 
 #[test]
 fn rules_on_the_same_path_merge_and_deny_wins() {
-    let (r, u) = (read("s/a"), "path \"/s/a\" { capabilities = [\"update\"] }");
+    let (r, u) = (
+        read_rule("s/a"),
+        "path \"/s/a\" { capabilities = [\"update\"] }",
+    );
     let both = acl(&[&r, u]);
     assert!(allows(&both, Read, "s/a") && allows(&both, Update, "s/a"));
     assert!(!allows(&both, Delete, "s/a"));
-    let denying = deny("s/a");
+    let denying = deny_rule("s/a");
     for texts in [
         [&*r, u, &*denying],
         [&*denying, &*r, u],
@@ -180,9 +183,12 @@ fn rules_on_the_same_path_merge_and_deny_wins() {
     }
     // This also holds for wildcards and within one policy. A deny on a different pattern is not
     // merged.
-    assert!(!reads(&(read("s/+/a*") + &deny("s/+/a*")), "s/x/a"));
-    assert!(!reads(&(deny("s/*") + &read("s/*")), "s/x"));
-    assert!(reads(&(deny("s/*") + &read("s/a")), "s/a"));
+    assert!(!allows_read(
+        &(read_rule("s/+/a*") + &deny_rule("s/+/a*")),
+        "s/x/a"
+    ));
+    assert!(!allows_read(&(deny_rule("s/*") + &read_rule("s/*")), "s/x"));
+    assert!(allows_read(&(deny_rule("s/*") + &read_rule("s/a")), "s/a"));
 }
 
 #[test]
@@ -243,9 +249,9 @@ fn trailing_slash_is_optional_for_lists() {
     // An exact match wins over a wildcard, and a match with the slash over one without.
     let acl = acl(&[
         &list("s/*"),
-        &deny("s/dir"),
+        &deny_rule("s/dir"),
         &list("t/dir"),
-        &deny("t/dir/"),
+        &deny_rule("t/dir/"),
     ]);
     assert!(!allows(&acl, List, "s/dir/") && !allows(&acl, List, "t/dir"));
     assert!(allows(&acl, List, "s/other"));
@@ -380,29 +386,37 @@ fn debug_shows_counts_only() {
 fn any_capability_under_a_prefix_counts_as_access() {
     for (rules, matching, non_matching) in [
         (
-            read("kv/a"),
+            read_rule("kv/a"),
             &["kv", "kv/"][..],
             &["k", "kv2", "kv/a/b"][..],
         ),
-        (read("kv"), &["kv"], &["kv2", "k"]),
-        (read("kv/*"), &["kv", "kv/a"], &["kv2", "k"]),
-        (read("k*"), &["k", "kv", "kv/a"], &["j", "l"]),
-        (read("*"), &["kv", "a/b/c"], &[]),
+        (read_rule("kv"), &["kv"], &["kv2", "k"]),
+        (read_rule("kv/*"), &["kv", "kv/a"], &["kv2", "k"]),
+        (read_rule("k*"), &["k", "kv", "kv/a"], &["j", "l"]),
+        (read_rule("*"), &["kv", "a/b/c"], &[]),
         (
-            read("+/data/x"),
+            read_rule("+/data/x"),
             &["kv", "kv/data", "a"],
             &["kv/metadata", "a/b"],
         ),
-        (read("a/+/c*"), &["a", "a/b", "a/b/cd"], &["a/b/d", "b"]),
-        (read("+"), &["kv"], &["kv/a"]),
-        (deny("kv/*"), &[], &["kv", "kv/a"]),
-        (read("*") + &deny("kv/*"), &["a", "kv2"], &["kv", "kv/a"]),
         (
-            read("*") + &deny("kv/*") + &read("kv/a"),
+            read_rule("a/+/c*"),
+            &["a", "a/b", "a/b/cd"],
+            &["a/b/d", "b"],
+        ),
+        (read_rule("+"), &["kv"], &["kv/a"]),
+        (deny_rule("kv/*"), &[], &["kv", "kv/a"]),
+        (
+            read_rule("*") + &deny_rule("kv/*"),
+            &["a", "kv2"],
+            &["kv", "kv/a"],
+        ),
+        (
+            read_rule("*") + &deny_rule("kv/*") + &read_rule("kv/a"),
             &["kv", "kv/a"],
             &["kv/b"],
         ),
-        (read("+/a") + &deny("kv/a"), &["b"], &["kv"]),
+        (read_rule("+/a") + &deny_rule("kv/a"), &["b"], &["kv"]),
     ] {
         let acl = acl(&[&rules]);
         for prefix in matching {
@@ -420,9 +434,11 @@ fn any_capability_under_a_prefix_counts_as_access() {
 fn shadowing_check_is_bounded() {
     use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
     let shadowed = |count: usize| {
-        let grants: String = (0..count).map(|n| read(&format!("kv/+/a{n}x*"))).collect();
+        let grants: String = (0..count)
+            .map(|n| read_rule(&format!("kv/+/a{n}x*")))
+            .collect();
         let below = ["kv/+/+", &"/+".repeat(8)].concat();
-        acl(&[&(grants + &deny("kv/+/+") + &deny(&below))])
+        acl(&[&(grants + &deny_rule("kv/+/+") + &deny_rule(&below))])
     };
     assert!(!shadowed(ACL_SHADOW_CHECKS_MAX).allows_any_under("kv"));
     // A rule beyond the limit is assumed to apply.

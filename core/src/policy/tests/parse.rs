@@ -74,7 +74,7 @@ fn accepts_all_json_forms() {
 /// Covers the rule keys that OpenBao accepts besides capabilities and parameters.
 #[test]
 fn parses_expiration_list_and_approval_keys() {
-    let at = |texts: &[&str], seconds: u64| {
+    let compile_at = |texts: &[&str], seconds: u64| {
         let policies: Vec<_> = texts.iter().map(|text| parse(text).unwrap()).collect();
         let policies: Vec<_> = policies.iter().collect();
         Acl::compile(&policies, None, UnixMillis::new(seconds * 1000))
@@ -90,7 +90,7 @@ fn parses_expiration_list_and_approval_keys() {
         (10, "update", "read", 20),
         (20, "update", "update", u64::MAX / 1000),
     ] {
-        let acl = at(&[expiring], now);
+        let acl = compile_at(&[expiring], now);
         assert_eq!(acl.capabilities("a/x"), [expected_x], "{now}");
         assert_eq!(acl.capabilities("a/y"), [expected_y], "{now}");
         assert!(acl.is_current(UnixMillis::new(until * 1000 - 1)), "{now}");
@@ -100,10 +100,11 @@ fn parses_expiration_list_and_approval_keys() {
         );
     }
     // The lowest limit wins, and zero means no limit.
-    let lists = |rule: &str| format!("path \"kv/\" {{ capabilities = [\"list\"] {rule} }}");
+    let list_rule_with =
+        |rule: &str| format!("path \"kv/\" {{ capabilities = [\"list\"] {rule} }}");
     let page_rows = |rules: &[&str]| {
-        let texts: Vec<_> = rules.iter().map(|rule| lists(rule)).collect();
-        let acl = at(&texts.iter().map(String::as_str).collect::<Vec<_>>(), 0);
+        let texts: Vec<_> = rules.iter().map(|rule| list_rule_with(rule)).collect();
+        let acl = compile_at(&texts.iter().map(String::as_str).collect::<Vec<_>>(), 0);
         let rows = acl.list_rules("kv").and_then(|rules| rules.page_rows());
         rows.map(std::num::NonZeroU32::get)
     };
@@ -111,11 +112,11 @@ fn parses_expiration_list_and_approval_keys() {
     assert_eq!(page_rows(&[fifty, seven, "pagination_limit = 0"]), Some(7));
     assert_eq!(page_rows(&["pagination_limit = -1", ""]), None);
     // A name is listed only if the caller may read the path that it maps to.
-    let filtered = lists(
+    let filtered = list_rule_with(
         "list_scan_response_keys_filter_path = \"{{ .path | replace \"kv\" \"data\" }}{{ .key }}\"",
     );
     let filtered = filtered.replace("\"kv\" \"data\"", "\\\"kv\\\" \\\"data\\\"");
-    let acl = at(
+    let acl = compile_at(
         &[
             &filtered,
             "path \"data/a\" { policy = \"read\" } path \"data/b/\" { policy = \"read\" }",
@@ -132,12 +133,12 @@ fn parses_expiration_list_and_approval_keys() {
     // MFA and control groups are unsupported, so a rule that requires them denies the request.
     for requirement in ["mfa_methods = [\"totp\"]", "control_group { ttl = \"1h\" }"] {
         let text = format!("path \"a\" {{ capabilities = [\"read\"] {requirement} }}");
-        let acl = at(&[&text], 0);
+        let acl = compile_at(&[&text], 0);
         let decision = acl.decide("a", Operation::Read, None);
         assert_eq!(decision.deny_reason(), Some(DenyReason::Approval));
     }
     assert!(allows(
-        &at(
+        &compile_at(
             &["path \"a\" { policy = \"read\" mfa_methods = [] control_group = {} }"],
             0
         ),
@@ -152,7 +153,7 @@ fn parses_expiration_list_and_approval_keys() {
         "list_scan_response_keys_filter_path = \"x\"",
         "list_scan_response_keys_filter_path = \"{{ .key | sha256 }}\"",
     ] {
-        assert!(parse(&lists(invalid)).is_err(), "{invalid}");
+        assert!(parse(&list_rule_with(invalid)).is_err(), "{invalid}");
     }
 }
 
@@ -367,18 +368,18 @@ fn errors_report_line_and_path() {
 
 #[test]
 fn size_and_nesting_limits_are_enforced() {
-    let many = |n: usize, one: &str| one.repeat(n);
+    let repeated = |n: usize, one: &str| one.repeat(n);
     let kind = |text: &str| parse_error(text).kind();
     assert_eq!(
-        kind(&many(POLICY_TEXT_BYTES_MAX + 1, " ")),
+        kind(&repeated(POLICY_TEXT_BYTES_MAX + 1, " ")),
         PolicyErrorKind::TextTooLong
     );
-    assert!(parse(&many(POLICY_PATHS_MAX, "path \"x\" {}\n")).is_ok());
+    assert!(parse(&repeated(POLICY_PATHS_MAX, "path \"x\" {}\n")).is_ok());
     assert_eq!(
-        kind(&many(POLICY_PATHS_MAX + 1, "path \"x\" {}\n")),
+        kind(&repeated(POLICY_PATHS_MAX + 1, "path \"x\" {}\n")),
         PolicyErrorKind::TooManyPaths
     );
-    let long = many(POLICY_PATH_BYTES_MAX + 1, "x");
+    let long = repeated(POLICY_PATH_BYTES_MAX + 1, "x");
     assert_eq!(
         kind(&format!("path \"{long}\" {{}}")),
         PolicyErrorKind::PathTooLong
@@ -393,24 +394,35 @@ fn size_and_nesting_limits_are_enforced() {
         PolicyErrorKind::TooManyParameters
     );
     for list in ["capabilities", "required_parameters"] {
-        let values = many(POLICY_PARAMETERS_MAX + 1, "\"read\",");
+        let values = repeated(POLICY_PARAMETERS_MAX + 1, "\"read\",");
         assert_eq!(
             kind(&format!("path \"x\" {{ {list} = [{values}] }}")),
             PolicyErrorKind::TooManyParameters
         );
-        let values = many(POLICY_PARAMETERS_MAX, "\"read\",");
+        let values = repeated(POLICY_PARAMETERS_MAX, "\"read\",");
         assert!(parse(&format!("path \"x\" {{ {list} = [{values}] }}")).is_ok());
     }
     for open in ["a {", "a = {", "path \"x\" {", "a {b = {"] {
-        assert_eq!(kind(&many(100_000 / open.len(), open)), TOO_DEEP, "{open}");
+        assert_eq!(
+            kind(&repeated(100_000 / open.len(), open)),
+            TOO_DEEP,
+            "{open}"
+        );
     }
-    assert_eq!(kind(&format!("a = {}", many(200_000, "["))), TOO_DEEP);
+    assert_eq!(kind(&format!("a = {}", repeated(200_000, "["))), TOO_DEEP);
     for open in ["{\"a\":", "{\"path\":[", "{\"a\":["] {
-        assert_eq!(kind(&many(200_000 / open.len(), open)), TOO_DEEP, "{open}");
+        assert_eq!(
+            kind(&repeated(200_000 / open.len(), open)),
+            TOO_DEEP,
+            "{open}"
+        );
     }
-    assert_eq!(kind(&format!("{{\"a\":{}", many(200_000, "["))), TOO_DEEP);
     assert_eq!(
-        kind(&many(50_000, "/* ")),
+        kind(&format!("{{\"a\":{}", repeated(200_000, "["))),
+        TOO_DEEP
+    );
+    assert_eq!(
+        kind(&repeated(50_000, "/* ")),
         PolicyErrorKind::Syntax(SyntaxErrorKind::Unterminated("comment"))
     );
 }

@@ -48,7 +48,7 @@ fn pattern() -> impl Strategy<Value = String> {
 }
 
 /// Generates patterns that all match the same path, so that many rules compete for it.
-fn mask() -> impl Strategy<Value = String> {
+fn competing_pattern() -> impl Strategy<Value = String> {
     let path = ["ab", "a", "b", "ab"];
     let plus = proptest::array::uniform4(proptest::bool::weighted(0.4));
     let end = prop_oneof![3 => Just(""), 1 => Just("*"), 1 => Just("/*")];
@@ -70,7 +70,7 @@ fn models() -> impl Strategy<Value = Vec<Model>> {
             .prop_map(|chosen| chosen.into_iter().filter(|one| *one != Capability::Deny).collect()),
         1 => Just(vec![Capability::Deny, Capability::Read]),
     ];
-    let rule = (prop_oneof![pattern(), mask()], capabilities);
+    let rule = (prop_oneof![pattern(), competing_pattern()], capabilities);
     proptest::collection::vec(proptest::collection::vec(rule, 0..8), 1..4)
 }
 
@@ -78,7 +78,7 @@ fn models() -> impl Strategy<Value = Vec<Model>> {
     clippy::disallowed_methods,
     reason = "the environment sets how long the test runs"
 )]
-fn triples() -> usize {
+fn triple_count() -> usize {
     let requested = std::env::var("TENURE_POLICY_TRIPLES").ok();
     requested.map_or(TRIPLES_DEFAULT, |text| text.parse().unwrap())
 }
@@ -87,7 +87,7 @@ fn triples() -> usize {
 fn index_agrees_with_the_reference() {
     let paths = paths();
     let per_case = paths.len() * Operation::ALL.len();
-    let cases = u32::try_from(triples().div_ceil(per_case)).unwrap();
+    let cases = u32::try_from(triple_count().div_ceil(per_case)).unwrap();
     let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig::with_cases(cases));
     let outcome = runner.run(&models(), |models| {
         let texts: Vec<_> = models.iter().map(to_hcl).collect();
@@ -160,12 +160,12 @@ proptest! {
     #[test]
     fn non_canonical_paths_are_always_denied(models in models(), path in "[ab+*]{1,2}(/[ab+*]{1,2}){0,3}") {
         let texts: Vec<_> = models.iter().map(to_hcl).collect();
-        let some = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+        let generated_acl = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         let root = Acl::compile(&[&Policy::root()], None, UnixMillis::new(0));
         let wildcard = acl(&["path \"*\" { capabilities = [\"read\", \"list\", \"sudo\"] }"]);
         for spelling in spellings(&path).iter().filter(|spelling| **spelling != path) {
             for operation in Operation::ALL {
-                for acl in [&some, &root, &wildcard] {
+                for acl in [&generated_acl, &root, &wildcard] {
                     let decision = acl.decide(spelling, operation, None);
                     prop_assert!(!decision.allowed() && !decision.sudo(), "{:?}", spelling);
                     prop_assert_eq!(decision.deny_reason(), Some(DenyReason::Path));
@@ -174,8 +174,8 @@ proptest! {
         }
         // A trailing slash makes no difference to a list.
         for operation in [Operation::List, Operation::Scan] {
-            let with = some.decide(&[&path, "/"].concat(), operation, None).allowed();
-            prop_assert_eq!(with, allows(&some, operation, &path));
+            let allowed_with_slash = generated_acl.decide(&[&path, "/"].concat(), operation, None).allowed();
+            prop_assert_eq!(allowed_with_slash, allows(&generated_acl, operation, &path));
         }
     }
 

@@ -26,7 +26,7 @@ fn identity(name: &str) -> Identity {
     }
 }
 
-fn reads(template: &str, identity: Option<&Identity>, path: &str) -> bool {
+fn allows_read(template: &str, identity: Option<&Identity>, path: &str) -> bool {
     let policy = parse(&format!(
         "path \"{template}\" {{ capabilities = [\"read\"] }}"
     ))
@@ -65,8 +65,8 @@ fn directives_are_filled() {
         ),
         ("/{{identity.entity.name}}*", "joey"),
     ] {
-        assert!(reads(template, Some(&joe), path), "{template}");
-        assert!(!reads(template, None, path), "{template}");
+        assert!(allows_read(template, Some(&joe), path), "{template}");
+        assert!(!allows_read(template, None, path), "{template}");
     }
 }
 
@@ -85,10 +85,14 @@ fn rules_that_cannot_be_filled_are_skipped() {
         "s/{{time.now}}*",
         "s/{{}}*",
     ] {
-        assert!(!reads(template, Some(&joe), "s/"), "{template}");
-        assert!(!reads(template, Some(&joe), "s/x"), "{template}");
+        assert!(!allows_read(template, Some(&joe), "s/"), "{template}");
+        assert!(!allows_read(template, Some(&joe), "s/x"), "{template}");
     }
-    assert!(!reads("s/{{identity.entity.name}}*", Some(&empty), "s/x"));
+    assert!(!allows_read(
+        "s/{{identity.entity.name}}*",
+        Some(&empty),
+        "s/x"
+    ));
     // The policy's other rules still apply.
     let text = "path \"s/{{identity.entity.id}}\" { capabilities = [\"read\"] } path \"a\" { capabilities = [\"read\"] }";
     assert!(allows(&acl(&[text]), Read, "a"));
@@ -97,7 +101,7 @@ fn rules_that_cannot_be_filled_are_skipped() {
 #[test]
 fn substituted_values_are_literal() {
     // Wildcard characters in a substituted value are literal in every position.
-    for (name, template, yes, no) in [
+    for (name, template, allowed_path, denied_path) in [
         ("+", "s/{{identity.entity.name}}/a", "s/+/a", "s/x/a"),
         ("+", "{{identity.entity.name}}", "+", "x"),
         ("*", "s/{{identity.entity.name}}", "s/*", "s/x"),
@@ -118,21 +122,27 @@ fn substituted_values_are_literal() {
         ),
     ] {
         let someone = identity(name);
-        assert!(reads(template, Some(&someone), yes), "{template} {name}");
-        assert!(!reads(template, Some(&someone), no), "{template} {name}");
+        assert!(
+            allows_read(template, Some(&someone), allowed_path),
+            "{template} {name}"
+        );
+        assert!(
+            !allows_read(template, Some(&someone), denied_path),
+            "{template} {name}"
+        );
     }
     // A value that is not a single segment makes the rule not apply.
     for name in ["a/b", "/", "a/", "../a", "a\nb", "a\0"] {
         let someone = identity(name);
         for path in ["s/a/b", "s/a", "s/x", "s/a/b/x", "a"] {
             assert!(
-                !reads("s/{{identity.entity.name}}*", Some(&someone), path),
+                !allows_read("s/{{identity.entity.name}}*", Some(&someone), path),
                 "{name:?}"
             );
         }
     }
     // ".." can be substituted, but matches no canonical path.
-    assert!(!reads(
+    assert!(!allows_read(
         "s/{{identity.entity.name}}/a",
         Some(&identity("..")),
         "s/../a"

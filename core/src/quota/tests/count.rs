@@ -15,8 +15,8 @@ use crate::{
     types::{LeaseId, Path, Secret, TokenId, Ttl, TtlRequest, limits::CLEANUP_ROWS_MAX},
 };
 
-const PATHS: [&str; 5] = ["a", "a/b", "a/bb", "ab", "b"];
-const QUOTAS: [&str; 6] = ["", "a", "a/b", "ab", "auth/token/create", "c"];
+const LEASE_PATHS: [&str; 5] = ["a", "a/b", "a/bb", "ab", "b"];
+const QUOTA_PATHS: [&str; 6] = ["", "a", "a/b", "ab", "auth/token/create", "c"];
 
 fn path(text: &str) -> Path {
     Path::parse(text).unwrap()
@@ -33,14 +33,14 @@ enum Step {
         max: u64,
     },
     DropQuota(usize),
-    Search(usize),
-    Token {
+    InitialScan(usize),
+    CreateToken {
         parent: usize,
         minutes: Option<u64>,
     },
     RevokeToken(usize),
     RevokeOrphan(usize),
-    UseUp(usize),
+    ExhaustToken(usize),
     Grant {
         owner: usize,
         path: usize,
@@ -63,19 +63,19 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let index = any::<usize>;
     prop_oneof![
-        3 => (0..QUOTAS.len(), 1u64..12).prop_map(|(quota, max)| Step::SetQuota { quota, max }),
-        1 => (0..QUOTAS.len()).prop_map(Step::DropQuota),
-        3 => (1usize..5).prop_map(Step::Search),
+        3 => (0..QUOTA_PATHS.len(), 1u64..12).prop_map(|(quota, max)| Step::SetQuota { quota, max }),
+        1 => (0..QUOTA_PATHS.len()).prop_map(Step::DropQuota),
+        3 => (1usize..5).prop_map(Step::InitialScan),
         4 => (index(), prop::option::of(1u64..200))
-            .prop_map(|(parent, minutes)| Step::Token { parent, minutes }),
+            .prop_map(|(parent, minutes)| Step::CreateToken { parent, minutes }),
         1 => index().prop_map(Step::RevokeToken),
         1 => index().prop_map(Step::RevokeOrphan),
-        1 => index().prop_map(Step::UseUp),
-        10 => (index(), 0..PATHS.len(), 1u64..200)
+        1 => index().prop_map(Step::ExhaustToken),
+        10 => (index(), 0..LEASE_PATHS.len(), 1u64..200)
             .prop_map(|(owner, path, minutes)| Step::Grant { owner, path, minutes }),
         2 => (index(), 1u64..200).prop_map(|(lease, minutes)| Step::Renew { lease, minutes }),
         2 => index().prop_map(Step::Revoke),
-        2 => (0..PATHS.len(), prop::option::of(index()))
+        2 => (0..LEASE_PATHS.len(), prop::option::of(index()))
             .prop_map(|(path, actor)| Step::RevokePrefix { path, actor }),
         2 => (1u64..40).prop_map(Step::Wait),
         2 => (1usize..10).prop_map(Step::Expire),
@@ -105,12 +105,12 @@ impl Simulation {
         path(&format!("quota-{quota}"))
     }
 
-    fn set(&mut self, quota: usize, max: u64) {
+    fn set_quota(&mut self, quota: usize, max: u64) {
         let root = self.root.clone();
         let written = self.cluster.commit(|context, random| {
             let action = WriteLeaseCount {
                 name: Self::name(quota),
-                path: QUOTAS[quota].to_owned(),
+                path: QUOTA_PATHS[quota].to_owned(),
                 max,
             };
             let caller = identify(context, &root)?;
@@ -119,7 +119,7 @@ impl Simulation {
         written.unwrap();
     }
 
-    fn read(&self, quota: usize) -> Option<LeaseCount> {
+    fn read_quota(&self, quota: usize) -> Option<LeaseCount> {
         let read = self.cluster.read(|context| {
             let caller = identify(context, &self.root)?;
             let action = ReadLeaseCount(Self::name(quota));
@@ -144,9 +144,9 @@ impl Simulation {
     }
 
     /// Counts the stored records that a quota covers, by scanning all of them.
-    fn stored(&self, quota: usize) -> u64 {
+    fn stored_count(&self, quota: usize) -> u64 {
         let covers = |path: &str| {
-            let quota = QUOTAS[quota];
+            let quota = QUOTA_PATHS[quota];
             quota.is_empty() || path == quota || path.starts_with(&format!("{quota}/"))
         };
         let leases = self.cluster.rows::<Leases>().into_iter();
@@ -157,7 +157,7 @@ impl Simulation {
         (leases.count() + tokens.count()) as u64
     }
 
-    fn grant(&mut self, owner: usize, under: &str, ttl: TtlRequest) -> &'static str {
+    fn grant(&mut self, owner: usize, lease_path: &str, ttl: TtlRequest) -> &'static str {
         let id = self.tokens[owner].clone();
         let granted = self.cluster.commit(|context, random| {
             let caller = identify(context, &id)?;
@@ -166,7 +166,7 @@ impl Simulation {
                 ttl,
                 renewable: true,
             };
-            let action = GrantLease(path(under));
+            let action = GrantLease(path(lease_path));
             lease::grant(&authorize(context, &caller, action)?, request, random)
         });
         match granted {
@@ -178,7 +178,12 @@ impl Simulation {
         }
     }
 
-    fn create(&mut self, parent: usize, ttl: Option<u64>, uses: Option<u32>) -> Option<TokenId> {
+    fn create_token(
+        &mut self,
+        parent: usize,
+        ttl: Option<u64>,
+        uses: Option<u32>,
+    ) -> Option<TokenId> {
         let request = CreateRequest {
             policies: policies(&["default"]),
             ttl: ttl.map_or(TtlRequest::Default, minutes),
@@ -194,7 +199,7 @@ impl Simulation {
 
     fn run(&mut self, step: &Step) {
         match *step {
-            Step::SetQuota { quota, max } => self.set(quota, max),
+            Step::SetQuota { quota, max } => self.set_quota(quota, max),
             Step::DropQuota(quota) => {
                 let root = self.root.clone();
                 let dropped = self.cluster.commit(|context, random| {
@@ -204,10 +209,10 @@ impl Simulation {
                 });
                 dropped.unwrap();
             }
-            Step::Search(steps) => self.scan(steps),
-            Step::Token { parent, minutes } => {
+            Step::InitialScan(steps) => self.scan(steps),
+            Step::CreateToken { parent, minutes } => {
                 let parent = parent % self.tokens.len();
-                if let Some(id) = self.create(parent, minutes, None) {
+                if let Some(id) = self.create_token(parent, minutes, None) {
                     self.tokens.push(id);
                 }
             }
@@ -226,14 +231,14 @@ impl Simulation {
                     let _ = self.cluster.revoke_orphan(&root, target);
                 }
             }
-            Step::UseUp(parent) => self.use_up(parent),
+            Step::ExhaustToken(parent) => self.exhaust_token(parent),
             Step::Grant {
                 owner,
                 path,
                 minutes: count,
             } => {
                 let owner = owner % self.tokens.len();
-                self.grant(owner, PATHS[path], minutes(count));
+                self.grant(owner, LEASE_PATHS[path], minutes(count));
             }
             Step::Renew {
                 lease,
@@ -269,7 +274,7 @@ impl Simulation {
                 let actor = self.tokens[actor].clone();
                 let _ = self.cluster.commit(|context, random| {
                     let caller = identify(context, &actor)?;
-                    let action = RevokePrefix::Allowed(path(PATHS[prefix]));
+                    let action = RevokePrefix::Allowed(path(LEASE_PATHS[prefix]));
                     lease::revoke_prefix(&authorize(context, &caller, action)?, random)
                 });
             }
@@ -283,9 +288,9 @@ impl Simulation {
 
     /// A token with two uses obtains a lease, and revokes it with its last use. One transaction
     /// then removes the lease twice: explicitly, and because the token is exhausted.
-    fn use_up(&mut self, parent: usize) {
+    fn exhaust_token(&mut self, parent: usize) {
         let parent = parent % self.tokens.len();
-        let Some(id) = self.create(parent, None, Some(2)) else {
+        let Some(id) = self.create_token(parent, None, Some(2)) else {
             return;
         };
         let cluster = &mut self.cluster;
@@ -330,14 +335,14 @@ impl Simulation {
         if let Some(marker) = self.cluster.revocations.next_marker(None).copied() {
             self.cluster.sweep(&marker);
         }
-        let Some(top) = self.cluster.revocations.next_tombstone(None).copied() else {
+        let Some(tombstone) = self.cluster.revocations.next_tombstone(None).copied() else {
             return;
         };
         let mut cursor = TreeCursor::default();
         for _ in 0..steps {
             let next = self
                 .cluster
-                .commit(|context, _| clean_up(context, &top, cursor, CLEANUP_ROWS_MAX));
+                .commit(|context, _| clean_up(context, &tombstone, cursor, CLEANUP_ROWS_MAX));
             let TreeProgress::More(next) = next.unwrap() else {
                 return;
             };
@@ -347,10 +352,10 @@ impl Simulation {
 
     /// Asserts that each quota's count equals the stored records, or is at most that while it is
     /// still scanning.
-    fn check(&self) {
-        for quota in 0..QUOTAS.len() {
-            if let Some(read) = self.read(quota) {
-                let stored = self.stored(quota);
+    fn assert_counts(&self) {
+        for quota in 0..QUOTA_PATHS.len() {
+            if let Some(read) = self.read_quota(quota) {
+                let stored = self.stored_count(quota);
                 if read.quota.counting {
                     assert!(read.count <= stored, "{quota}: {} of {stored}", read.count);
                 } else {
@@ -370,31 +375,31 @@ proptest! {
     #[test]
     fn counters_match_the_stored_records(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
         let mut sim = Simulation::new(seed);
-        let mut full = [false; QUOTAS.len()];
+        let mut full = [false; QUOTA_PATHS.len()];
         for step in &steps {
-            let before: Vec<_> = (0..QUOTAS.len()).map(|quota| sim.stored(quota)).collect();
+            let before: Vec<_> = (0..QUOTA_PATHS.len()).map(|quota| sim.stored_count(quota)).collect();
             for (quota, full) in full.iter_mut().enumerate() {
-                *full = sim.read(quota).is_some_and(|read| {
+                *full = sim.read_quota(quota).is_some_and(|read| {
                     !read.quota.counting && read.count >= read.quota.max
                 });
             }
             sim.run(step);
-            sim.check();
+            sim.assert_counts();
             // Nothing is created under a full quota.
             for (quota, full) in full.iter().enumerate() {
                 if *full {
-                    prop_assert!(sim.stored(quota) <= before[quota], "{:?}", step);
+                    prop_assert!(sim.stored_count(quota) <= before[quota], "{:?}", step);
                 }
             }
         }
         sim.scan(400);
-        for quota in 0..QUOTAS.len() {
-            prop_assert!(sim.read(quota).is_none_or(|read| !read.quota.counting));
+        for quota in 0..QUOTA_PATHS.len() {
+            prop_assert!(sim.read_quota(quota).is_none_or(|read| !read.quota.counting));
         }
-        sim.check();
+        sim.assert_counts();
         sim.cluster.wait("200000h");
         sim.cluster.run_all_cleanup();
-        sim.check();
+        sim.assert_counts();
     }
 }
 
@@ -402,17 +407,17 @@ proptest! {
 fn full_quota_rejects_only_the_paths_it_covers() {
     let mut sim = Simulation::new(1);
     assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
-    sim.set(1, 2);
-    assert!(sim.read(1).unwrap().quota.counting);
+    sim.set_quota(1, 2);
+    assert!(sim.read_quota(1).unwrap().quota.counting);
     sim.scan(5);
-    assert_eq!(sim.read(1).unwrap().count, 1);
+    assert_eq!(sim.read_quota(1).unwrap().count, 1);
     assert_eq!(sim.grant(0, "a/b/c", TtlRequest::Default), "OK");
     assert_eq!(sim.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
     assert_eq!(sim.grant(0, "a/x", TtlRequest::Default), "QUOTA_EXCEEDED");
     assert_eq!(sim.grant(0, "ab", TtlRequest::Default), "OK");
     // Raising the maximum applies immediately and keeps the count.
-    sim.set(1, 3);
-    assert!(!sim.read(1).unwrap().quota.counting);
+    sim.set_quota(1, 3);
+    assert!(!sim.read_quota(1).unwrap().quota.counting);
     assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
     assert_eq!(sim.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
     sim.run(&Step::Revoke(0));
@@ -422,14 +427,14 @@ fn full_quota_rejects_only_the_paths_it_covers() {
 #[test]
 fn tokens_count_under_their_source_path() {
     let mut sim = Simulation::new(2);
-    sim.set(4, 2);
+    sim.set_quota(4, 2);
     sim.scan(5);
-    assert!(sim.create(0, None, None).is_some());
-    let created = sim.create(0, None, None).unwrap();
-    assert!(sim.create(0, None, None).is_none());
+    assert!(sim.create_token(0, None, None).is_some());
+    let created = sim.create_token(0, None, None).unwrap();
+    assert!(sim.create_token(0, None, None).is_none());
     let (root, target) = (sim.root.clone(), TokenTarget::Id(created));
     sim.cluster.revoke(&root, target).unwrap();
-    assert!(sim.create(0, None, None).is_some());
+    assert!(sim.create_token(0, None, None).is_some());
 }
 
 /// Grants under a quota depend on its creation counter but not its removal counter. Other grants
@@ -437,7 +442,7 @@ fn tokens_count_under_their_source_path() {
 #[test]
 fn only_grants_under_one_quota_contend() {
     let mut sim = Simulation::new(3);
-    sim.set(1, 100);
+    sim.set_quota(1, 100);
     sim.scan(5);
     assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
     let created = [
@@ -448,7 +453,7 @@ fn only_grants_under_one_quota_contend() {
         2,
         <crate::state::LeaseQuotaRemovals as crate::state::Table>::ID,
     ];
-    let reads = |sim: &mut Simulation, under: &str| {
+    let counters_in_read_set = |sim: &mut Simulation, lease_path: &str| {
         let view = View::new(&sim.cluster.store, &sim.cluster.barrier);
         let context = crate::token::Context {
             view: &view,
@@ -461,7 +466,7 @@ fn only_grants_under_one_quota_contend() {
             wrap_ttl: None,
         };
         let caller = identify(context, &sim.root).unwrap();
-        let action = GrantLease(path(under));
+        let action = GrantLease(path(lease_path));
         let permit = authorize(context, &caller, action).unwrap();
         let request = GrantRequest {
             payload: Secret::new(Vec::new()),
@@ -474,6 +479,6 @@ fn only_grants_under_one_quota_contend() {
         let keys = view.into_reads().keys;
         [created, removed].map(|table| keys.iter().any(|key| key.starts_with(&table)))
     };
-    assert_eq!(reads(&mut sim, "a"), [true, false]);
-    assert_eq!(reads(&mut sim, "b"), [false, false]);
+    assert_eq!(counters_in_read_set(&mut sim, "a"), [true, false]);
+    assert_eq!(counters_in_read_set(&mut sim, "b"), [false, false]);
 }

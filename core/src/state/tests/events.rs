@@ -64,14 +64,14 @@ fn a_transaction_has_one_row_under_its_own_revision() {
         (row.value, row.create_revision, row.mod_revision),
         (events, 42, 42)
     );
-    let inside = |range| view.peek::<Events>(range, 9).unwrap().len();
-    assert_eq!(inside(Events::range_after(41)), 1);
-    assert_eq!(inside(Events::range_after(42)), 0);
-    assert_eq!(inside(Events::range_after(u64::MAX)), 0);
-    assert_eq!(inside(Events::range_between(0, 42)), 1);
-    assert_eq!(inside(Events::range_between(0, 41)), 0);
-    assert_eq!(inside(Events::range_between(42, 43)), 0);
-    assert_eq!(inside(Events::range_between(0, u64::MAX)), 1);
+    let count_in_range = |range| view.peek::<Events>(range, 9).unwrap().len();
+    assert_eq!(count_in_range(Events::range_after(41)), 1);
+    assert_eq!(count_in_range(Events::range_after(42)), 0);
+    assert_eq!(count_in_range(Events::range_after(u64::MAX)), 0);
+    assert_eq!(count_in_range(Events::range_between(0, 42)), 1);
+    assert_eq!(count_in_range(Events::range_between(0, 41)), 0);
+    assert_eq!(count_in_range(Events::range_between(42, 43)), 0);
+    assert_eq!(count_in_range(Events::range_between(0, u64::MAX)), 1);
     for stored in store.records().values() {
         for canary in ["canary", accessor().as_str()] {
             let mut windows = stored.value.windows(canary.len());
@@ -120,7 +120,7 @@ fn event_encoding_is_stable() {
         hex::encode(key_of::<Events>(&0x0102)),
         "023c0000000000000102"
     );
-    assert_eq!(hex::encode(Events::encode(&all_kinds())), FROZEN);
+    assert_eq!(hex::encode(Events::encode(&all_kinds())), EXPECTED_ENCODING);
     assert!(Events::decode(&[0xff; 9]).is_none());
     // An unknown format, an event without a subject, and an event of an unknown kind.
     for bytes in ["0802", "08011200", "0801120408091007"] {
@@ -131,4 +131,4 @@ fn event_encoding_is_stable() {
     }
 }
 
-const FROZEN: &str = "08011268080110071a240a0863616e6172792f621218787878787878787878787878787878787878787878787878322003030303030303030303030303030303030303030303030303030303030303033a184142434445464748494a4b4c4d4e4f50515253545556575840091268080210071a240a0863616e6172792f621218787878787878787878787878787878787878787878787878322003030303030303030303030303030303030303030303030303030303030303033a184142434445464748494a4b4c4d4e4f5051525354555657584009122a080310071a240a0863616e6172792f621218787878787878787878787878787878787878787878787878120c08041007220663616e617279121e080410072a184142434445464748494a4b4c4d4e4f505152535455565758";
+const EXPECTED_ENCODING: &str = "08011268080110071a240a0863616e6172792f621218787878787878787878787878787878787878787878787878322003030303030303030303030303030303030303030303030303030303030303033a184142434445464748494a4b4c4d4e4f50515253545556575840091268080210071a240a0863616e6172792f621218787878787878787878787878787878787878787878787878322003030303030303030303030303030303030303030303030303030303030303033a184142434445464748494a4b4c4d4e4f5051525354555657584009122a080310071a240a0863616e6172792f621218787878787878787878787878787878787878787878787878120c08041007220663616e617279121e080410072a184142434445464748494a4b4c4d4e4f505152535455565758";

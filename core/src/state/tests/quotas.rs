@@ -67,16 +67,16 @@ fn quotas_round_trip() {
 /// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
 fn quota_encoding_is_stable() {
-    let hexed = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
+    let to_hex = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
     let actual = [
         hex::encode(key_of::<RateLimits>(&())),
-        hexed(RateLimits::encode(&rate_limits())),
+        to_hex(RateLimits::encode(&rate_limits())),
         hex::encode(key_of::<LeaseQuotas>(&())),
-        hexed(LeaseQuotas::encode(&lease_quotas())),
+        to_hex(LeaseQuotas::encode(&lease_quotas())),
         hex::encode(key_of::<LeaseQuotaCreations>(&3)),
-        hexed(LeaseQuotaCreations::encode(&9)),
+        to_hex(LeaseQuotaCreations::encode(&9)),
         hex::encode(key_of::<LeaseQuotaRemovals>(&3)),
-        hexed(LeaseQuotaRemovals::encode(&removal_record(
+        to_hex(LeaseQuotaRemovals::encode(&removal_record(
             QuotaScan::Tokens(Bytes::from_static(b"k")),
         ))),
     ];

@@ -134,7 +134,7 @@ fn incomplete_records_are_rejected() {
     use prost::Message;
     use tenure_proto::state as proto;
     // A mount must name its backend.
-    let none = proto::Mounts {
+    let without_backend = proto::Mounts {
         format: 1,
         mounts: vec![proto::Mount {
             path: "a".into(),
@@ -142,19 +142,19 @@ fn incomplete_records_are_rejected() {
             ..Default::default()
         }],
     };
-    assert!(Mounts::decode(&none.encode_to_vec()).is_none());
-    let neither = proto::SecretName {
+    assert!(Mounts::decode(&without_backend.encode_to_vec()).is_none());
+    let neither_secret_nor_directory = proto::SecretName {
         format: 1,
         name: "n".into(),
         ..Default::default()
     };
-    assert!(SecretNames::decode(&neither.encode_to_vec()).is_none());
-    let long = proto::KvConfig {
+    assert!(SecretNames::decode(&neither_secret_nor_directory.encode_to_vec()).is_none());
+    let ttl_too_long = proto::KvConfig {
         format: 1,
         delete_version_after_s: Some(TTL_SECONDS_MAX + 1),
         ..Default::default()
     };
-    assert!(KvConfigs::decode(&long.encode_to_vec()).is_none());
+    assert!(KvConfigs::decode(&ttl_too_long.encode_to_vec()).is_none());
     for newer in [vec![8, 2], Vec::new()] {
         assert!(Mounts::decode(&newer).is_none() && Secrets::decode(&newer).is_none());
         assert!(KvMetadatas::decode(&newer).is_none() && KvVersions::decode(&newer).is_none());
@@ -221,7 +221,7 @@ fn backend_version_defaults_to_1() {
 
 #[test]
 fn secret_encoding_is_stable() {
-    let method = MountRecord {
+    let auth_mount = MountRecord {
         moved_from: None,
         backend: "x".into(),
         options: [].into(),
@@ -235,17 +235,17 @@ fn secret_encoding_is_stable() {
             duration: Ttl::from_seconds(2).ok(),
             counter_reset: Ttl::from_seconds(3).ok(),
         }),
-        ..method.clone()
+        ..auth_mount.clone()
     };
     let read = Mounts::decode(&Mounts::encode(&vec![tuned.clone()]));
     assert_eq!(read, Some(vec![tuned.clone()]));
-    let frozen = [
+    let expected_encodings = [
         (
             Mounts::encode(&vec![mount()]),
             "0801123d0a03612f621210010101010101010101010101010101011a046b765f312201642802300338044a016352026b765a0c0a0776657273696f6e1201326003",
         ),
         (
-            Mounts::encode(&vec![method]),
+            Mounts::encode(&vec![auth_mount]),
             "0801122b0a03612f621210010101010101010101010101010101011a046b765f312201642802300338045201786002",
         ),
         (
@@ -277,7 +277,7 @@ fn secret_encoding_is_stable() {
             "08011203612f621a027b7d",
         ),
     ];
-    for (encoded, expected) in frozen {
+    for (encoded, expected) in expected_encodings {
         assert_eq!(hex::encode(encoded.as_slice()), expected);
     }
     let (one, two, three) = ("01".repeat(16), "02".repeat(16), "03".repeat(16));

@@ -34,7 +34,7 @@ fn role_path_and_tuning_encodings_are_stable() {
         default_ttl: Ttl::from_seconds(1).ok(),
         max_ttl: Ttl::from_seconds(2).ok(),
     };
-    let hexed = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
+    let to_hex = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
     let batch = BatchOwner {
         parent: Some(hash),
         path: "p".into(),
@@ -62,13 +62,13 @@ fn role_path_and_tuning_encodings_are_stable() {
             hex::encode(key_of::<TokenRoles>(&name)),
             format!("0231{}", "07".repeat(16)),
         ),
-        (hexed(TokenRoles::encode(&role())), "08011201721a01612201622a02632a3202642a380140014a01735001580260036a0a31302e302e302e302f3870047801".to_owned()),
+        (to_hex(TokenRoles::encode(&role())), "08011201721a01612201622a02632a3202642a380140014a01735001580260036a0a31302e302e302e302f3870047801".to_owned()),
         (
             hex::encode(key_of::<TokenLeases>(&chain)),
             format!("0232{names}"),
         ),
         (
-            hexed(TokenLeases::encode(&hash)),
+            to_hex(TokenLeases::encode(&hash)),
             format!("08011220{hashes}"),
         ),
         (
@@ -76,7 +76,7 @@ fn role_path_and_tuning_encodings_are_stable() {
             format!("0233{names}"),
         ),
         (
-            hexed(TokenPathTombstones::encode(&UnixMillis::new(9))),
+            to_hex(TokenPathTombstones::encode(&UnixMillis::new(9))),
             "08011009".to_owned(),
         ),
         (
@@ -89,10 +89,10 @@ fn role_path_and_tuning_encodings_are_stable() {
         ),
         (hex::encode(key_of::<TokenTunings>(&())), "0234".to_owned()),
         (
-            hexed(TokenTunings::encode(&tuning)),
+            to_hex(TokenTunings::encode(&tuning)),
             "080110011802".to_owned(),
         ),
-        (hexed(Leases::encode(&lease)), format!(
+        (to_hex(Leases::encode(&lease)), format!(
                 "08011201611a18{}2a20{hashes}300438054006a2012f0a20{hashes}1201701a016e20082809320172",
                 "78".repeat(24)
             )),
@@ -102,7 +102,7 @@ fn role_path_and_tuning_encodings_are_stable() {
         ),
         (hex::encode(key_of::<RestoreMarks>(&())), "0240".to_owned()),
         (hex::encode(key_of::<RowCounts>(&49)), "024131".to_owned()),
-        (hexed(RowCounts::encode(&9)), "08011009".to_owned()),
+        (to_hex(RowCounts::encode(&9)), "08011009".to_owned()),
     ] {
         assert_eq!(actual, expected);
     }

@@ -9,7 +9,7 @@ use crate::{
         Context, Create, CreatePath, Permit, TokenError, TokenPrecondition, TokenType, TtlConfig,
         role,
         ttl::{GrantedTtl, RequestedTtls, cap, grant, min_ttl},
-        tuning::bounds,
+        tuning::effective_ttl_bounds,
     },
     types::{
         Cidrs, Expiry, PolicySet, Ttl, TtlRequest, UnixMillis,
@@ -38,7 +38,7 @@ pub(super) fn source_path(path: &CreatePath, role: Option<&TokenRoleRecord>) -> 
 }
 
 /// Returns the use limit: the smaller of the request's and the role's.
-pub(super) fn uses(
+pub(super) fn effective_use_limit(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> Result<Option<NonZeroU32>, TokenError> {
@@ -56,7 +56,7 @@ pub(super) fn uses(
 
 /// Returns the token type. If the role fixes the type, a conflicting request causes only a warning,
 /// because CLIs send "service" by default.
-pub(super) fn kind(
+pub(super) fn effective_token_type(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> (TokenType, Vec<String>) {
@@ -92,15 +92,15 @@ pub(super) fn check_batch(
     uses: Option<NonZeroU32>,
     role: Option<&TokenRoleRecord>,
 ) -> Result<(), TokenError> {
-    let role_time = |time: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(time).is_some();
-    let period = request.period.requested().is_some() || role_time(|role| role.period);
-    let max =
-        request.explicit_max_ttl.requested().is_some() || role_time(|role| role.explicit_max_ttl);
+    let role_sets = |get_ttl: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(get_ttl).is_some();
+    let has_period = request.period.requested().is_some() || role_sets(|role| role.period);
+    let has_explicit_max_ttl =
+        request.explicit_max_ttl.requested().is_some() || role_sets(|role| role.explicit_max_ttl);
     for (field, is_set) in [
         ("id", request.id.is_some()),
         ("num_uses", uses.is_some()),
-        ("period", period),
-        ("explicit_max_ttl", max),
+        ("period", has_period),
+        ("explicit_max_ttl", has_explicit_max_ttl),
         ("policies", policies.is_root()),
     ] {
         if is_set {
@@ -121,26 +121,26 @@ pub(super) fn effective_ttl(
     kind: TokenType,
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
-    root: bool,
+    is_root: bool,
 ) -> Result<(GrantedTtl, Option<Ttl>), TokenError> {
-    let bounds = bounds(context)?;
-    let from_role = |time: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(time);
-    let both = |requested: TtlRequest, from_role| {
+    let bounds = effective_ttl_bounds(context)?;
+    let from_role = |get_ttl: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(get_ttl);
+    let shorter_of = |requested: TtlRequest, from_role| {
         TtlRequest::new(min_ttl(requested.requested(), from_role))
     };
-    let terms = RequestedTtls {
+    let requested_ttls = RequestedTtls {
         ttl: request.ttl,
-        explicit_max: both(
+        explicit_max: shorter_of(
             request.explicit_max_ttl,
             from_role(|role| role.explicit_max_ttl),
         ),
-        period: both(request.period, from_role(|role| role.period)),
-        root,
+        period: shorter_of(request.period, from_role(|role| role.period)),
+        root: is_root,
     };
-    let own_max = request.explicit_max_ttl.requested();
+    let requested_max_ttl = request.explicit_max_ttl.requested();
     Ok((
-        initial_ttl(&bounds, kind, terms, context.now),
-        own_max.map(|requested| requested.min(bounds.max_ttl())),
+        initial_ttl(&bounds, kind, requested_ttls, context.now),
+        requested_max_ttl.map(|requested| requested.min(bounds.max_ttl())),
     ))
 }
 
@@ -148,10 +148,10 @@ pub(super) fn effective_ttl(
 pub(in crate::token) fn initial_ttl(
     bounds: &TtlConfig,
     kind: TokenType,
-    terms: RequestedTtls,
+    requested_ttls: RequestedTtls,
     now: UnixMillis,
 ) -> GrantedTtl {
-    let mut grant = grant(bounds, terms, now);
+    let mut grant = grant(bounds, requested_ttls, now);
     if kind == TokenType::Batch {
         let max = Ttl::from_seconds(BATCH_TTL_SECONDS_MAX).unwrap_or_default();
         let ttl = cap(
@@ -175,16 +175,16 @@ pub(super) fn bound_cidrs(
     role: Option<&TokenRoleRecord>,
 ) -> Result<Cidrs, TokenError> {
     let from_role = role.map(|role| role.bound_cidrs.clone());
-    let outer = match from_role.filter(|from_role| !from_role.is_empty()) {
+    let allowed_cidrs = match from_role.filter(|from_role| !from_role.is_empty()) {
         Some(from_role) => from_role,
         None if permit.has_sudo() => Cidrs::default(),
         None => permit.caller.entry.record.bound_cidrs.clone(),
     };
     let requested = &request.bound_cidrs;
     if requested.is_empty() {
-        return Ok(outer);
+        return Ok(allowed_cidrs);
     }
-    if !outer.covers(requested) {
+    if !allowed_cidrs.covers(requested) {
         let problem = "must be within the bound CIDRs of the role or the parent token";
         return Err(TokenError::argument("bound_cidrs", problem));
     }

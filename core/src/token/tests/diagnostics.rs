@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// Returns the denial for the caller's attempt to renew a token by accessor.
-fn denied(cluster: &TestCluster, caller: &TokenId, increment: TtlRequest) -> Denial {
+fn renewal_denial(cluster: &TestCluster, caller: &TokenId, increment: TtlRequest) -> Denial {
     let rejected = cluster.read(|context| {
         let caller = identify(context, caller)?;
         let accessor = Accessor::parse(&"x".repeat(24)).unwrap();
@@ -33,7 +33,7 @@ fn denial_shows_the_rule_only_if_the_caller_may_read_it() {
         r#"path "auth/token/*" { capabilities = ["read"] }"#,
     );
     let token = cluster.child(&root, "blind");
-    let denial = denied(&cluster, &token, TtlRequest::Default);
+    let denial = renewal_denial(&cluster, &token, TtlRequest::Default);
     assert_eq!(
         denial.to_string(),
         "permission denied: update on auth/token/renew-accessor"
@@ -49,7 +49,7 @@ fn denial_shows_the_rule_only_if_the_caller_may_read_it() {
         path "sys/policies/acl/seeing" { capabilities = ["read"] }"#;
     cluster.write_policy("seeing", text);
     let token = cluster.child(&root, "seeing");
-    let message = denied(&cluster, &token, TtlRequest::Default).to_string();
+    let message = renewal_denial(&cluster, &token, TtlRequest::Default).to_string();
     assert!(
         message.ends_with("in policy seeing, grants read)"),
         "{message}"
@@ -141,10 +141,10 @@ fn revoking_the_last_root_token_warns() {
 }
 
 /// Lists a tree page by page, round-tripping the cursor through its encoding.
-fn walk(
+fn list_tree(
     cluster: &TestCluster,
     caller_id: &TokenId,
-    top: &Accessor,
+    tree_root: &Accessor,
     limit: usize,
 ) -> Vec<TokenInfo> {
     let (mut tokens, mut after) = (Vec::new(), None);
@@ -157,7 +157,7 @@ fn walk(
                 .map(|after: &TreePosition| TreePosition::from_slice(&after.to_bytes()));
             tree(
                 &permit,
-                top,
+                tree_root,
                 &TokenFilter::default(),
                 after.flatten(),
                 limit,
@@ -175,8 +175,8 @@ fn walk(
 #[test]
 fn tree_listing_is_complete_with_parents_first() {
     let (mut cluster, root) = TestCluster::with_root(6);
-    let top = cluster.child(&root, "default");
-    let mut tokens = vec![top.clone()];
+    let tree_root = cluster.child(&root, "default");
+    let mut tokens = vec![tree_root.clone()];
     for number in 0..40 {
         let parent = tokens[number / 3].clone();
         tokens.push(cluster.child(&parent, "default"));
@@ -193,14 +193,14 @@ fn tree_listing_is_complete_with_parents_first() {
     cluster
         .revoke(&root, TokenTarget::Id(tokens[2].clone()))
         .unwrap();
-    let (top_accessor, top_parent) = accessor(&cluster, &top);
-    assert_eq!(top_parent, Some(accessor(&cluster, &root).0));
+    let (tree_root_accessor, tree_root_parent) = accessor(&cluster, &tree_root);
+    assert_eq!(tree_root_parent, Some(accessor(&cluster, &root).0));
     let mut expected: Vec<_> = tokens
         .iter()
         .filter(|id| cluster.is_valid(id))
         .filter(|id| {
             let mut at = accessor(&cluster, id);
-            while at.0 != top_accessor {
+            while at.0 != tree_root_accessor {
                 let Some(parent) = at.1 else { return false };
                 let info = cluster
                     .lookup(&root, TokenTarget::Accessor(parent))
@@ -214,7 +214,7 @@ fn tree_listing_is_complete_with_parents_first() {
     expected.sort();
     assert!(expected.len() > 10, "{}", expected.len());
     for limit in [1, 3, 500] {
-        let listed = walk(&cluster, &root, &top_accessor, limit);
+        let listed = list_tree(&cluster, &root, &tree_root_accessor, limit);
         for (at, token) in listed.iter().enumerate().skip(1) {
             let before = &listed[..at];
             assert!(before.iter().any(|one| one.accessor == token.parent));
@@ -227,7 +227,7 @@ fn tree_listing_is_complete_with_parents_first() {
         assert_eq!(ids, expected, "page size {limit}");
     }
     let position = TreePosition::from_slice(&[7; 32]).unwrap();
-    let elsewhere = cluster.read(|context| {
+    let with_foreign_cursor = cluster.read(|context| {
         let caller = identify(context, &root)?;
         let permit = authorize(context, &caller, ListTokens)?;
         tree(
@@ -238,7 +238,7 @@ fn tree_listing_is_complete_with_parents_first() {
             1,
         )
     });
-    assert_eq!(reason(elsewhere), "INVALID_ARGUMENT");
+    assert_eq!(reason(with_foreign_cursor), "INVALID_ARGUMENT");
     for bytes in [&[][..], &[1; 31], &[1; 32 * 66]] {
         assert_eq!(TreePosition::from_slice(bytes), None);
     }

@@ -263,7 +263,7 @@ fn modified_foreign_or_expired_batch_token_is_rejected() {
 #[test]
 fn a_batch_token_fits_into_a_header() {
     let (mut cluster, root) = TestCluster::with_root(4);
-    let named = |count: usize| CreateRequest {
+    let request_with_policy_count = |count: usize| CreateRequest {
         policies: PolicySet::parse(
             (0..count)
                 .map(|n| format!("a-policy-with-a-long-name-{n:04}"))
@@ -275,14 +275,16 @@ fn a_batch_token_fits_into_a_header() {
         ..batch()
     };
     let longest = (1..120)
-        .take_while(|&n| cluster.create(&root, named(n)).is_ok())
+        .take_while(|&n| cluster.create(&root, request_with_policy_count(n)).is_ok())
         .last()
         .unwrap();
     assert!(longest > 60, "{longest}");
-    let created = cluster.create(&root, named(longest)).unwrap();
+    let created = cluster
+        .create(&root, request_with_policy_count(longest))
+        .unwrap();
     assert!(created.id.expose().len() <= 4096 && cluster.is_valid(&created.id));
     assert_eq!(
-        reason(cluster.create(&root, named(longest + 1))),
+        reason(cluster.create(&root, request_with_policy_count(longest + 1))),
         "INVALID_ARGUMENT"
     );
 }
@@ -291,7 +293,7 @@ fn a_batch_token_fits_into_a_header() {
 /// revoke-orphan. An orphan batch token does not.
 #[test]
 fn batch_token_terminates_with_its_parent() {
-    for (how, chosen) in [
+    for (termination, ancestor_index) in [
         ("revoke", 0),
         ("revoke-orphan", 0),
         ("revoke", 1),
@@ -314,20 +316,20 @@ fn batch_token_terminates_with_its_parent() {
             .create_at(&parent, CreatePath::Orphan, make_request())
             .unwrap();
         assert!(orphan.info.orphan && cluster.is_valid(&child));
-        let target = TokenTarget::Id([&parent, &grandparent][chosen].clone());
-        match how {
+        let target = TokenTarget::Id([&parent, &grandparent][ancestor_index].clone());
+        match termination {
             "revoke" => drop(cluster.revoke(&root, target).unwrap()),
             "revoke-orphan" => drop(cluster.revoke_orphan(&root, target).unwrap()),
             _ => cluster.wait("2h"),
         }
         assert!(
             !cluster.is_valid(&child) && cluster.is_valid(&orphan.id),
-            "{how}"
+            "{termination}"
         );
         cluster.run_all_cleanup();
         assert!(
             !cluster.is_valid(&child) && cluster.is_valid(&orphan.id),
-            "{how}, after cleanup"
+            "{termination}, after cleanup"
         );
     }
 }
@@ -357,7 +359,7 @@ fn leases_terminate_with_their_batch_token() {
             .is_some()
     );
     assert_eq!(cluster.leases_under(&token, "db", 10).len(), 1);
-    let weak = cluster
+    let unprivileged = cluster
         .create(
             &parent,
             CreateRequest {
@@ -367,7 +369,7 @@ fn leases_terminate_with_their_batch_token() {
         )
         .unwrap()
         .id;
-    assert!(cluster.lookup_lease_as(&weak, &id).is_err());
+    assert!(cluster.lookup_lease_as(&unprivileged, &id).is_err());
     assert!(
         cluster
             .lookup_lease_as(&root, &id)
@@ -393,14 +395,14 @@ fn leases_terminate_with_their_batch_token() {
 #[test]
 fn path_revocation_cleans_up_batch_token_leases() {
     let (mut cluster, root) = TestCluster::with_root(20);
-    let many = 2 * crate::types::limits::CLEANUP_ROWS_MAX + 3;
+    let lease_count = 2 * crate::types::limits::CLEANUP_ROWS_MAX + 3;
     let orphan = |cluster: &mut TestCluster| {
         let created = cluster.create_at(&root, CreatePath::Orphan, batch());
         created.unwrap().id
     };
     let old = orphan(&mut cluster);
     let elsewhere = cluster.create(&root, batch()).unwrap().id;
-    for _ in 0..many {
+    for _ in 0..lease_count {
         cluster.grant_to(&old, "30m");
     }
     let unaffected = cluster.grant_to(&elsewhere, "30m").info.id;
@@ -413,7 +415,7 @@ fn path_revocation_cleans_up_batch_token_leases() {
     let path = cluster.revoked_paths().remove(0);
     cluster.clean_up_path(&path, 2);
     let left = cluster.rows::<Leases>().len();
-    assert!(2 < left && left < many + 2, "{left}");
+    assert!(2 < left && left < lease_count + 2, "{left}");
     cluster.run_all_cleanup();
     let left: Vec<_> = cluster
         .rows::<Leases>()
@@ -428,7 +430,7 @@ fn path_revocation_cleans_up_batch_token_leases() {
         .into_iter()
         .flat_map(|row| row.value);
     let revocations = events.filter(|event| event.kind == EventKind::Revoked);
-    assert_eq!(revocations.count(), many);
+    assert_eq!(revocations.count(), lease_count);
     // The remaining leases are deleted when they expire.
     cluster.wait("1h");
     cluster.run_all_cleanup();
@@ -683,7 +685,7 @@ fn leases_are_counted_by_role() {
             cluster.grant_to(token, "30m");
         }
     }
-    let counted = |prefix: &str| {
+    let counts_by_role = |prefix: &str| {
         let found = cluster.read(|context| {
             let caller = identify(context, &root)?;
             let action = ListLeases::Under(Some(Path::parse(prefix).unwrap()));
@@ -699,9 +701,9 @@ fn leases_are_counted_by_role() {
             .collect::<Vec<_>>()
     };
     let expected_counts = |none, ci| vec![(String::new(), none), ("ci".to_owned(), ci)];
-    assert_eq!(counted("db"), expected_counts(4, 3));
+    assert_eq!(counts_by_role("db"), expected_counts(4, 3));
     // Root and `other` have no role. Only the role's service token is stored.
-    assert_eq!(counted("auth"), expected_counts(2, 1));
+    assert_eq!(counts_by_role("auth"), expected_counts(2, 1));
 }
 
 /// Covers "role changes": changes to a role affect its existing tokens.
@@ -1075,7 +1077,7 @@ fn tuning_changes_token_ttl_limits() {
         ttl,
         ..CreateRequest::default()
     };
-    let tuned = |cluster: &mut TestCluster, default: &str, max: &str| {
+    let tune_ttls = |cluster: &mut TestCluster, default: &str, max: &str| {
         let change = TuningChange {
             default_ttl: Some(ttl_request(default)),
             max_ttl: Some(ttl_request(max)),
@@ -1089,7 +1091,7 @@ fn tuning_changes_token_ttl_limits() {
             )
         })
     };
-    tuned(&mut cluster, "30m", "2h").unwrap();
+    tune_ttls(&mut cluster, "30m", "2h").unwrap();
     let token = cluster
         .create(&root, make_request(TtlRequest::Default))
         .unwrap();
@@ -1106,15 +1108,18 @@ fn tuning_changes_token_ttl_limits() {
         .renew(&root, TokenTarget::Id(token.id.clone()), ttl_request("5h"))
         .unwrap();
     assert_eq!(renewed.info.ttl, Some(ttl("1h40m")));
-    assert_eq!(reason(tuned(&mut cluster, "3h", "2h")), "INVALID_ARGUMENT");
-    tuned(&mut cluster, "0", "0").unwrap();
+    assert_eq!(
+        reason(tune_ttls(&mut cluster, "3h", "2h")),
+        "INVALID_ARGUMENT"
+    );
+    tune_ttls(&mut cluster, "0", "0").unwrap();
     let token = cluster
         .create(&root, make_request(TtlRequest::Default))
         .unwrap();
     assert_eq!(token.info.ttl, Some(ttl("768h")));
-    let weak = token.id;
+    let unprivileged = token.id;
     let rejected = cluster.read(|context| {
-        let caller = identify(context, &weak)?;
+        let caller = identify(context, &unprivileged)?;
         show_tuning(&authorize(context, &caller, TuneTokens::Show)?)
     });
     assert_eq!(reason(rejected), "PERMISSION_DENIED");
@@ -1228,11 +1233,11 @@ fn role_overrides_request_flags() {
             .map(|name| name.as_str().to_owned())
             .collect::<Vec<_>>()
     };
-    let bare = CreateRequest {
+    let without_default = CreateRequest {
         no_default_policy: true,
         ..CreateRequest::default()
     };
-    let created = cluster.create(&creator, bare).unwrap();
+    let created = cluster.create(&creator, without_default).unwrap();
     assert_eq!(names(&created), ["maker"]);
     let change = RoleChange {
         no_default_policy: Some(true),

@@ -98,11 +98,11 @@ fn login_issues_an_orphan_token_with_an_entity() {
         ("userpass-ann", "auth/userpass/login/ann", true)
     );
     assert_eq!(info.policies, policies(&["default", "p"]));
-    let bare = TokenParams {
+    let without_default = TokenParams {
         no_default_policy: true,
         ..params_with_policies(&["p"])
     };
-    let second = cluster.log_in(&mount, "ann", bare).unwrap();
+    let second = cluster.log_in(&mount, "ann", without_default).unwrap();
     assert_eq!(second.info.policies, policies(&["p"]));
     let batch = TokenParams {
         token_type: Some(TokenType::Batch),
@@ -133,14 +133,20 @@ fn login_issues_an_orphan_token_with_an_entity() {
 #[test]
 fn mount_and_auth_method_determine_login_ttl_and_type() {
     let (mut cluster, _, mut mount) = TestCluster::with_auth_method(52);
-    let time = |text: &str| Some(ttl(text));
+    let some_ttl = |text: &str| Some(ttl(text));
     for (requested_ttl, max, explicit, period, expected) in [
         (None, None, None, None, "1h"),
-        (time("9h"), None, None, None, "4h"),
-        (None, time("20m"), None, None, "20m"),
-        (time("3h"), None, time("2h"), None, "2h"),
-        (time("3h"), None, None, time("30m"), "30m"),
-        (time("0"), time("0"), time("0"), time("0"), "1h"),
+        (some_ttl("9h"), None, None, None, "4h"),
+        (None, some_ttl("20m"), None, None, "20m"),
+        (some_ttl("3h"), None, some_ttl("2h"), None, "2h"),
+        (some_ttl("3h"), None, None, some_ttl("30m"), "30m"),
+        (
+            some_ttl("0"),
+            some_ttl("0"),
+            some_ttl("0"),
+            some_ttl("0"),
+            "1h",
+        ),
     ] {
         let params = TokenParams {
             ttl: requested_ttl,
@@ -150,7 +156,7 @@ fn mount_and_auth_method_determine_login_ttl_and_type() {
             ..params_with_policies(&["p"])
         };
         let created = cluster.log_in(&mount, "ann", params).unwrap();
-        assert_eq!(created.info.ttl, time(expected), "{expected}");
+        assert_eq!(created.info.ttl, some_ttl(expected), "{expected}");
     }
     let with_type = |token_type| TokenParams {
         token_type,
@@ -175,13 +181,13 @@ fn invalid_login_settings_are_rejected() {
     let root = cluster.log_in(&mount, "ann", params_with_policies(&["root"]));
     assert_eq!(reason(root), "INVALID_ARGUMENT");
     // A batch token has no record in which to count uses.
-    let counted = TokenParams {
+    let use_limited = TokenParams {
         token_type: Some(TokenType::Batch),
         num_uses: std::num::NonZeroU32::new(3),
         ..params_with_policies(&["p"])
     };
-    let counted = cluster.log_in(&mount, "ann", counted);
-    assert_eq!(reason(counted), "INVALID_ARGUMENT");
+    let use_limited = cluster.log_in(&mount, "ann", use_limited);
+    assert_eq!(reason(use_limited), "INVALID_ARGUMENT");
     let bound = TokenParams {
         bound_cidrs: Cidrs::parse(["10.0.0.0/8"]).unwrap(),
         ..params_with_policies(&["p"])
@@ -201,13 +207,13 @@ fn invalid_login_settings_are_rejected() {
     // The address is checked before the settings, whose error would reveal that the credentials
     // were correct.
     cluster.remote = None;
-    let counted = TokenParams {
+    let use_limited = TokenParams {
         token_type: Some(TokenType::Batch),
         num_uses: std::num::NonZeroU32::new(3),
         ..bound
     };
-    let counted = cluster.log_in(&mount, "ann", counted);
-    assert_eq!(reason(counted), "WRONG_CREDENTIALS");
+    let use_limited = cluster.log_in(&mount, "ann", use_limited);
+    assert_eq!(reason(use_limited), "WRONG_CREDENTIALS");
 }
 
 #[test]
@@ -225,11 +231,11 @@ fn tokens_of_a_disabled_or_deleted_entity_are_rejected() {
     let token = token.id;
     let child = cluster.child(&token, "default");
     let tokens = [&token, &batch_token, &child];
-    let alive = |cluster: &TestCluster| tokens.map(|token| cluster.is_valid(token));
+    let validity = |cluster: &TestCluster| tokens.map(|token| cluster.is_valid(token));
     let callers = tokens.map(|token| cluster.read(|context| identify(context, token)).unwrap());
 
     cluster.change_entity(entity, disabled(true));
-    assert_eq!(alive(&cluster), [false; 3]);
+    assert_eq!(validity(&cluster), [false; 3]);
     for caller in &callers {
         let renewal = Renew(TokenTarget::Caller, TtlRequest::Default);
         let rejected = cluster.read(|context| authorize(context, caller, renewal).map(drop));
@@ -246,17 +252,17 @@ fn tokens_of_a_disabled_or_deleted_entity_are_rejected() {
         .revoke(&root, TokenTarget::Id(child.clone()))
         .unwrap();
     cluster.change_entity(entity, disabled(false));
-    assert_eq!(alive(&cluster), [true, true, false]);
+    assert_eq!(validity(&cluster), [true, true, false]);
 
     cluster
         .commit(|context, _| identity::delete(context, &entity))
         .unwrap();
-    assert_eq!(alive(&cluster), [false; 3]);
+    assert_eq!(validity(&cluster), [false; 3]);
     let new = cluster
         .log_in(&mount, "ann", params_with_policies(&["p"]))
         .unwrap();
     assert!(cluster.is_valid(&new.id) && new.info.entity != Some(entity));
-    assert_eq!(alive(&cluster), [false; 3]);
+    assert_eq!(validity(&cluster), [false; 3]);
 }
 
 /// A plan that depends on a caller conflicts with concurrently disabling or deleting its entity.
@@ -352,15 +358,15 @@ fn entity_policies_are_evaluated_on_each_use() {
         .unwrap();
     let child = cluster.child(&token.id, "default");
     let entity = token.info.entity.unwrap();
-    let can =
+    let can_read_more =
         |cluster: &TestCluster| [&token.id, &child].map(|token| cluster.can_read(token, "more"));
-    assert_eq!(can(&cluster), [false; 2]);
+    assert_eq!(can_read_more(&cluster), [false; 2]);
     let with_policies = |names: &[&str]| EntityChange {
         policies: Some(policies(names)),
         ..EntityChange::default()
     };
     cluster.change_entity(entity, with_policies(&["more"]));
-    assert_eq!(can(&cluster), [true; 2]);
+    assert_eq!(can_read_more(&cluster), [true; 2]);
     for (caller, target) in [
         (&token.id, TokenTarget::Caller),
         (&root, TokenTarget::Id(token.id.clone())),
@@ -377,7 +383,7 @@ fn entity_policies_are_evaluated_on_each_use() {
     let rejected = cluster.create(&token.id, request);
     assert_eq!(reason(rejected), "POLICIES_NOT_SUBSET");
     cluster.change_entity(entity, with_policies(&[]));
-    assert_eq!(can(&cluster), [false; 2]);
+    assert_eq!(can_read_more(&cluster), [false; 2]);
 }
 
 #[test]
@@ -408,15 +414,21 @@ fn renewal_uses_the_auth_methods_current_settings() {
     assert_eq!(reason(renewed(&mut cluster, None, "1h")), rejected);
     let changed = Some(params_with_policies(&["p", "q"]));
     assert_eq!(reason(renewed(&mut cluster, changed, "1h")), rejected);
-    let fixed = TokenParams {
+    let non_renewable = TokenParams {
         renewable: false,
         ..params_with_policies(&["p"])
     };
-    assert_eq!(reason(renewed(&mut cluster, Some(fixed), "1h")), rejected);
+    assert_eq!(
+        reason(renewed(&mut cluster, Some(non_renewable), "1h")),
+        rejected
+    );
 
     cluster.wait("10m");
-    let same = || Some(params_with_policies(&["default", "p"]));
-    assert_eq!(renewed(&mut cluster, same(), "9h").unwrap(), ttl("3h50m"));
+    let unchanged_params = || Some(params_with_policies(&["default", "p"]));
+    assert_eq!(
+        renewed(&mut cluster, unchanged_params(), "9h").unwrap(),
+        ttl("3h50m")
+    );
     let shorter = TokenParams {
         max_ttl: Some(ttl("30m")),
         ..params_with_policies(&["p"])
@@ -431,7 +443,13 @@ fn renewal_uses_the_auth_methods_current_settings() {
     assert_eq!(left.unwrap(), ttl("7m"));
     mount.max_ttl = Some(ttl("15m"));
     cluster.write_mounts(vec![mount]);
-    assert_eq!(renewed(&mut cluster, same(), "9h").unwrap(), ttl("5m"));
+    assert_eq!(
+        renewed(&mut cluster, unchanged_params(), "9h").unwrap(),
+        ttl("5m")
+    );
     cluster.write_mounts(Vec::new());
-    assert_eq!(reason(renewed(&mut cluster, same(), "1h")), rejected);
+    assert_eq!(
+        reason(renewed(&mut cluster, unchanged_params(), "1h")),
+        rejected
+    );
 }

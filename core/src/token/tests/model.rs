@@ -23,7 +23,7 @@ struct Node {
     /// Has only the `default` policy instead of `root`.
     default_only: bool,
     /// Whether the token is bound to the CIDR 10.0.0.0/8.
-    bound: bool,
+    cidr_bound: bool,
     path: &'static str,
 }
 
@@ -47,7 +47,7 @@ struct Model {
     root: TokenId,
     nodes: Vec<Node>,
     role: Option<Role>,
-    away: bool,
+    outside_cidr: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -55,10 +55,10 @@ enum Step {
     /// Creates a child of a node, or of the newest node if `under_newest` is set.
     Create {
         node: usize,
-        deep: bool,
+        under_newest: bool,
         orphan: bool,
         /// Bind the token to 10.0.0.0/8.
-        bound: bool,
+        cidr_bound: bool,
         minutes: Option<u64>,
     },
     CreateCustomId {
@@ -83,8 +83,8 @@ enum Step {
     },
     DeleteRole,
     /// Changes the client address of all callers to one inside or outside 10.0.0.0/8.
-    Move {
-        away: bool,
+    SetClientAddress {
+        outside_cidr: bool,
     },
     /// Revokes all tokens issued at one of the paths.
     RevokePath {
@@ -108,7 +108,7 @@ enum Step {
     CleanUp {
         steps: usize,
     },
-    Sweep,
+    SweepOrphanMarkers,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -119,8 +119,8 @@ fn step() -> impl Strategy<Value = Step> {
             (prop::bool::weighted(0.7), prop::bool::weighted(0.05), prop::bool::weighted(0.2)),
             prop::option::weighted(0.5, minutes()),
         )
-            .prop_map(|(node, (deep, orphan, bound), minutes)| {
-                Step::Create { node, deep, orphan, bound, minutes }
+            .prop_map(|(node, (under_newest, orphan, cidr_bound), minutes)| {
+                Step::Create { node, under_newest, orphan, cidr_bound, minutes }
             }),
         2 => (0u8..3, minutes()).prop_map(|(name, minutes)| Step::CreateCustomId { name, minutes }),
         4 => (any::<usize>(), prop::bool::weighted(0.3), minutes())
@@ -130,7 +130,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (any::<bool>(), prop::bool::weighted(0.3), prop::option::of(minutes()))
             .prop_map(|(orphan, batch, period)| Step::WriteRole { orphan, batch, period }),
         1 => Just(Step::DeleteRole),
-        1 => any::<bool>().prop_map(|away| Step::Move { away }),
+        1 => any::<bool>().prop_map(|outside_cidr| Step::SetClientAddress { outside_cidr }),
         1 => prop::bool::weighted(0.7).prop_map(|orphans| Step::RevokePath { orphans }),
         1 => (1usize..5).prop_map(|steps| Step::CleanUpPath { steps }),
         1 => any::<usize>().prop_map(Step::Revoke),
@@ -139,7 +139,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1u64..40).prop_map(|minutes| Step::Wait { minutes }),
         1 => (1usize..20).prop_map(|limit| Step::Expire { limit }),
         1 => (1usize..5).prop_map(|steps| Step::CleanUp { steps }),
-        1 => Just(Step::Sweep),
+        1 => Just(Step::SweepOrphanMarkers),
     ]
 }
 
@@ -156,7 +156,7 @@ impl Model {
             root,
             nodes: Vec::new(),
             role: None,
-            away: false,
+            outside_cidr: false,
         }
     }
 
@@ -169,7 +169,7 @@ impl Model {
 
     /// Returns whether the token can be used from the callers' current address.
     fn usable(&self, node: usize) -> bool {
-        self.is_valid(node) && !(self.nodes[node].bound && self.away)
+        self.is_valid(node) && !(self.nodes[node].cidr_bound && self.outside_cidr)
     }
 
     /// Picks a node, or returns `None` if there are none yet.
@@ -185,11 +185,11 @@ impl Model {
         match *step {
             Step::Create {
                 node,
-                deep,
+                under_newest,
                 orphan,
-                bound,
+                cidr_bound,
                 minutes,
-            } => self.create(node, deep, orphan, bound, minutes),
+            } => self.create(node, under_newest, orphan, cidr_bound, minutes),
             Step::CreateWithRole { node, minutes } => self.create_with_role(node, minutes),
             Step::WriteRole {
                 orphan,
@@ -200,9 +200,9 @@ impl Model {
                 self.role = None;
                 self.cluster.delete_role(&self.root);
             }
-            Step::Move { away } => {
-                self.away = away;
-                self.cluster.remote = ADDRESSES[usize::from(away)].parse().ok();
+            Step::SetClientAddress { outside_cidr } => {
+                self.outside_cidr = outside_cidr;
+                self.cluster.remote = ADDRESSES[usize::from(outside_cidr)].parse().ok();
             }
             Step::CreateCustomId { name, minutes } => self.create_custom_id(name, minutes),
             Step::CreateBatch {
@@ -304,7 +304,7 @@ impl Model {
                     self.cluster.clean_up_some(&mut cursors);
                 }
             }
-            Step::Sweep => {
+            Step::SweepOrphanMarkers => {
                 for hash in self
                     .cluster
                     .revocations
@@ -377,13 +377,17 @@ impl Model {
     fn create(
         &mut self,
         number: usize,
-        deep: bool,
+        under_newest: bool,
         no_parent: bool,
-        bound: bool,
+        cidr_bound: bool,
         ttl: Option<u64>,
     ) {
         let last = self.nodes.len().checked_sub(1);
-        let parent = if deep { last } else { self.pick(number) };
+        let parent = if under_newest {
+            last
+        } else {
+            self.pick(number)
+        };
         // Sometimes create the token directly under root.
         let parent = parent.filter(|_| !number.is_multiple_of(16));
         let caller = parent.map_or(self.root.clone(), |node| self.nodes[node].id.clone());
@@ -392,7 +396,7 @@ impl Model {
             ttl: ttl.map_or(TtlRequest::Default, |count| {
                 TtlRequest::from(minutes(count))
             }),
-            bound_cidrs: cidrs(if bound { &["10.0.0.0/8"] } else { &[] }),
+            bound_cidrs: cidrs(if cidr_bound { &["10.0.0.0/8"] } else { &[] }),
             ..CreateRequest::default()
         };
         if parent.is_some_and(|node| self.nodes[node].replaced) {
@@ -403,14 +407,14 @@ impl Model {
             let (expiry, id) = created
                 .map(|created| (created.info.expiry, created.id))
                 .unwrap();
-            self.push(id, None, expiry).bound = bound;
+            self.push(id, None, expiry).cidr_bound = cidr_bound;
             return;
         };
         let Node {
             batch,
             default_only,
             expires,
-            bound: inherited,
+            cidr_bound: inherited,
             ..
         } = self.nodes[node];
         let expected = match (self.usable(node), ttl) {
@@ -426,8 +430,8 @@ impl Model {
                 let parent = Some(node).filter(|_| !no_parent);
                 let child = self.push(created.id, parent, created.info.expiry);
                 // A parent with `sudo` does not pass its own binding on.
-                (child.default_only, child.bound) =
-                    (default_only, bound || (default_only && inherited));
+                (child.default_only, child.cidr_bound) =
+                    (default_only, cidr_bound || (default_only && inherited));
             }
             Err(error) if error.reason() == "TOKEN_TREE_TOO_DEEP" => {}
             Err(error) => assert_eq!(error.reason(), expected),
@@ -464,10 +468,10 @@ impl Model {
         if default_only && orphan {
             return assert_eq!(reason(created), "PERMISSION_DENIED");
         }
-        let bound = parent.is_some_and(|node| default_only && self.nodes[node].bound);
+        let cidr_bound = parent.is_some_and(|node| default_only && self.nodes[node].cidr_bound);
         let created = created.unwrap();
         let node = self.push(created.id, parent.filter(|_| !orphan), created.info.expiry);
-        (node.batch, node.default_only, node.bound) = (true, true, bound);
+        (node.batch, node.default_only, node.cidr_bound) = (true, true, cidr_bound);
         node.path = PATHS[usize::from(orphan)];
     }
 
@@ -511,7 +515,7 @@ impl Model {
             batch: false,
             has_role: false,
             default_only: false,
-            bound: false,
+            cidr_bound: false,
             path: PATHS[0],
         });
         self.nodes.last_mut().unwrap()
@@ -534,7 +538,7 @@ impl Model {
     }
 
     /// Checks that after full cleanup exactly the valid tokens are stored.
-    fn check_settled(&mut self) {
+    fn check_after_cleanup(&mut self) {
         self.cluster.run_all_cleanup();
         self.check();
         let stored = |&n: &usize| self.is_valid(n) && !self.nodes[n].batch;
@@ -571,10 +575,10 @@ proptest! {
             model.run(step);
             model.check();
         }
-        model.check_settled();
+        model.check_after_cleanup();
         // Once everything has expired, only non-expiring tokens remain.
         model.cluster.wait("200000h");
-        model.check_settled();
+        model.check_after_cleanup();
         prop_assert_eq!(model.cluster.revoked_paths().len(), 0);
     }
 }
@@ -588,9 +592,9 @@ fn revocation_is_correct_in_a_chain_of_fifty() {
             for _ in 0..50 {
                 model.run(&Step::Create {
                     node: 1,
-                    deep: true,
+                    under_newest: true,
                     orphan: false,
-                    bound: false,
+                    cidr_bound: false,
                     minutes: None,
                 });
             }
@@ -601,7 +605,7 @@ fn revocation_is_correct_in_a_chain_of_fifty() {
             }
             model.run(&Step::Revoke(level));
             model.check();
-            model.check_settled();
+            model.check_after_cleanup();
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 
 /// Mirrors the commit-time conflict check: returns whether any write touches the read set.
 pub(crate) fn conflict(reads: &ViewReadSet, txn: Txn) -> bool {
-    let inside = |key: &[u8]| {
+    let is_in_read_set = |key: &[u8]| {
         reads.keys.iter().any(|read| read == key)
             || reads
                 .ranges
@@ -17,7 +17,7 @@ pub(crate) fn conflict(reads: &ViewReadSet, txn: Txn) -> bool {
                 .any(|(start, end)| **start <= *key && key < end)
     };
     txn.into_ops().iter().any(|op| match op {
-        Op::Put { key, .. } | Op::Delete(key) => inside(key),
+        Op::Put { key, .. } | Op::Delete(key) => is_in_read_set(key),
         // No plan reads events.
         Op::PutAtRevision { .. } => false,
         Op::DeleteRange(..) => true,
@@ -73,14 +73,17 @@ fn plan_revoke(
 #[test]
 fn child_creation_conflicts_with_revocation_of_an_ancestor() {
     let (mut cluster, root) = TestCluster::with_root(1);
-    let top = cluster.create(&root, CreateRequest::default()).unwrap().id;
-    let middle = cluster.create(&top, CreateRequest::default()).unwrap().id;
+    let tree_root = cluster.create(&root, CreateRequest::default()).unwrap().id;
+    let middle = cluster
+        .create(&tree_root, CreateRequest::default())
+        .unwrap()
+        .id;
     let leaf = cluster
         .create(&middle, CreateRequest::default())
         .unwrap()
         .id;
     // Creation conflicts with a tombstone on any ancestor, and with direct deletion of the parent.
-    for revoked in [&top, &middle, &leaf] {
+    for revoked in [&tree_root, &middle, &leaf] {
         let (create_reads, create) = plan_create(&mut cluster, &leaf);
         let (revoke_reads, revoke) = plan_revoke(&mut cluster, &root, revoked);
         assert!(conflict(&create_reads, revoke));
@@ -186,20 +189,22 @@ fn recreated_token_survives_cleanup_of_its_predecessor() {
         policies: policies(&["root"]),
         ..CreateRequest::default()
     };
-    let top = cluster
+    let tree_root = cluster
         .create(&root, request(None, ttl_request("1000h")))
         .unwrap()
         .id;
     let custom_id = || Some(TokenId::custom("chosen-id").unwrap());
     let old = cluster
-        .create(&top, request(custom_id(), ttl_request("1h")))
+        .create(&tree_root, request(custom_id(), ttl_request("1h")))
         .unwrap()
         .id;
     for _ in 0..CLEANUP_ROWS_MAX {
         cluster.child(&old, "a");
     }
-    cluster.revoke(&root, TokenTarget::Id(top.clone())).unwrap();
-    let hash = cluster.barrier.token_hash(&top);
+    cluster
+        .revoke(&root, TokenTarget::Id(tree_root.clone()))
+        .unwrap();
+    let hash = cluster.barrier.token_hash(&tree_root);
     let step = |cluster: &mut TestCluster, cursor| {
         cluster
             .commit(|context, _| clean_up(context, &hash, cursor, CLEANUP_ROWS_MAX))
@@ -261,7 +266,7 @@ fn revocations_of_the_last_two_root_tokens_conflict() {
     assert!(!conflict(&reads, clean_up));
 }
 
-fn for_an_hour() -> CreateRequest {
+fn one_hour_request() -> CreateRequest {
     CreateRequest {
         ttl: ttl_request("1h"),
         ..CreateRequest::default()
@@ -271,7 +276,7 @@ fn for_an_hour() -> CreateRequest {
 #[test]
 fn caller_from_an_older_view_is_revalidated() {
     let (mut cluster, root) = TestCluster::with_root(5);
-    let token = cluster.create(&root, for_an_hour()).unwrap().id;
+    let token = cluster.create(&root, one_hour_request()).unwrap().id;
     let caller = cluster.read(|context| identify(context, &token)).unwrap();
     let check = |cluster: &TestCluster| {
         cluster.read(|context| authorize(context, &caller, Lookup(TokenTarget::Caller)).map(drop))
@@ -299,9 +304,9 @@ fn caller_from_an_older_view_is_revalidated() {
 #[test]
 fn caller_is_revalidated_when_time_advances() {
     let (mut cluster, root) = TestCluster::with_root(6);
-    let token = cluster.create(&root, for_an_hour()).unwrap().id;
+    let token = cluster.create(&root, one_hour_request()).unwrap().id;
     let view = View::new(&cluster.store, &cluster.barrier);
-    let at = |now| Context {
+    let context_at = |now| Context {
         view: &view,
         revocations: &cluster.revocations,
         cache: &cluster.cache,
@@ -311,9 +316,9 @@ fn caller_is_revalidated_when_time_advances() {
         remote: None,
         wrap_ttl: None,
     };
-    let caller = identify(at(cluster.now), &token).unwrap();
+    let caller = identify(context_at(cluster.now), &token).unwrap();
     let later = cluster.now.saturating_add("1h".parse().unwrap());
-    let check = |now| authorize(at(now), &caller, Lookup(TokenTarget::Caller)).map(drop);
+    let check = |now| authorize(context_at(now), &caller, Lookup(TokenTarget::Caller)).map(drop);
     assert_eq!(reason(check(cluster.now)), "OK");
     assert_eq!(reason(check(later)), "INVALID_TOKEN");
 }

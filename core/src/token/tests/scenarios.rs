@@ -136,14 +136,14 @@ fn child_policies_are_limited_by_the_parent() {
         "POLICIES_NOT_SUBSET"
     );
     // A parent without `default` cannot grant it.
-    let bare = CreateRequest {
+    let without_default = CreateRequest {
         no_default_policy: true,
         ..with_policies(&["a"])
     };
-    let bare = cluster.create(&root, bare).unwrap().id;
+    let without_default = cluster.create(&root, without_default).unwrap().id;
     // Creation is denied until a policy allows it, and that change applies immediately.
     assert_eq!(
-        reason(cluster.create(&bare, with_policies(&[]))),
+        reason(cluster.create(&without_default, with_policies(&[]))),
         "PERMISSION_DENIED"
     );
     cluster.write_policy(
@@ -153,7 +153,7 @@ fn child_policies_are_limited_by_the_parent() {
     assert_eq!(
         policy_names(
             &cluster
-                .create(&bare, with_policies(&[]))
+                .create(&without_default, with_policies(&[]))
                 .unwrap()
                 .info
                 .policies
@@ -161,7 +161,7 @@ fn child_policies_are_limited_by_the_parent() {
         ["a"]
     );
     assert_eq!(
-        reason(cluster.create(&bare, with_policies(&["default"]))),
+        reason(cluster.create(&without_default, with_policies(&["default"]))),
         "POLICIES_NOT_SUBSET"
     );
     // Root's children inherit root.
@@ -254,11 +254,11 @@ fn unprivileged_token_manages_only_itself() {
         authorize(context, &caller, ListTokens).map(drop)
     });
     assert_eq!(reason(listed), "PERMISSION_DENIED");
-    let run = cluster.read(|context| {
+    let seal_result = cluster.read(|context| {
         let caller = identify(context, &one)?;
         authorize(context, &caller, Administer::Seal).map(drop)
     });
-    assert_eq!(reason(run), "PERMISSION_DENIED");
+    assert_eq!(reason(seal_result), "PERMISSION_DENIED");
     assert!(cluster.is_valid(&two));
     assert_eq!(reason(cluster.revoke(&one, TokenTarget::Caller)), "OK");
     assert!(!cluster.is_valid(&one));
@@ -533,8 +533,11 @@ fn revocation_covers_descendants_but_not_orphans_or_siblings() {
 #[test]
 fn revoke_orphan_keeps_the_children_valid() {
     let (mut cluster, root) = TestCluster::with_root(12);
-    let top = cluster.create(&root, with_policies(&["root"])).unwrap().id;
-    let middle = cluster.create(&top, with_policies(&["root"])).unwrap().id;
+    let tree_root = cluster.create(&root, with_policies(&["root"])).unwrap().id;
+    let middle = cluster
+        .create(&tree_root, with_policies(&["root"]))
+        .unwrap()
+        .id;
     let child = cluster
         .create(&middle, with_policies(&["root"]))
         .unwrap()
@@ -554,13 +557,13 @@ fn revoke_orphan_keeps_the_children_valid() {
             .orphan
     );
     // The orphans no longer depend on higher ancestors either.
-    cluster.revoke(&root, TokenTarget::Id(top)).unwrap();
+    cluster.revoke(&root, TokenTarget::Id(tree_root)).unwrap();
     cluster.run_all_cleanup();
     assert!(cluster.is_valid(&child) && cluster.is_valid(&grandchild));
     // The orphaned subtree is still revoked as a tree. The marker is then deleted.
-    let late = cluster.child(&child, "a");
+    let later_child = cluster.child(&child, "a");
     cluster.revoke(&root, TokenTarget::Id(child)).unwrap();
-    assert!(!cluster.is_valid(&grandchild) && !cluster.is_valid(&late));
+    assert!(!cluster.is_valid(&grandchild) && !cluster.is_valid(&later_child));
     cluster.run_all_cleanup();
     assert_eq!(cluster.counts(), [1, 1, 0, 0]);
     assert_eq!(cluster.revocations, Revocations::default());
@@ -586,8 +589,8 @@ fn tree_depth_is_limited() {
     };
     assert_eq!(reason(cluster.create(&deepest, orphan)), "OK");
     // Revoking the top of the chain revokes all of it at once.
-    let second = cluster.lookup(&root, TokenTarget::Caller).unwrap();
-    assert!(second.orphan);
+    let root_info = cluster.lookup(&root, TokenTarget::Caller).unwrap();
+    assert!(root_info.orphan);
     cluster
         .revoke(&root, TokenTarget::Id(root.clone()))
         .unwrap();
@@ -596,7 +599,7 @@ fn tree_depth_is_limited() {
 
 /// Builds a tree of `tokens` tokens, 50 deep, with a sibling and some orphans. Checks that one
 /// transaction revokes it and that cleanup deletes every record.
-fn large_tree(tokens: usize) {
+fn assert_large_tree_is_revoked(tokens: usize) {
     let (mut cluster, root) = TestCluster::with_root(16);
     let sibling = cluster.child(&root, "a");
     let mut path = vec![cluster.create(&root, with_policies(&["root"])).unwrap().id];
@@ -635,27 +638,30 @@ fn large_tree(tokens: usize) {
 
 #[test]
 fn a_tree_of_a_thousand_is_revoked_in_one_commit() {
-    large_tree(1_000);
+    assert_large_tree_is_revoked(1_000);
 }
 
 #[test]
 #[ignore = "full-size run: use make core-full"]
 fn a_tree_of_a_hundred_thousand_is_revoked_in_one_commit() {
-    large_tree(100_000);
+    assert_large_tree_is_revoked(100_000);
 }
 
 #[test]
 fn cleanup_progresses_when_the_cursor_is_lost_after_each_step() {
     let (mut cluster, root) = TestCluster::with_root(14);
-    let top = cluster.create(&root, with_policies(&["root"])).unwrap().id;
+    let tree_root = cluster.create(&root, with_policies(&["root"])).unwrap().id;
     for _ in 0..20 {
-        let child = cluster.create(&top, with_policies(&["root"])).unwrap().id;
+        let child = cluster
+            .create(&tree_root, with_policies(&["root"]))
+            .unwrap()
+            .id;
         for _ in 0..20 {
             cluster.child(&child, "a");
         }
     }
     assert_eq!(cluster.counts(), [422, 422, 421, 400]);
-    cluster.revoke(&root, TokenTarget::Id(top)).unwrap();
+    cluster.revoke(&root, TokenTarget::Id(tree_root)).unwrap();
     let hash = *cluster.revocations.tombstones().next().unwrap();
     // Simulate a failover after each step: the cursor is lost, but the progress is not.
     let mut steps = 0;
@@ -688,9 +694,9 @@ fn cleanup_progresses_when_the_cursor_is_lost_after_each_step() {
 fn many_small_trees_are_cleaned_up_together() {
     let (mut cluster, root) = TestCluster::with_root(15);
     for _ in 0..100 {
-        let top = cluster.child(&root, "a");
-        cluster.child(&top, "a");
-        cluster.revoke(&root, TokenTarget::Id(top)).unwrap();
+        let tree_root = cluster.child(&root, "a");
+        cluster.child(&tree_root, "a");
+        cluster.revoke(&root, TokenTarget::Id(tree_root)).unwrap();
     }
     assert_eq!(cluster.revocations.tombstones_len(), 100);
     let mut cursors = BTreeMap::new();

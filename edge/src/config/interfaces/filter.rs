@@ -39,31 +39,31 @@ pub(super) fn filter<'a>(selector: &str, value: &'a str) -> Result<Filter<'a>, S
         ("name", _) => {
             if value
                 .split('|')
-                .any(|one| strip_anchors(one).contains(UNSUPPORTED_METACHARACTERS))
+                .any(|candidate| strip_anchors(candidate).contains(UNSUPPORTED_METACHARACTERS))
             {
                 return Err(unknown());
             }
-            Box::new(move |one| {
+            Box::new(move |candidate| {
                 value
                     .split('|')
-                    .any(|pattern| matches_name(pattern, &one.name))
+                    .any(|pattern| matches_name(pattern, &candidate.name))
             })
         }
         ("network", _) => {
             let network: IpNet = value.parse().map_err(|_| unknown())?;
-            Box::new(move |one| network.contains(&one.net))
+            Box::new(move |candidate| network.contains(&candidate.net))
         }
         ("size", _) => {
             let bits: u8 = value.parse().map_err(|_| unknown())?;
-            Box::new(move |one| one.net.prefix_len() == bits)
+            Box::new(move |candidate| candidate.net.prefix_len() == bits)
         }
         ("rfc" | "rfcs" | "RFC", number) => {
             let networks = rfc_networks(number).ok_or_else(unknown)?;
-            Box::new(move |one| is_in_any(networks, one))
+            Box::new(move |candidate| is_in_any(networks, candidate))
         }
         ("type", "ip") => Box::new(|_| true),
-        ("type", "ipv4") => Box::new(|one| one.net.addr().is_ipv4()),
-        ("type", "ipv6") => Box::new(|one| one.net.addr().is_ipv6()),
+        ("type", "ipv4") => Box::new(|candidate| candidate.net.addr().is_ipv4()),
+        ("type", "ipv6") => Box::new(|candidate| candidate.net.addr().is_ipv6()),
         ("flag" | "flags", names) => by_flags(names).ok_or_else(unknown)?,
         _ => return Err(unknown()),
     })
@@ -73,7 +73,7 @@ pub(super) fn filter<'a>(selector: &str, value: &'a str) -> Result<Filter<'a>, S
 /// the interface flags, or if it has any of the address properties.
 fn by_flags(names: &str) -> Option<Filter<'static>> {
     let mut flags = 0;
-    let mut kinds: Vec<fn(&Interface) -> bool> = Vec::new();
+    let mut address_predicates: Vec<fn(&Interface) -> bool> = Vec::new();
     for name in names.split('|') {
         match name {
             "up" => flags |= UP,
@@ -81,16 +81,23 @@ fn by_flags(names: &str) -> Option<Filter<'static>> {
             "point-to-point" => flags |= POINT_TO_POINT,
             "loopback" => {
                 flags |= LOOPBACK;
-                kinds.push(|one| one.net.addr().is_loopback());
+                address_predicates.push(|interface| interface.net.addr().is_loopback());
             }
-            "forwardable" => kinds.push(|one| !is_in_any(NOT_FORWARDED, one)),
-            "link-local unicast" => kinds.push(|one| is_in_any(LINK_LOCAL, one)),
+            "forwardable" => {
+                address_predicates.push(|interface| !is_in_any(NOT_FORWARDED, interface))
+            }
+            "link-local unicast" => {
+                address_predicates.push(|interface| is_in_any(LINK_LOCAL, interface))
+            }
             _ => return None,
         }
     }
-    Some(Box::new(move |one| {
-        let has_all = flags != 0 && one.flags & flags == flags;
-        has_all || kinds.iter().any(|has_kind| has_kind(one))
+    Some(Box::new(move |interface| {
+        let has_all = flags != 0 && interface.flags & flags == flags;
+        has_all
+            || address_predicates
+                .iter()
+                .any(|predicate| predicate(interface))
     }))
 }
 
@@ -105,7 +112,7 @@ fn matches_name(pattern: &str, name: &str) -> bool {
     let to = if pattern.starts_with('^') { 0 } else { last };
     (from..=to).any(|at| {
         let mut pairs = name[at..].iter().zip(text);
-        pairs.all(|(one, expected)| one == expected || *expected == b'.')
+        pairs.all(|(actual, expected)| actual == expected || *expected == b'.')
     })
 }
 
@@ -115,13 +122,15 @@ fn strip_anchors(pattern: &str) -> &str {
     text.strip_suffix('$').unwrap_or(text)
 }
 
-pub(super) fn is_private(one: &Interface) -> bool {
-    rfc_networks("6890").is_some_and(|networks| is_in_any(networks, one))
+pub(super) fn is_private(interface: &Interface) -> bool {
+    rfc_networks("6890").is_some_and(|networks| is_in_any(networks, interface))
 }
 
-fn is_in_any(networks: &[&str], one: &Interface) -> bool {
-    let has = |network: IpNet| network.contains(&one.net.addr());
-    networks.iter().any(|text| text.parse().is_ok_and(has))
+fn is_in_any(networks: &[&str], interface: &Interface) -> bool {
+    let contains_address = |network: IpNet| network.contains(&interface.net.addr());
+    networks
+        .iter()
+        .any(|text| text.parse().is_ok_and(contains_address))
 }
 
 /// Returns the networks that an RFC reserves.

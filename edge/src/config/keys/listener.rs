@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use super::{
     ADDRESS, ConfigKey, KeyTable, PATH, REQUEST_DURATION, UnsupportedKey, UnsupportedKeys,
-    ValueType, default_limits, duration, joined, key, no, none,
+    ValueType, concat_slices, default_false, default_limits, format_duration, key, no_default,
 };
 use crate::config::defaults::{DAY, HOUR, SECOND};
 use crate::limits::{self, TLS_RELOAD_POLL_MS};
@@ -29,8 +29,8 @@ const NO_SOCKET: &str = "it applies only to listener \"unix\"";
 pub const LISTENER: KeyTable = KeyTable {
     stanza: "listener \"tcp\"",
     about: "A TCP listener for clients. TLS is enabled unless `tls_disable` is set.",
-    keys: &joined::<ConfigKey, { TCP.len() + COMMON.len() }>(TCP, COMMON),
-    unsupported: &joined::<
+    keys: &concat_slices::<ConfigKey, { TCP.len() + COMMON.len() }>(TCP, COMMON),
+    unsupported: &concat_slices::<
         (&str, UnsupportedKey),
         { TCP_UNSUPPORTED.len() + COMMON_UNSUPPORTED.len() },
     >(TCP_UNSUPPORTED, COMMON_UNSUPPORTED),
@@ -39,7 +39,7 @@ pub const LISTENER: KeyTable = KeyTable {
 pub(super) const HEALTH_ADDRESS: ConfigKey = key(
     "health_address",
     ADDRESS,
-    none,
+    no_default,
     "Address of an additional plaintext listener that serves only health checks.",
 );
 
@@ -54,7 +54,7 @@ const TCP: &[ConfigKey] = &[
     key(
         "x_forwarded_for_authorized_addrs",
         NETWORKS,
-        none,
+        no_default,
         "Proxies that are trusted to report the client's address in `X-Forwarded-For`.",
     ),
     key(
@@ -67,32 +67,32 @@ const TCP: &[ConfigKey] = &[
     key(
         "x_forwarded_for_reject_not_present",
         ValueType::Flag,
-        no,
+        default_false,
         "Reject requests from trusted proxies that have no `X-Forwarded-For` header.",
     ),
     key(
         "x_forwarded_for_reject_not_authorized",
         ValueType::Flag,
-        no,
+        default_false,
         "Reject requests with an `X-Forwarded-For` header from untrusted addresses.",
     ),
     key(
         "proxy_protocol_behavior",
         ValueType::Text("`use_always`, `allow_authorized` or `deny_unauthorized`"),
-        none,
+        no_default,
         "Accept a PROXY protocol header, which reports the client's address, at the start \
          of a connection.",
     ),
     key(
         "proxy_protocol_authorized_addrs",
         NETWORKS,
-        none,
+        no_default,
         "Proxies whose PROXY protocol header is trusted.",
     ),
     key(
         "tls_disable",
         ValueType::Flag,
-        no,
+        default_false,
         "Disable TLS. Anyone on the network path can then read tokens.",
     ),
     key(
@@ -110,19 +110,19 @@ const TCP: &[ConfigKey] = &[
     key(
         "tls_client_ca_file",
         PATH,
-        none,
+        no_default,
         "PEM file with the CA certificates that verify client certificates.",
     ),
     key(
         "tls_require_and_verify_client_cert",
         ValueType::Flag,
-        no,
+        default_false,
         "Reject clients that do not present a valid certificate.",
     ),
     key(
         "tls_disable_client_certs",
         ValueType::Flag,
-        no,
+        default_false,
         "Do not request client certificates, even if `tls_client_ca_file` is set.",
     ),
     key(
@@ -147,7 +147,7 @@ const TCP: &[ConfigKey] = &[
     key(
         "tls_reload_interval",
         ValueType::Duration(SECOND, HOUR),
-        || duration(Duration::from_millis(TLS_RELOAD_POLL_MS)),
+        || format_duration(Duration::from_millis(TLS_RELOAD_POLL_MS)),
         "Interval between checks for changed TLS files. Changes apply without a restart.",
     ),
 ];
@@ -175,19 +175,19 @@ pub(super) const COMMON: &[ConfigKey] = &[
     key(
         "max_connection_age",
         ValueType::Duration(SECOND, MONTH),
-        || duration(default_limits().connection_age_max),
+        || format_duration(default_limits().connection_age_max),
         "Age at which a connection starts to close gracefully.",
     ),
     key(
         "max_connection_age_grace",
         ValueType::Duration(SECOND, HOUR),
-        || duration(default_limits().connection_age_grace),
+        || format_duration(default_limits().connection_age_grace),
         "Time after `max_connection_age` at which the connection is closed forcibly.",
     ),
     key(
         "max_connection_idle",
         ValueType::Duration(SECOND, DAY),
-        || duration(default_limits().connection_idle_max),
+        || format_duration(default_limits().connection_idle_max),
         "Idle time after which a connection is closed.",
     ),
     key(
@@ -211,13 +211,13 @@ pub(super) const COMMON: &[ConfigKey] = &[
     key(
         "handshake_timeout",
         ValueType::Duration(SECOND, MINUTE),
-        || duration(default_limits().handshake_max),
+        || format_duration(default_limits().handshake_max),
         "Time allowed to complete the handshake.",
     ),
     key(
         "drain_timeout",
         ValueType::Duration(Duration::ZERO, TEN_MINUTES),
-        || duration(default_limits().drain_max),
+        || format_duration(default_limits().drain_max),
         "Time that in-flight calls have to finish on shutdown.",
     ),
 ];

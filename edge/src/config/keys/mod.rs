@@ -78,7 +78,7 @@ impl KeyTable {
 }
 
 /// Formats a duration in configuration syntax.
-pub fn duration(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
     match seconds {
         _ if millis != 0 => format!("{}ms", duration.as_millis()),
@@ -102,7 +102,7 @@ pub const ADDRESS: ValueType = ValueType::Text("address and port");
 pub const SECRET: ValueType = ValueType::Text("string, `file://…` or `env://…`");
 
 /// Concatenates two slices at compile time. `N` must be their total length.
-pub const fn joined<T: Copy, const N: usize>(first: &[T], second: &[T]) -> [T; N] {
+pub const fn concat_slices<T: Copy, const N: usize>(first: &[T], second: &[T]) -> [T; N] {
     let mut all = [first[0]; N];
     let mut index = 0;
     while index < N {
@@ -131,17 +131,17 @@ pub const fn key(
 }
 
 /// The documented default of an optional key that has none.
-pub fn none() -> String {
+pub fn no_default() -> String {
     String::new()
 }
 
 /// The documented default of a required key.
-pub fn needed() -> String {
+pub fn required() -> String {
     "required".to_owned()
 }
 
 /// The documented default of a flag that is off.
-pub fn no() -> String {
+pub fn default_false() -> String {
     "false".to_owned()
 }
 

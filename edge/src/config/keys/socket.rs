@@ -3,8 +3,8 @@
 use super::UnsupportedKey::{Ignored, Rejected, RejectedUnless, RejectedUnlessFalse};
 use super::listener::{COMMON, COMMON_UNSUPPORTED, HEALTH_ADDRESS};
 use super::{
-    ConfigKey, KeyTable, PATH, TEXT, UnsupportedKey, UnsupportedKeys, ValueType, joined, key,
-    needed,
+    ConfigKey, KeyTable, PATH, TEXT, UnsupportedKey, UnsupportedKeys, ValueType, concat_slices,
+    key, required,
 };
 
 const NO_TLS: &str = "a Unix socket is local and never uses TLS";
@@ -16,8 +16,8 @@ pub const SOCKET: KeyTable = KeyTable {
     about: "A Unix socket for local clients, which serves gRPC and HTTP without TLS. Limits \
          treat all of its connections as one client. They have no IP address, so tokens with \
          bound CIDRs are rejected.",
-    keys: &joined::<ConfigKey, { UNIX.len() + COMMON.len() }>(UNIX, COMMON),
-    unsupported: &joined::<
+    keys: &concat_slices::<ConfigKey, { UNIX.len() + COMMON.len() }>(UNIX, COMMON),
+    unsupported: &concat_slices::<
         (&str, UnsupportedKey),
         { UNIX_UNSUPPORTED.len() + COMMON_UNSUPPORTED.len() },
     >(UNIX_UNSUPPORTED, COMMON_UNSUPPORTED),
@@ -27,7 +27,7 @@ const UNIX: &[ConfigKey] = &[
     key(
         "address",
         PATH,
-        needed,
+        required,
         "Path of the socket. A stale socket at this path is replaced, but one that is in \
          use is not.",
     ),

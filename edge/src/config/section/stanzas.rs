@@ -6,7 +6,7 @@ use super::Section;
 use crate::config::error::ConfigError;
 use crate::config::keys::KeyTable;
 
-/// The placeholder table of a stanza before [`Section::with`] is called.
+/// The placeholder table of a stanza before [`Section::with_table`] is called.
 const EMPTY_TABLE: KeyTable = KeyTable {
     stanza: "",
     about: "",
@@ -32,7 +32,7 @@ impl Section {
     ///
     /// # Errors
     /// The value is not a stanza, or has no label.
-    pub fn named(&mut self, key: &str) -> Result<Vec<(String, Section)>, ConfigError> {
+    pub fn named_stanzas(&mut self, key: &str) -> Result<Vec<(String, Section)>, ConfigError> {
         self.take_stanzas(key, true, false)
     }
 
@@ -59,10 +59,10 @@ impl Section {
         &mut self,
         key: &str,
         labelled: bool,
-        may_be_named: bool,
+        allows_optional_label: bool,
     ) -> Result<Vec<(String, Section)>, ConfigError> {
         self.mark_read(key);
-        let mut out = Vec::new();
+        let mut stanzas = Vec::new();
         let mut found = self.take_all(key);
         if labelled {
             found = found.into_iter().flat_map(split_typed_list).collect();
@@ -83,16 +83,16 @@ impl Section {
             }
             // JSON expresses labels as nested objects.
             let has_label =
-                labelled || may_be_named && unlabelled && contains_only_blocks(&item.node);
+                labelled || allows_optional_label && unlabelled && contains_only_blocks(&item.node);
             match item.into_blocks(usize::from(has_label)) {
                 Ok(blocks) => {
                     let sections = blocks.into_iter();
-                    out.extend(sections.map(|block| self.section(key, labelled, block)));
+                    stanzas.extend(sections.map(|block| self.section(key, labelled, block)));
                 }
                 Err(_) => return Err(self.error_at(origin, key, problem)),
             }
         }
-        Ok(out)
+        Ok(stanzas)
     }
 
     /// Consumes the label after the stanza's type, such as `name` in `audit "file" "name" { }`.

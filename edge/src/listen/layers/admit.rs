@@ -52,11 +52,11 @@ fn is_seal_request(request: &Request<Body>) -> bool {
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct Admit {
-    running: FairLimiter<ClientNetwork>,
+    in_flight: FairLimiter<ClientNetwork>,
     /// The same calls by token hash, so that a token used from many addresses is still limited to
     /// one share.
-    running_by_token: FairLimiter<u64>,
-    open: FairLimiter<ClientNetwork>,
+    in_flight_by_token: FairLimiter<u64>,
+    open_calls: FairLimiter<ClientNetwork>,
     bodies: BodyBudget,
     health: FairLimiter<ClientNetwork>,
     hasher: RandomState,
@@ -72,11 +72,11 @@ type CallSlots = (
 
 impl Admit {
     pub fn new(limits: &EdgeLimits, edge: &Edge) -> Self {
-        let running = SlotLimits::with_total(limits.inflight_requests_max);
+        let in_flight = SlotLimits::with_total(limits.inflight_requests_max);
         Self {
-            running: FairLimiter::new(running),
-            running_by_token: FairLimiter::new(running),
-            open: FairLimiter::new(SlotLimits::with_total(limits.open_calls_max)),
+            in_flight: FairLimiter::new(in_flight),
+            in_flight_by_token: FairLimiter::new(in_flight),
+            open_calls: FairLimiter::new(SlotLimits::with_total(limits.open_calls_max)),
             bodies: edge.bodies.clone(),
             health: FairLimiter::new(SlotLimits::with_total(HEALTH_CALLS_MAX)),
             hasher: RandomState::new(),
@@ -114,17 +114,17 @@ impl Admit {
     ) -> Result<CallSlots, AdmissionError> {
         let connection = request.extensions().get::<ConnInfo>();
         // A client that does not read its responses loses its connection when others need the slot.
-        let open = match connection.map(ConnInfo::holder) {
+        let open_calls = match connection.map(ConnInfo::holder) {
             Some(holder) => {
-                self.open
+                self.open_calls
                     .acquire_preemptible(network, class, holder as Arc<dyn Preemptible>)
             }
-            None => self.open.acquire(network, class),
+            None => self.open_calls.acquire(network, class),
         }?;
-        let running = self.running.acquire(network, class)?;
+        let in_flight = self.in_flight.acquire(network, class)?;
         let token = raw_token(request.headers()).map(|token| self.hasher.hash_one(token));
-        let token_slot = token.map(|token| self.running_by_token.acquire(token, class));
-        Ok(((running, token_slot.transpose()?), open))
+        let token_slot = token.map(|token| self.in_flight_by_token.acquire(token, class));
+        Ok(((in_flight, token_slot.transpose()?), open_calls))
     }
 }
 
@@ -147,7 +147,7 @@ impl Middleware for Admit {
         }
         // The `in_flight` slot is released with the response headers, and the `open_calls` slot
         // with the last byte. A stream that waits for events therefore holds only the latter.
-        let (running, open) = match self.acquire(&request, network) {
+        let (in_flight, open_calls) = match self.acquire(&request, network) {
             Ok(slots) => slots,
             Err(error) => return self.shed(error.into()),
         };
@@ -155,12 +155,12 @@ impl Middleware for Admit {
         let budget = self.bodies.responses(network, self.metrics.clone());
         request.extensions_mut().insert(budget.clone());
         let response = next.handle(request).await;
-        drop(running);
+        drop(in_flight);
         if http_body::Body::is_end_stream(response.body()) {
             return response;
         }
         let (head, body) = response.into_parts();
-        match MeteredBody::new(body, protocol, budget, open).await {
+        match MeteredBody::new(body, protocol, budget, open_calls).await {
             Ok(body) => Response::from_parts(head, Body::new(body)),
             Err(status) => status.into_http(),
         }

@@ -22,7 +22,7 @@ use super::super::status::{Applied, error_status};
 use super::bodies::{BodyBudget, BodyCharge};
 use super::client_address::client_address;
 use super::dependencies::Edge;
-use super::message::{PREFIX_BYTES, applied, budget_exhausted, too_large};
+use super::message::{PREFIX_BYTES, applied_after, budget_exhausted, too_large};
 use super::middleware::{Middleware, Next};
 use super::read_ahead::read_ahead;
 use crate::limits::EdgeLimits;
@@ -69,13 +69,13 @@ impl Middleware for AssembleMessages {
             ClientNetwork::from_address(client_address(&request).map(|client| client.ip()));
         // A restore needs backpressure, and only one runs at a time.
         if is_stream && !is_upload(&request) {
-            let share = self.bodies.new_charge(client);
-            request = request.map(|body| read_ahead(body, share, self.metrics.clone()));
+            let body_charge = self.bodies.new_charge(client);
+            request = request.map(|body| read_ahead(body, body_charge, self.metrics.clone()));
         }
         // A decoded unary message outlives its body, so this clone keeps the message charged to the
         // memory budget until the response.
-        let share = request.extensions_mut().remove::<BodyCharge>();
-        let share = share.unwrap_or_else(|| self.bodies.new_charge(client));
+        let body_charge = request.extensions_mut().remove::<BodyCharge>();
+        let body_charge = body_charge.unwrap_or_else(|| self.bodies.new_charge(client));
         let request = request.map(|body| {
             let reader = MessageReader {
                 body,
@@ -84,7 +84,7 @@ impl Middleware for AssembleMessages {
                 is_stream,
                 message_bytes_max: self.message_bytes_max,
                 delivered: 0,
-                share: share.clone(),
+                body_charge: body_charge.clone(),
                 metrics: self.metrics.clone(),
             };
             let frames = futures_util::stream::try_unfold(reader, |mut reader| async move {
@@ -95,7 +95,7 @@ impl Middleware for AssembleMessages {
             Body::new(StreamBody::new(futures_util::StreamExt::fuse(frames)))
         });
         let response = next.handle(request).await;
-        drop(share);
+        drop(body_charge);
         response
     }
 }
@@ -120,7 +120,7 @@ struct MessageReader {
     is_stream: bool,
     message_bytes_max: usize,
     delivered: u64,
-    share: BodyCharge,
+    body_charge: BodyCharge,
     metrics: Arc<Metrics>,
 }
 
@@ -131,7 +131,7 @@ impl MessageReader {
             // The handler asks for the next message, so it has finished with the previous one.
             self.charge(0)?;
         }
-        if !self.fill().await? {
+        if !self.wait_for_data().await? {
             return Ok(None);
         }
         if !self.is_stream && self.delivered > 0 {
@@ -155,7 +155,7 @@ impl MessageReader {
     }
 
     /// Waits for more bytes. Returns `false` at the end of the body.
-    async fn fill(&mut self) -> Result<bool, Status> {
+    async fn wait_for_data(&mut self) -> Result<bool, Status> {
         while self.pending.is_empty() {
             // An empty slice would keep the frame's allocation alive.
             self.pending = Bytes::new();
@@ -171,7 +171,7 @@ impl MessageReader {
     /// not when their length is announced.
     async fn read_until(&mut self, message: &mut Vec<u8>, length: usize) -> Result<(), Status> {
         while message.len() < length {
-            if !self.fill().await? {
+            if !self.wait_for_data().await? {
                 return Err(self.malformed("the request ends in the middle of a message"));
             }
             let count = self.pending.len().min(length - message.len());
@@ -202,20 +202,26 @@ impl MessageReader {
 
     fn check_size(&self, length: usize) -> Result<(), Status> {
         match length > self.message_bytes_max {
-            true => Err(too_large(self.message_bytes_max, applied(self.delivered))),
+            true => Err(too_large(
+                self.message_bytes_max,
+                applied_after(self.delivered),
+            )),
             false => Ok(()),
         }
     }
 
     fn charge(&self, bytes: usize) -> Result<(), Status> {
-        match self.share.set_bytes(bytes) {
+        match self.body_charge.set_bytes(bytes) {
             true => Ok(()),
-            false => Err(budget_exhausted(&self.metrics, applied(self.delivered))),
+            false => Err(budget_exhausted(
+                &self.metrics,
+                applied_after(self.delivered),
+            )),
         }
     }
 
     fn malformed(&self, message: &str) -> Status {
-        let applied = applied(self.delivered * u64::from(self.is_stream));
+        let applied = applied_after(self.delivered * u64::from(self.is_stream));
         error_status(Code::InvalidArgument, "MALFORMED_MESSAGE", message, applied)
     }
 }
@@ -244,8 +250,8 @@ mod tests {
 
     /// Returns a reader of a stream that sends `bytes` in frames of `frame_size` bytes, then goes
     /// idle.
-    fn reader(budget: &BodyBudget, bytes: &[u8], cut: usize) -> MessageReader {
-        let frames = bytes.chunks(cut).map(Bytes::copy_from_slice);
+    fn reader(budget: &BodyBudget, bytes: &[u8], frame_size: usize) -> MessageReader {
+        let frames = bytes.chunks(frame_size).map(Bytes::copy_from_slice);
         let frames: Vec<Result<_, Status>> = frames.map(|data| Ok(Frame::data(data))).collect();
         MessageReader {
             body: Body::new(StreamBody::new(
@@ -256,7 +262,7 @@ mod tests {
             is_stream: true,
             message_bytes_max: MAX,
             delivered: 0,
-            share: budget.new_charge(ClientNetwork::default()),
+            body_charge: budget.new_charge(ClientNetwork::default()),
             metrics: Arc::default(),
         }
     }
@@ -266,8 +272,8 @@ mod tests {
         let payloads: [&[u8]; 4] = [b"first", b"", b"third", b""];
         let [a, b, c, d] = payloads;
         let bytes = [gzipped(a), framed(0, b), framed(0, c), gzipped(d)].concat();
-        for cut in 1..=bytes.len() {
-            let mut reader = reader(&BodyBudget::default(), &bytes, cut);
+        for frame_size in 1..=bytes.len() {
+            let mut reader = reader(&BodyBudget::default(), &bytes, frame_size);
             for payload in payloads {
                 assert_eq!(reader.next().await.unwrap().unwrap(), framed(0, payload));
             }

@@ -58,25 +58,25 @@ impl Middleware for LimitMessages {
             return next.handle(request).await;
         }
         // The decoded message outlives its body, so the charge is held until the response headers.
-        let share = self.share(&request);
+        let body_charge = self.new_body_charge(&request);
         // Decompression reuses this charge, so that a message is not counted twice.
-        request.extensions_mut().insert(share.clone());
+        request.extensions_mut().insert(body_charge.clone());
         let limited = |inner| LimitedGrpcBody {
             inner,
             size: UnarySize::new(self.message_bytes_max),
-            share: share.clone(),
+            body_charge: body_charge.clone(),
             metrics: self.metrics.clone(),
         };
         let response = next
             .handle(request.map(|inner| Body::new(limited(inner))))
             .await;
-        drop(share);
+        drop(body_charge);
         response
     }
 }
 
 impl LimitMessages {
-    fn share<T>(&self, request: &Request<T>) -> BodyCharge {
+    fn new_body_charge<T>(&self, request: &Request<T>) -> BodyCharge {
         let client = client_address(request).map(|client| client.ip());
         self.bodies.new_charge(ClientNetwork::from_address(client))
     }
@@ -92,18 +92,18 @@ impl LimitMessages {
         {
             return too_large(max, Applied::No).into_http();
         }
-        let share = self.share(&request);
+        let body_charge = self.new_body_charge(&request);
         let limited = |inner| LimitedHttpBody {
             inner,
             read: 0,
             max,
-            share: share.clone(),
+            body_charge: body_charge.clone(),
             metrics: self.metrics.clone(),
         };
         let response = next
             .handle(request.map(|inner| Body::new(limited(inner))))
             .await;
-        drop(share);
+        drop(body_charge);
         response
     }
 }
@@ -158,8 +158,8 @@ pub(super) fn budget_exhausted(metrics: &Metrics, applied: Applied) -> Status {
 
 /// Returns whether a stream may have had an effect, given how many messages were already
 /// `delivered` to its handler.
-pub(super) fn applied(earlier: u64) -> Applied {
-    match earlier {
+pub(super) fn applied_after(delivered: u64) -> Applied {
+    match delivered {
         0 => Applied::No,
         _ => Applied::Maybe,
     }
@@ -170,7 +170,7 @@ struct LimitedHttpBody {
     inner: Body,
     read: usize,
     max: usize,
-    share: BodyCharge,
+    body_charge: BodyCharge,
     metrics: Arc<Metrics>,
 }
 
@@ -194,7 +194,7 @@ impl http_body::Body for LimitedHttpBody {
                 return Poll::Ready(frame);
             }
             if excess == 0 {
-                if !self.share.set_bytes(self.read) {
+                if !self.body_charge.set_bytes(self.read) {
                     return Poll::Ready(Some(Err(budget_exhausted(&self.metrics, Applied::No))));
                 }
                 return Poll::Ready(frame);
@@ -219,14 +219,14 @@ impl http_body::Body for LimitedHttpBody {
 struct LimitedGrpcBody {
     inner: Body,
     size: UnarySize,
-    share: BodyCharge,
+    body_charge: BodyCharge,
     metrics: Arc<Metrics>,
 }
 
 impl LimitedGrpcBody {
     fn account(&mut self, data: &[u8]) -> Result<(), Status> {
         self.size.add(data)?;
-        match self.share.set_bytes(self.size.received) {
+        match self.body_charge.set_bytes(self.size.received) {
             true => Ok(()),
             false => Err(budget_exhausted(&self.metrics, Applied::No)),
         }
@@ -280,21 +280,23 @@ mod tests {
             (announced_only, false),
             (two_messages, false),
         ] {
-            for cut in 1..=body.len() {
+            for chunk_size in 1..=body.len() {
                 let mut size = UnarySize::new(10);
-                let added = body.chunks(cut).try_for_each(|piece| size.add(piece));
-                assert_eq!(added.is_ok(), fits, "{body:?} in chunks of {cut}");
+                let added = body
+                    .chunks(chunk_size)
+                    .try_for_each(|chunk| size.add(chunk));
+                assert_eq!(added.is_ok(), fits, "{body:?} in chunks of {chunk_size}");
             }
         }
     }
 
     /// Reads an unsized body of `frame_count` frames of `length` bytes with a limit of 100. Also
     /// returns how many frames were consumed.
-    async fn read_http_body(pieces: usize, length: usize) -> (Result<usize, Status>, usize) {
+    async fn read_http_body(frame_count: usize, length: usize) -> (Result<usize, Status>, usize) {
         use http_body_util::{BodyExt, StreamBody};
         let consumed = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
         let count = consumed.clone();
-        let frames = (0..pieces).map(move |_| {
+        let frames = (0..frame_count).map(move |_| {
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             Ok::<_, Status>(Frame::data(Bytes::from(vec![7; length])))
         });
@@ -302,7 +304,7 @@ mod tests {
             inner: Body::new(StreamBody::new(tokio_stream::iter(frames))),
             read: 0,
             max: 100,
-            share: BodyBudget::default().new_charge(ClientNetwork::default()),
+            body_charge: BodyBudget::default().new_charge(ClientNetwork::default()),
             metrics: Arc::default(),
         };
         let read = body.collect().await.map(|all| all.to_bytes().len());

@@ -99,7 +99,7 @@ impl Middleware for Observe {
             ),
             None => tracing::info_span!("request", %id, method = method.as_str()),
         };
-        let open = conn.map(|conn| conn.activity.begin());
+        let open = conn.map(|conn| conn.activity.begin_call());
         request.extensions_mut().insert(id);
         let inflight = self.metrics.inflight();
         let mut recorder = CallRecorder {
@@ -153,7 +153,7 @@ impl CallRecorder {
             return;
         }
         let took = self.since.elapsed();
-        self.metrics.request(&self.method, code, took);
+        self.metrics.record_request(&self.method, code, took);
         let took_us = took.as_micros() as u64;
         let _in_span = self.span.enter();
         match code {

@@ -27,20 +27,20 @@ fn cost(data: &Bytes) -> usize {
 
 /// Returns a body with the same data, which a background task reads ahead and charges to
 /// `body_charge`.
-pub(super) fn read_ahead(body: Body, share: BodyCharge, metrics: Arc<Metrics>) -> Body {
+pub(super) fn read_ahead(body: Body, body_charge: BodyCharge, metrics: Arc<Metrics>) -> Body {
     // The channel is unbounded, but the task stops reading while `backlog` (queued bytes) is too
     // large.
     let (sender, mut queue) = mpsc::unbounded_channel();
     let backlog = watch::Sender::new(0);
-    let (task_backlog, task_share) = (backlog.clone(), share.clone());
+    let (task_backlog, task_charge) = (backlog.clone(), body_charge.clone());
     tokio::spawn(async move {
-        if let Err(status) = pump(body, &sender, &task_backlog, &task_share, &metrics).await {
+        if let Err(status) = pump(body, &sender, &task_backlog, &task_charge, &metrics).await {
             let _ = sender.send(Err(status));
         }
     });
     let frames = futures_util::stream::poll_fn(move |cx| {
         // The queue can outlive the task, so the stream also holds the charge.
-        let _charged = &share;
+        let _charged = &body_charge;
         queue.poll_recv(cx).map_ok(|data| {
             backlog.send_modify(|bytes| *bytes -= cost(&data));
             Frame::data(data)
@@ -53,7 +53,7 @@ async fn pump(
     mut body: Body,
     queue: &mpsc::UnboundedSender<Result<Bytes, Status>>,
     backlog: &watch::Sender<usize>,
-    share: &BodyCharge,
+    body_charge: &BodyCharge,
     metrics: &Metrics,
 ) -> Result<(), Status> {
     let mut changes = backlog.subscribe();
@@ -61,7 +61,7 @@ async fn pump(
         let queued = *changes.borrow_and_update();
         let is_paused = queued > STREAM_READ_AHEAD_BYTES;
         let window = usize::from(is_paused) * HTTP2_STREAM_WINDOW_BYTES as usize;
-        if !share.set_bytes(queued + window) {
+        if !body_charge.set_bytes(queued + window) {
             return Err(budget_exhausted(metrics, Applied::Maybe));
         }
         tokio::select! {

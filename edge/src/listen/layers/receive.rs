@@ -140,12 +140,12 @@ mod tests {
     use super::*;
 
     /// Returns an endless body that sends `chunk_size` bytes at each interval.
-    fn slow_body(piece: usize, every: Duration) -> Body {
-        let pieces = futures_util::stream::repeat(()).then(move |()| async move {
-            tokio::time::sleep(every).await;
-            Ok::<_, Status>(Frame::data(Bytes::from(vec![7; piece])))
+    fn slow_body(chunk_size: usize, interval: Duration) -> Body {
+        let chunks = futures_util::stream::repeat(()).then(move |()| async move {
+            tokio::time::sleep(interval).await;
+            Ok::<_, Status>(Frame::data(Bytes::from(vec![7; chunk_size])))
         });
-        Body::new(StreamBody::new(pieces))
+        Body::new(StreamBody::new(chunks))
     }
 
     /// Returns a layer with a base timeout of 100 ms.

@@ -5,7 +5,7 @@ use super::*;
 /// The HTTP/2 preface and an empty SETTINGS frame, without any request.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-fn small() -> EdgeLimits {
+fn small_limits() -> EdgeLimits {
     EdgeLimits {
         connections_max: 16,
         ..EdgeLimits::default()
@@ -14,7 +14,7 @@ fn small() -> EdgeLimits {
 
 #[tokio::test]
 async fn silent_connections_are_preempted_by_new_ones() {
-    let server = plain(small()).await;
+    let server = serve_plaintext(small_limits()).await;
     // A busy authenticated connection is never preempted, and an idle one is preempted last.
     let busy = server.channel().await;
     call(busy.clone(), "token").await.unwrap();
@@ -48,7 +48,7 @@ async fn silent_connections_are_preempted_by_new_ones() {
 
 #[tokio::test]
 async fn listener_full_of_busy_connections_rejects_new_ones() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         connections_max: 2,
         ..EdgeLimits::default()
     })
@@ -65,7 +65,7 @@ async fn listener_full_of_busy_connections_rejects_new_ones() {
     .await;
     assert_closed(TcpStream::connect(server.address).await.unwrap()).await;
     let full = "tenure_connections_ended_total{listener=\"client\",reason=\"full\"} 1";
-    assert!(server.metric(full));
+    assert!(server.has_metric(full));
     server.test_service.release.notify_waiters();
     for call in busy {
         call.await.unwrap().unwrap();
@@ -79,12 +79,12 @@ async fn listener_full_of_busy_connections_rejects_new_ones() {
 async fn start_stalled_calls(
     server: &Server,
     connections: usize,
-    each: usize,
+    calls_per_connection: usize,
 ) -> tokio::task::JoinSet<()> {
     let mut stalled = tokio::task::JoinSet::new();
     for _ in 0..connections {
         let channel = server.channel().await;
-        for _ in 0..each {
+        for _ in 0..calls_per_connection {
             let mut channel = channel.clone();
             stalled.spawn(async move {
                 std::future::poll_fn(|cx| channel.poll_ready(cx))
@@ -99,26 +99,26 @@ async fn start_stalled_calls(
 
 #[tokio::test]
 async fn stalled_bodies_hold_no_in_flight_slot() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         inflight_requests_max: 16,
         ..EdgeLimits::default()
     })
     .await;
     let stalled = start_stalled_calls(&server, 3, 40).await;
     wait_until("the calls", || {
-        server.metric("tenure_requests_inflight 120")
+        server.has_metric("tenure_requests_inflight 120")
     })
     .await;
     for _ in 0..20 {
         call(server.channel().await, "").await.unwrap();
     }
-    assert!(server.metric("tenure_requests_inflight 120"));
+    assert!(server.has_metric("tenure_requests_inflight 120"));
     drop(stalled);
 }
 
 #[tokio::test]
 async fn client_is_limited_to_its_share_but_root_is_not() {
-    let server = plain(EdgeLimits {
+    let server = serve_plaintext(EdgeLimits {
         inflight_requests_max: 64,
         ..EdgeLimits::default()
     })
@@ -134,7 +134,7 @@ async fn client_is_limited_to_its_share_but_root_is_not() {
     .await;
     let error = call(channel.clone(), "").await.unwrap_err();
     assert_rejected(&error, Code::ResourceExhausted, "OVERLOADED", "no");
-    assert!(server.metric("tenure_requests_shed_total{reason=\"share\"} 1"));
+    assert!(server.has_metric("tenure_requests_shed_total{reason=\"share\"} 1"));
     let mut root_request = check_request("");
     let token = "root".parse().unwrap();
     root_request.metadata_mut().insert("x-vault-token", token);

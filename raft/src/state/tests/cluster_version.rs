@@ -23,7 +23,7 @@ fn raise(index: u64) -> Entry {
         format: CLUSTER_VERSION,
         ..command(1, index, vec![vec![]])
     };
-    normal(index, &command)
+    command_entry(index, &command)
 }
 
 /// Returns the version in the state and the format of the identity file.

@@ -38,20 +38,20 @@ pub(super) fn restore_entries(file: &[u8], index: u64, revision: u64) -> Vec<Ent
         .zip(&chunks)
         .map(|(n, chunk)| {
             let put = put(&staging::key(&RESTORE, n), chunk, None);
-            normal(index + n, &command(7, revision + n, vec![vec![put]]))
+            command_entry(index + n, &command(7, revision + n, vec![vec![put]]))
         })
         .collect();
     let count = chunks.len() as u64;
-    let on_top = vec![put(b"\x02top", b"held", None)];
-    let swap = internal::Command {
+    let extra_writes = vec![put(b"\x02top", b"held", None)];
+    let activation = internal::Command {
         swap_in: Some(internal::SwapIn {
             restore_id: Bytes::copy_from_slice(&RESTORE),
             pieces: count,
             sha256: sha256(file),
         }),
-        ..command(7, revision + count + 50, vec![on_top])
+        ..command(7, revision + count + 50, vec![extra_writes])
     };
-    entries.push(normal(index + count, &swap));
+    entries.push(command_entry(index + count, &activation));
     entries
 }
 
@@ -88,7 +88,7 @@ async fn backup_then_modify(
     };
     apply(
         machine,
-        vec![normal(31, &command(9_000, 31, more)), membership],
+        vec![command_entry(31, &command(9_000, 31, more)), membership],
     )
     .await
     .unwrap();
@@ -109,24 +109,26 @@ async fn stalled_backup_releases_its_guard() {
     let frames = backup::save_with_idle_timeout(idle, view, CLUSTER, guard);
     let waited = tokio::time::timeout(Duration::from_secs(20), released);
     assert!(waited.await.is_ok(), "the guard was not released");
-    let left: Vec<_> = frames.collect().await;
-    assert!(left.last().is_some_and(Result::is_err));
+    let remaining: Vec<_> = frames.collect().await;
+    assert!(remaining.last().is_some_and(Result::is_err));
 }
 
 #[tokio::test]
 async fn swap_restores_records_and_keeps_cluster_data() {
     let dir = TempDir::new().unwrap();
-    let (state, mut machine, observed) = open(dir.path());
+    let (state, mut machine, observer) = open(dir.path());
     let (mut before, file) = backup_then_modify(&mut machine, &state).await;
     let membership = state.membership();
-    *observed.outside.lock().unwrap() = Some(state.clone());
+    *observer.other_handle.lock().unwrap() = Some(state.clone());
     let old_view = state.view().unwrap();
 
     let entries = restore_entries(&file, 33, 32);
     let count = entries.len() as u64;
     // Apply the restore in one stream with the entries before and after it.
     let after = command(1, 32 + count + 60, vec![vec![put(b"\x02z", b"z", None)]]);
-    let entries = entries.into_iter().chain([normal(33 + count, &after)]);
+    let entries = entries
+        .into_iter()
+        .chain([command_entry(33 + count, &after)]);
     apply(&mut machine, entries.collect()).await.unwrap();
 
     let revision = 32 + count - 1 + 50;
@@ -153,9 +155,9 @@ async fn swap_restores_records_and_keeps_cluster_data() {
         old_view.get(b"\x02"),
         Err(ViewError::GenerationReplaced)
     ));
-    assert!(!observed.outside_could_read.load(Ordering::Relaxed));
+    assert!(!observer.other_handle_could_read.load(Ordering::Relaxed));
     assert_eq!(
-        (observed.resets.load(Ordering::Relaxed), state.generation()),
+        (observer.resets.load(Ordering::Relaxed), state.generation()),
         (2, 2)
     );
 
@@ -171,10 +173,10 @@ async fn swap_restores_records_and_keeps_cluster_data() {
     );
 
     // Both survive a restart.
-    observed.outside.lock().unwrap().take();
-    drop((old_view, view, state, machine, builder, observed));
+    observer.other_handle.lock().unwrap().take();
+    drop((old_view, view, state, machine, builder, observer));
     let old_dir = dir.path().join("state/gen-1");
-    until("the old generation is deleted", || !old_dir.exists()).await;
+    wait_until("the old generation is deleted", || !old_dir.exists()).await;
     let (state, machine, _) = open(dir.path());
     assert_eq!(state.membership(), membership);
     assert_eq!(state.view().unwrap().restores(), 1);
@@ -190,23 +192,23 @@ async fn a_crash_before_the_swap_replays_it() {
     let (_, file) = backup_then_modify(&mut machine, &state).await;
     state.flush().unwrap();
     let entries = restore_entries(&file, 33, 32);
-    let (staged, swap) = entries.split_at(entries.len() - 1);
+    let (staged, activation) = entries.split_at(entries.len() - 1);
     apply(&mut machine, staged.to_vec()).await.unwrap();
-    let crashed = TempDir::new().unwrap();
-    copy_tree(dir.path(), crashed.path());
-    apply(&mut machine, swap.to_vec()).await.unwrap();
+    let crashed_before_restore = TempDir::new().unwrap();
+    copy_tree(dir.path(), crashed_before_restore.path());
+    apply(&mut machine, activation.to_vec()).await.unwrap();
     let expected = rows(&state);
-    let again = TempDir::new().unwrap();
-    copy_tree(dir.path(), again.path());
+    let crashed_after_restore = TempDir::new().unwrap();
+    copy_tree(dir.path(), crashed_after_restore.path());
 
-    let (state, mut machine, _) = open(crashed.path());
+    let (state, mut machine, _) = open(crashed_before_restore.path());
     assert_eq!(
         (state.generation(), state.view().unwrap().restores()),
         (1, 0)
     );
     apply(&mut machine, entries).await.unwrap();
     assert_eq!(rows(&state), expected);
-    let (state, _machine, _) = open(again.path());
+    let (state, _machine, _) = open(crashed_after_restore.path());
     assert_eq!(
         (state.generation(), state.view().unwrap().restores()),
         (2, 1)
@@ -217,19 +219,19 @@ async fn a_crash_before_the_swap_replays_it() {
 /// A node whose disk lost a chunk stops instead of serving a partial state.
 #[tokio::test]
 async fn missing_or_modified_chunk_fails_and_changes_nothing() {
-    for change in [0, 1, 2] {
+    for corruption in [0, 1, 2] {
         let dir = TempDir::new().unwrap();
         let (state, mut machine, _) = open(dir.path());
         let (_, file) = backup_then_modify(&mut machine, &state).await;
         let mut entries = restore_entries(&file, 33, 32);
-        let swap = entries.pop().unwrap();
+        let activation = entries.pop().unwrap();
         let last = entries.len() - 1;
         let empty = command(7, 32 + last as u64, vec![vec![]]);
-        match change {
-            0 => entries[last] = normal(33 + last as u64, &empty),
+        match corruption {
+            0 => entries[last] = command_entry(33 + last as u64, &empty),
             1 => {
                 let put = put(&staging::key(&RESTORE, 3), &[0; 100], None);
-                entries[last] = normal(
+                entries[last] = command_entry(
                     33 + last as u64,
                     &command(7, 32 + last as u64, vec![vec![put]]),
                 );
@@ -238,17 +240,24 @@ async fn missing_or_modified_chunk_fails_and_changes_nothing() {
         }
         apply(&mut machine, entries).await.unwrap();
         let before = rows(&state);
-        let mut wrong = swap.clone();
-        if change == 2 {
-            let EntryPayload::Normal(bytes) = &swap.payload else {
+        let mut wrong = activation.clone();
+        if corruption == 2 {
+            let EntryPayload::Normal(bytes) = &activation.payload else {
                 unreachable!()
             };
             let mut command = internal::Command::decode(bytes.0.clone()).unwrap();
             command.swap_in.as_mut().unwrap().sha256 = Bytes::from_static(&[1; 32]);
-            wrong = normal(swap.log_id.index(), &command);
+            wrong = command_entry(activation.log_id.index(), &command);
         }
-        assert!(apply(&mut machine, vec![wrong]).await.is_err(), "{change}");
-        assert_eq!((rows(&state), state.generation()), (before, 1), "{change}");
+        assert!(
+            apply(&mut machine, vec![wrong]).await.is_err(),
+            "{corruption}"
+        );
+        assert_eq!(
+            (rows(&state), state.generation()),
+            (before, 1),
+            "{corruption}"
+        );
         assert!(!dir.path().join("state/gen-2").exists());
     }
 }

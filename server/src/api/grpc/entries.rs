@@ -22,7 +22,7 @@ pub(super) fn check(path: &str, message: &[u8]) -> Result<(), Error> {
     }
     let descriptor = request_type(path);
     let descriptor = descriptor.ok_or_else(|| Error::internal("the method has no descriptor"))?;
-    count(&descriptor, message, 0, &mut 0)
+    count_entries(&descriptor, message, 0, &mut 0)
 }
 
 fn request_type(path: &str) -> Option<MessageDescriptor> {
@@ -34,7 +34,7 @@ fn request_type(path: &str) -> Option<MessageDescriptor> {
     Some(method.input())
 }
 
-fn count(
+fn count_entries(
     descriptor: &MessageDescriptor,
     mut message: &[u8],
     depth: usize,
@@ -71,7 +71,7 @@ fn count(
             )));
         }
         if let Kind::Message(nested) = kind {
-            count(&nested, value, depth + 1, entries)?;
+            count_entries(&nested, value, depth + 1, entries)?;
         }
     }
     Ok(())

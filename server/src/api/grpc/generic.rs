@@ -66,7 +66,7 @@ generic! {
         }
     };
     WriteRequest, Write, |call, _beside| {
-        without_id(&call.request_id).map(|()| std::mem::take(&mut call.data))
+        reject_request_id(&call.request_id).map(|()| std::mem::take(&mut call.data))
     }, |found| {
         let (lease_id, renewable, seconds) = found.lease.unwrap_or_default();
         v1::WriteResponse {
@@ -81,7 +81,7 @@ generic! {
         }
     };
     PatchRequest, Patch, |call, _beside| {
-        without_id(&call.request_id).map(|()| std::mem::take(&mut call.data))
+        reject_request_id(&call.request_id).map(|()| std::mem::take(&mut call.data))
     }, |found| {
         v1::PatchResponse {
             data: found.data,
@@ -89,7 +89,7 @@ generic! {
         }
     };
     ListRequest, List, |call, beside| {
-        beside.insert(page(call)?);
+        beside.insert(requested_page(call)?);
         Ok(Vec::new())
     }, |found| {
         let last = found.keys.last().filter(|_| found.has_more);
@@ -106,7 +106,7 @@ generic! {
     };
 }
 
-fn without_id(request_id: &str) -> Result<(), Error> {
+fn reject_request_id(request_id: &str) -> Result<(), Error> {
     let message = "request_id: not supported for paths under sys/ and auth/; use the dedicated \
          service instead";
     match request_id.is_empty() {
@@ -117,7 +117,7 @@ fn without_id(request_id: &str) -> Result<(), Error> {
 
 /// Returns the requested page of a sorted list. The page token is the last name of the previous
 /// page.
-fn page(call: &v1::ListRequest) -> Result<Page, Error> {
+fn requested_page(call: &v1::ListRequest) -> Result<Page, Error> {
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
     Ok(Page(ListWindow {
         after: page_start(&call.page_token, name)?,
@@ -168,19 +168,19 @@ async fn serve_as<C: Generic>(
     };
     let wrap_requested = metadata.contains_key(WRAP_TTL);
     let caller = (metadata, extensions);
-    let found = generic::serve(services, caller, C::OPERATION, call.path(), data).await;
-    Ok(found.map(|found| {
-        let Some(mut info) = found.wrap_info.clone() else {
-            return Response::new(CallResponse::new(C::answer(found)));
+    let result = generic::serve(services, caller, C::OPERATION, call.path(), data).await;
+    Ok(result.map(|result| {
+        let Some(mut info) = result.wrap_info.clone() else {
+            return Response::new(CallResponse::new(C::answer(result)));
         };
-        info.warnings.clone_from(&found.warnings);
+        info.warnings.clone_from(&result.warnings);
         let wrapped = super::attach_wrap_info(Response::new(CallResponse::wrapped(info)));
         match wrap_requested {
             true => wrapped,
             // The caller did not request wrapping, so this is a rewrap. The caller has no reason to
             // check the metadata, and its old token is spent, so the new token must be in the
             // message.
-            false => wrapped.map(|_| CallResponse::new(C::answer(found))),
+            false => wrapped.map(|_| CallResponse::new(C::answer(result))),
         }
     }))
 }

@@ -69,7 +69,7 @@ pub struct GrpcApi {
     /// The server components that execute calls.
     pub services: Arc<Services>,
     /// The standard services: reflection and health.
-    pub others: Routes,
+    pub standard_services: Routes,
 }
 
 impl Service<Request<Body>> for GrpcApi {
@@ -78,7 +78,7 @@ impl Service<Request<Body>> for GrpcApi {
     type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        <Routes as Service<Request<Body>>>::poll_ready(&mut self.others, cx)
+        <Routes as Service<Request<Body>>>::poll_ready(&mut self.standard_services, cx)
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
@@ -90,7 +90,7 @@ impl Service<Request<Body>> for GrpcApi {
         }
         let path = request.uri().path().to_owned();
         let Some(method) = operations::method(&path) else {
-            return Box::pin(self.others.call(request));
+            return Box::pin(self.standard_services.call(request));
         };
         let unary = UnaryHandler {
             services,

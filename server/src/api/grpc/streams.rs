@@ -59,7 +59,10 @@ async fn save(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let request = single::<v1::SaveSnapshotRequest>(request).await?;
     services.pipeline.admit(&request, request.get_ref())?;
     let context = Context::from_request(&request, CallOptions::default())?;
-    let frames = services.saves.save(&services.pipeline, &context).await?;
+    let frames = services
+        .snapshot_saver
+        .save(&services.pipeline, &context)
+        .await?;
     let messages = frames.map_ok(|data| v1::SaveSnapshotResponse { data });
     Ok(response(messages, gzip))
 }
@@ -69,12 +72,12 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> StreamResul
     let request = tonic::Request::from_http(Request::from_parts(head, ()));
     let context = Context::from_request(&request, CallOptions::default())?;
     let mut parts = requests::<v1::RestoreSnapshotRequest>(body);
-    let idle = Duration::from_millis(RESTORE_IDLE_MS);
-    let first = timeout(idle, parts.try_next()).await;
+    let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
+    let first = timeout(idle_timeout, parts.try_next()).await;
     let first = first.map_err(|_| Error::deadline(Applied::No))??;
     // If the options are not first, report that only after the caller has been authenticated.
     let (options, file): (_, SnapshotUpload) = match first.and_then(|first| first.part) {
-        Some(Part::Options(options)) => (options, Box::pin(parts.map(data))),
+        Some(Part::Options(options)) => (options, Box::pin(parts.map(snapshot_chunk))),
         _ => {
             let error = Err(Status::from(out_of_order()));
             (
@@ -88,7 +91,9 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> StreamResul
     Ok(response(stream::iter([Ok(restored)]), false))
 }
 
-fn data(message: Result<v1::RestoreSnapshotRequest, Status>) -> Result<bytes::Bytes, Status> {
+fn snapshot_chunk(
+    message: Result<v1::RestoreSnapshotRequest, Status>,
+) -> Result<bytes::Bytes, Status> {
     match message?.part {
         Some(Part::Data(data)) => Ok(data),
         _ => Err(out_of_order().into()),

@@ -50,7 +50,12 @@ async fn save(services: Arc<Services>, caller: HttpCaller) -> Result<Reply, Stat
         .pipeline
         .admit(&request, &v1::SaveSnapshotRequest {})?;
     let context = Context::from_request(&request, caller.options(ListWindow::default()))?;
-    let frames = backup::pack(services.saves.save(&services.pipeline, &context).await?);
+    let frames = backup::pack(
+        services
+            .snapshot_saver
+            .save(&services.pipeline, &context)
+            .await?,
+    );
     let body = StreamBody::new(frames.map(|frame| frame.map(Frame::data)));
     Ok(Reply::file(Body::new(body)))
 }

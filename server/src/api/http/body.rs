@@ -8,7 +8,9 @@ use bytes::Bytes;
 use http::HeaderValue;
 use http_body_util::BodyExt;
 pub use tenure_backends::json::{Fields, base64};
-use tenure_backends::unsupported::{SNAPSHOT_PARAMETERS, Unsupported, review, warning};
+use tenure_backends::unsupported::{
+    SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields, warning,
+};
 use tonic::{Status, body::Body};
 
 use super::route::percent_decode;
@@ -54,8 +56,8 @@ impl Input {
     ///
     /// # Errors
     /// The field is not a string, or contradicts the path.
-    pub fn capture_or_text(&mut self, field: &'static str) -> Result<String, Error> {
-        let text = self.fields.handle(field)?;
+    pub fn capture_or_field(&mut self, field: &'static str) -> Result<String, Error> {
+        let text = self.fields.identifier(field)?;
         match self.capture() {
             None => Ok(text),
             Some(captured) if text.is_empty() || text == captured => Ok(captured.to_owned()),
@@ -71,10 +73,10 @@ impl Input {
     /// # Errors
     /// One of them is rejected by `unsupported`.
     pub fn review(&self, unsupported: &[Unsupported]) -> Result<Vec<String>, Error> {
-        let fields = review(unsupported, self.fields.unused())?;
+        let fields = check_unused_fields(unsupported, self.fields.unused())?;
         let query = self.query.unused();
         let query = query.iter().map(|(name, value)| (*name, value.as_str()));
-        let query = review(&[unsupported, &[SNAPSHOT_PARAMETERS]].concat(), query)?;
+        let query = check_unused_fields(&[unsupported, &[SNAPSHOT_PARAMETERS]].concat(), query)?;
         let warnings = [
             warning("fields", &fields),
             warning("query parameters", &query),
@@ -216,7 +218,7 @@ pub async fn read(body: Body) -> Result<Bytes, Status> {
 pub fn json_text(content_type: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Error> {
     let trimmed = bytes.trim_ascii();
     Ok(match is_form(content_type, trimmed) {
-        true => form(trimmed)?.to_json().into(),
+        true => parse_form(trimmed)?.to_json().into(),
         false if trimmed == b"null" => Bytes::new(),
         false => bytes.slice_ref(trimmed),
     })
@@ -240,12 +242,12 @@ fn is_form(content_type: Option<&HeaderValue>, bytes: &[u8]) -> bool {
 pub fn fields(content_type: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields, Error> {
     let bytes = bytes.trim_ascii();
     match is_form(content_type, bytes) {
-        true => form(bytes),
+        true => parse_form(bytes),
         false => Ok(Fields::from_json(bytes)?),
     }
 }
 
-fn form(bytes: &[u8]) -> Result<Fields, Error> {
+fn parse_form(bytes: &[u8]) -> Result<Fields, Error> {
     let error_message = "invalid form data";
     let text = std::str::from_utf8(bytes).map_err(|_| Error::invalid_argument(error_message))?;
     Ok(Fields::from_pairs(QueryParams::parse(

@@ -35,14 +35,14 @@ impl HttpCall for v1::GetClusterStatusRequest {
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let look = match input.pattern {
+        let view = match input.pattern {
             HA_STATUS => v1::ClusterLook::Ha,
             AUTOPILOT => v1::ClusterLook::Health,
             AUTOPILOT_CONFIGURATION => v1::ClusterLook::Watch,
             cluster_version::STATUS => v1::ClusterLook::Version,
             _ => v1::ClusterLook::Unspecified,
         };
-        Ok(Self { look: look.into() })
+        Ok(Self { look: view.into() })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
@@ -79,7 +79,7 @@ fn ha_status(response: v1::GetClusterStatusResponse) -> Reply {
         json!({
             "hostname": member.name,
             "api_address": member.api_address,
-            "cluster_address": url(&member.peer_address),
+            "cluster_address": peer_url(&member.peer_address),
             "active_node": member.active,
             "last_echo": null,
             "version": member.state.map(|state| state.version),
@@ -94,12 +94,14 @@ fn ha_status(response: v1::GetClusterStatusResponse) -> Reply {
 fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
     let is_voter = |member: &v1::Member| member.role == i32::from(v1::MemberRole::Voter);
     let is_healthy = |member: &v1::Member| member.state.as_ref().is_some_and(|one| !one.sealed);
-    let names = |voters: bool| {
+    let member_names = |voters: bool| {
         let members = response.members.iter();
-        let names = members.filter(|member| is_voter(member) == voters);
-        names.map(|member| member.name.clone()).collect::<Vec<_>>()
+        let member_names = members.filter(|member| is_voter(member) == voters);
+        member_names
+            .map(|member| member.name.clone())
+            .collect::<Vec<_>>()
     };
-    let voters = names(true);
+    let voters = member_names(true);
     let members = response.members.iter();
     let healthy_voters = members
         .filter(|member| is_voter(member) && is_healthy(member))
@@ -132,7 +134,7 @@ fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
         "failure_tolerance": healthy_voters.saturating_sub(quorum),
         "leader": leader.map(|member| member.name.clone()),
         "voters": voters,
-        "non_voters": names(false),
+        "non_voters": member_names(false),
         "servers": servers.collect::<Map<_, _>>(),
     })
 }
@@ -151,7 +153,7 @@ fn autopilot_configuration() -> Value {
 }
 
 /// Formats a peer address as a URL, as Vault and OpenBao do. Peer connections always use TLS.
-pub fn url(peer_address: &str) -> String {
+pub fn peer_url(peer_address: &str) -> String {
     match peer_address {
         "" => String::new(),
         address if address.contains("://") => address.to_owned(),
@@ -168,18 +170,18 @@ impl HttpCall for v1::ListVersionsRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        let (mut names, mut runs) = (Vec::new(), Map::new());
-        for run in response.versions {
+        let (mut names, mut key_info) = (Vec::new(), Map::new());
+        for entry_version in response.versions {
             let entry = json!({
                 "previous_version": names.last(),
-                "timestamp_installed": time(run.first_active.as_ref()),
+                "timestamp_installed": time(entry_version.first_active.as_ref()),
                 // Builds do not record their date.
                 "build_date": "",
             });
-            runs.insert(run.version.clone(), entry);
-            names.push(run.version);
+            key_info.insert(entry_version.version.clone(), entry);
+            names.push(entry_version.version);
         }
-        Reply::data(json!({ "keys": names, "key_info": runs }))
+        Reply::data(json!({ "keys": names, "key_info": key_info }))
     }
 }
 

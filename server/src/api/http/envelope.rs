@@ -66,12 +66,15 @@ impl Envelope {
             }
             _ => Data::default(),
         };
-        let mut other = |name: &str| take(name).map_or(Value::Null, value);
-        let lease_id = other("lease_id").as_str().unwrap_or_default().to_owned();
-        let renewable = other("renewable") == true;
-        let seconds = other("lease_duration").as_i64().unwrap_or_default();
-        let auth = other("auth");
-        let warnings = serde_json::from_value(other("warnings")).unwrap_or_default();
+        let mut take_value = |name: &str| take(name).map_or(Value::Null, value);
+        let lease_id = take_value("lease_id")
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        let renewable = take_value("renewable") == true;
+        let seconds = take_value("lease_duration").as_i64().unwrap_or_default();
+        let auth = take_value("auth");
+        let warnings = serde_json::from_value(take_value("warnings")).unwrap_or_default();
         Some(Self {
             lease: Some((lease_id, renewable, seconds)),
             data,

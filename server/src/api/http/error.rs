@@ -8,7 +8,7 @@ use tonic::{Code, Status, body::Body};
 use tonic_types::{ErrorInfo, StatusExt};
 
 use super::{error_messages::vault_message, reply::Reply};
-use crate::error::{AMONG_OWN, MOUNT};
+use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
 
 /// Returns the HTTP status of an error. It also depends on the route `pattern`, because Vault and
 /// OpenBao map some errors differently per endpoint.
@@ -95,11 +95,11 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     let info = error.get_details_error_info();
     let reason = reason_of(info.as_ref());
     let metadata = |name| info.as_ref().and_then(|info| info.metadata.get(name));
-    let among_own = metadata(AMONG_OWN).is_some();
+    let searched_only_own_leases = metadata(ONLY_OWN_LEASES_SEARCHED).is_some();
     let mount = metadata(MOUNT).map_or("", String::as_str);
     let text = vault_message(reason, pattern, mount, error.message());
     let status = match http_status(error.code(), reason, pattern) {
-        StatusCode::NO_CONTENT if among_own => StatusCode::FORBIDDEN,
+        StatusCode::NO_CONTENT if searched_only_own_leases => StatusCode::FORBIDDEN,
         status => status,
     };
     let message = match status {
@@ -111,7 +111,7 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
         // A missing secret is a 404 without a message.
         _ if reason == Reason::SecretNotFound => "",
         _ if reason == Reason::NotAVersionedPath => {
-            return Reply::text(Vec::new(), 0, vec![text.into_owned()]).not_found();
+            return Reply::json_data(Vec::new(), 0, vec![text.into_owned()]).not_found();
         }
         _ => &text,
     };

@@ -15,127 +15,142 @@ const AUTH_ROUTES: &str = "/v1/sys/auth";
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Suffix {
     /// Nothing: the phrase is the whole message.
-    End,
+    Nothing,
     /// A colon and Tenure's own message.
-    Ours,
+    TenureMessage,
 }
-use Suffix::{End, Ours};
+use Suffix::{Nothing, TenureMessage};
 
 /// Rows of error reason, route prefix (empty for all routes), phrase and suffix. The first matching
 /// row applies.
 const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
-    (Reason::NotAudited, "", "internal error", Ours),
+    (Reason::NotAudited, "", "internal error", TenureMessage),
     // Renewals. Nomad stops renewing a token when it sees these.
-    (Reason::NotRenewable, "", "lease is not renewable", End),
-    (Reason::LeaseNotRenewable, "", "lease is not renewable", End),
-    (Reason::LeaseOfToken, "", "lease is not renewable", Ours),
-    (Reason::MaxTtlReached, "", "lease is not renewable", Ours),
+    (Reason::NotRenewable, "", "lease is not renewable", Nothing),
+    (
+        Reason::LeaseNotRenewable,
+        "",
+        "lease is not renewable",
+        Nothing,
+    ),
+    (
+        Reason::LeaseOfToken,
+        "",
+        "lease is not renewable",
+        TenureMessage,
+    ),
+    (
+        Reason::MaxTtlReached,
+        "",
+        "lease is not renewable",
+        TenureMessage,
+    ),
     (
         Reason::LeaseMaxTtlReached,
         "",
         "lease is not renewable",
-        Ours,
+        TenureMessage,
     ),
     (
         Reason::BatchToken,
         "/v1/auth/token/renew",
         "batch tokens cannot be renewed",
-        End,
+        Nothing,
     ),
     (
         Reason::BatchToken,
         "/v1/auth/token/revoke",
         "batch tokens cannot be revoked",
-        End,
+        Nothing,
     ),
     (
         Reason::BatchToken,
         "/v1/{path...}",
         "cubbyhole operations are only supported by 'service' type tokens",
-        End,
+        Nothing,
     ),
     (
         Reason::LeaseNotFound,
         "/v1/sys/leases/renew",
         "lease not found",
-        End,
+        Nothing,
     ),
-    (Reason::LeaseNotFound, "", "invalid lease", End),
+    (Reason::LeaseNotFound, "", "invalid lease", Nothing),
     // Terraform's provider treats "invalid accessor" as an expired token.
     (
         Reason::TokenNotFound,
         "/v1/auth/token/lookup-accessor",
         "invalid accessor",
-        End,
+        Nothing,
     ),
     (
         Reason::TokenNotFound,
         "/v1/auth/token/renew-accessor",
         "invalid accessor",
-        End,
+        Nothing,
     ),
     (
         Reason::TokenNotFound,
         "/v1/auth/token/revoke-accessor",
         "invalid accessor",
-        End,
+        Nothing,
     ),
     (
         Reason::TokenNotFound,
         "/v1/sys/capabilities-accessor",
         "invalid accessor",
-        End,
+        Nothing,
     ),
     (
         Reason::TokenNotFound,
         "/v1/auth/token/lookup",
         "bad token",
-        End,
+        Nothing,
     ),
     (
         Reason::TokenNotFound,
         "/v1/sys/capabilities",
         "invalid token",
-        End,
+        Nothing,
     ),
     (
         Reason::TokenNotFound,
         "/v1/auth/token/revoke",
         "token to revoke not found",
-        End,
+        Nothing,
     ),
-    (Reason::TokenNotFound, "", "token not found", End),
+    (Reason::TokenNotFound, "", "token not found", Nothing),
     // New tokens.
-    (Reason::NoSuchRole, "", "unknown role", Ours),
+    (Reason::NoSuchRole, "", "unknown role", TenureMessage),
     (
         Reason::PoliciesNotSubset,
         "",
         "child policies must be subset of parent",
-        End,
+        Nothing,
     ),
     (
         Reason::SudoRequired,
         "/v1/auth/token/create",
         "root or sudo privileges required",
-        Ours,
+        TenureMessage,
     ),
     (
         Reason::RootRequired,
         "/v1/auth/token/create",
         "root tokens may not be created without parent token being root",
-        End,
+        Nothing,
     ),
     (
         Reason::UseLimitedParent,
         "",
         "restricted use token cannot generate child tokens",
-        End,
+        Nothing,
     ),
     (
         Reason::BatchParent,
         "",
         "batch tokens cannot create more tokens",
-        End,
+        Nothing,
     ),
     // Mounts. Setup scripts ignore "already in use", and Terraform's provider recreates a missing
     // mount.
@@ -143,82 +158,102 @@ const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
         Reason::MountPathInUse,
         "/v1/sys/remount",
         "path already in use at \"{mount}\"",
-        End,
+        Nothing,
     ),
     (
         Reason::MountPathInUse,
         "",
         "path is already in use at {mount}",
-        End,
+        Nothing,
     ),
     (
         Reason::MountNotFound,
         "/v1/sys/remount",
         "no matching mount at \"{mount}\"",
-        End,
+        Nothing,
     ),
     (
         Reason::MountNotFound,
         AUTH_ROUTES,
         "No auth engine at {mount}",
-        End,
+        Nothing,
     ),
     (
         Reason::MountNotFound,
         "/v1/sys/",
         "No secret engine mount at {mount}",
-        End,
+        Nothing,
     ),
-    (Reason::MountNotFound, "", "no handler for route", Ours),
+    (
+        Reason::MountNotFound,
+        "",
+        "no handler for route",
+        TenureMessage,
+    ),
     (
         Reason::ReservedPath,
         "",
         "no handler for route: unsupported path",
-        End,
+        Nothing,
     ),
     (
         Reason::KvDowngrade,
         "",
         "cannot downgrade mount from version 2",
-        End,
+        Nothing,
     ),
     // Secrets.
     (
         Reason::CasRequired,
         "",
         "check-and-set parameter required for this call",
-        End,
+        Nothing,
     ),
     (
         Reason::CasMismatch,
         "",
         "check-and-set parameter did not match the current version",
-        End,
+        Nothing,
     ),
     // Ansible's modules look for this one.
     (
         Reason::NotAVersionedPath,
         "",
         "Invalid path for a versioned K/V secrets engine",
-        Ours,
+        TenureMessage,
     ),
-    (Reason::PolicyMalformed, "", "failed to parse policy", Ours),
-    (Reason::RateLimited, "", "rate limit quota exceeded", Ours),
+    (
+        Reason::PolicyMalformed,
+        "",
+        "failed to parse policy",
+        TenureMessage,
+    ),
+    (
+        Reason::RateLimited,
+        "",
+        "rate limit quota exceeded",
+        TenureMessage,
+    ),
     (
         Reason::QuotaExceeded,
         "",
         "lease count quota exceeded",
-        Ours,
+        TenureMessage,
     ),
-    (Reason::NoNamespace, "", "namespace not found", Ours),
+    (
+        Reason::NoNamespace,
+        "",
+        "namespace not found",
+        TenureMessage,
+    ),
     // Vault's CLIs recognize a sealed node by this phrase.
-    (Reason::Sealed, "", "Vault is sealed", End),
-    (Reason::NotInitialized, "", "Vault is sealed", Ours),
+    (Reason::Sealed, "", "Vault is sealed", Nothing),
+    (Reason::NotInitialized, "", "Vault is sealed", TenureMessage),
     (
         Reason::AlreadyInitialized,
         "",
         "Vault is already initialized",
-        End,
+        Nothing,
     ),
 ];
 
@@ -230,11 +265,11 @@ pub fn vault_message<'m>(
     mount: &str,
     message: &'m str,
 ) -> Cow<'m, str> {
-    let mut lines = PHRASES.iter();
-    let line = lines.find(|(row_reason, route_prefix, ..)| {
+    let mut rows = PHRASES.iter();
+    let row = rows.find(|(row_reason, route_prefix, ..)| {
         *row_reason == reason && pattern.starts_with(route_prefix)
     });
-    let Some((_, _, phrase, suffix)) = line else {
+    let Some((_, _, phrase, suffix)) = row else {
         return message.into();
     };
     // Routes under `sys/auth` name a mount without its `auth/` prefix.
@@ -244,8 +279,8 @@ pub fn vault_message<'m>(
     };
     let phrase = phrase.replace(MOUNT, mount);
     match suffix {
-        End => phrase.into(),
-        Ours => format!("{phrase}: {message}").into(),
+        Nothing => phrase.into(),
+        TenureMessage => format!("{phrase}: {message}").into(),
     }
 }
 
@@ -348,9 +383,9 @@ mod tests {
     #[test]
     fn every_row_is_reachable() {
         for (index, (reason, route_prefix, ..)) in PHRASES.iter().enumerate() {
-            let hidden = PHRASES[..index]
-                .iter()
-                .any(|(other, before, ..)| other == reason && route_prefix.starts_with(before));
+            let hidden = PHRASES[..index].iter().any(|(other, earlier_prefix, ..)| {
+                other == reason && route_prefix.starts_with(earlier_prefix)
+            });
             assert!(
                 !hidden,
                 "{reason:?} at {route_prefix:?} is shadowed by an earlier row"

@@ -7,7 +7,7 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::Input,
-    keys::{nonce, pgp_key, reply, share},
+    keys::{route_reply, take_nonce, take_pgp_key, take_share},
     reply::Reply,
     route::{Route, delete, read, write},
 };
@@ -38,14 +38,14 @@ impl HttpCall for v1::StartGenerateRootRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             otp: input.fields.text("otp")?,
-            pgp_key: pgp_key(&mut input.fields, "pgp_key")?,
+            pgp_key: take_pgp_key(&mut input.fields, "pgp_key")?,
         })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let mut fields = root_fields(response.status);
         fields["otp"] = response.otp.into();
-        reply(fields, input)
+        route_reply(fields, input)
     }
 }
 
@@ -60,7 +60,7 @@ impl HttpCall for v1::GetGenerateRootRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        reply(root_fields(response.status), input)
+        route_reply(root_fields(response.status), input)
     }
 }
 
@@ -72,8 +72,8 @@ impl HttpCall for v1::UpdateGenerateRootRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            nonce: nonce(input)?,
-            share: share(&mut input.fields)?,
+            nonce: take_nonce(input)?,
+            share: take_share(&mut input.fields)?,
         })
     }
 
@@ -82,7 +82,7 @@ impl HttpCall for v1::UpdateGenerateRootRequest {
         fields["complete"] = response.complete.into();
         fields["encoded_root_token"] = response.encoded_token.clone().into();
         fields["encoded_token"] = response.encoded_token.into();
-        reply(fields, input)
+        route_reply(fields, input)
     }
 }
 
@@ -94,7 +94,7 @@ impl HttpCall for v1::CancelGenerateRootRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            nonce: nonce(input)?,
+            nonce: take_nonce(input)?,
         })
     }
 }

@@ -42,7 +42,7 @@ fn target(input: &Input) -> i32 {
 }
 
 /// Formats a response with or without the envelope, depending on the route.
-pub fn reply(fields: Value, input: &Input) -> Reply {
+pub fn route_reply(fields: Value, input: &Input) -> Reply {
     let enveloped_prefixes = ["/v1/sys/rotate/", "/v1/sys/generate-root-token/"];
     match fields {
         Value::Object(fields)
@@ -57,8 +57,8 @@ pub fn reply(fields: Value, input: &Input) -> Reply {
 }
 
 /// Takes the `key` field, a key share in hex or base64.
-pub fn share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
-    let key = fields.handle("key")?;
+pub fn take_share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
+    let key = fields.identifier("key")?;
     if key.is_empty() {
         return Err(Error::invalid_argument("key: is required"));
     }
@@ -70,7 +70,7 @@ pub fn share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
 
 /// Takes a list of OpenPGP public keys. Each entry is an armored key, or comma-separated keys in
 /// base64.
-pub fn pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>, Error> {
+pub fn take_pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>, Error> {
     let entries = fields.texts(name)?;
     let keys = entries.iter().flat_map(|text| {
         let armored = text.trim_start().starts_with(ARMOR);
@@ -80,7 +80,7 @@ pub fn pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>,
 }
 
 /// Takes one OpenPGP public key, which is empty if the field is absent.
-pub fn pgp_key(fields: &mut Fields, name: &'static str) -> Result<Vec<u8>, Error> {
+pub fn take_pgp_key(fields: &mut Fields, name: &'static str) -> Result<Vec<u8>, Error> {
     let key = fields.text(name)?;
     match key.is_empty() {
         true => Ok(Vec::new()),
@@ -101,8 +101,8 @@ fn decode_pgp_key(text: &str, name: &str) -> Result<Vec<u8>, Error> {
 }
 
 /// Takes the nonce from the body, or else from the query.
-pub fn nonce(input: &mut Input) -> Result<String, Error> {
-    let nonce = input.fields.handle("nonce")?;
+pub fn take_nonce(input: &mut Input) -> Result<String, Error> {
+    let nonce = input.fields.identifier("nonce")?;
     Ok(match input.query.get("nonce") {
         Some(from_query) if nonce.is_empty() => from_query.to_owned(),
         _ => nonce,
@@ -164,13 +164,13 @@ impl HttpCall for v1::StartRekeyRequest {
             shares,
             threshold,
             require_verification: fields.flag("require_verification")?.unwrap_or(false),
-            pgp_keys: pgp_keys(fields, "pgp_keys")?,
+            pgp_keys: take_pgp_keys(fields, "pgp_keys")?,
             backup: fields.flag("backup")?.unwrap_or(false),
         })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        reply(rekey_fields(response.status), input)
+        route_reply(rekey_fields(response.status), input)
     }
 }
 
@@ -184,7 +184,7 @@ impl HttpCall for v1::GetRekeyRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        reply(rekey_fields(response.status), input)
+        route_reply(rekey_fields(response.status), input)
     }
 }
 
@@ -194,14 +194,14 @@ impl HttpCall for v1::UpdateRekeyRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: nonce(input)?,
-            share: share(&mut input.fields)?,
+            nonce: take_nonce(input)?,
+            share: take_share(&mut input.fields)?,
         })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         if !response.complete {
-            return reply(rekey_fields(response.status), input);
+            return route_reply(rekey_fields(response.status), input);
         }
         let status = response.status.unwrap_or_default();
         let hex: Vec<String> = response.shares.iter().map(hex::encode).collect();
@@ -219,7 +219,7 @@ impl HttpCall for v1::UpdateRekeyRequest {
         if response.in_doubt {
             fields["in_doubt"] = true.into();
         }
-        reply(fields, input)
+        route_reply(fields, input)
     }
 }
 
@@ -229,7 +229,7 @@ impl HttpCall for v1::CancelRekeyRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: nonce(input)?,
+            nonce: take_nonce(input)?,
         })
     }
 }
@@ -244,7 +244,7 @@ impl HttpCall for v1::GetRekeyVerificationRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        reply(verification_fields(response.status), input)
+        route_reply(verification_fields(response.status), input)
     }
 }
 
@@ -254,17 +254,17 @@ impl HttpCall for v1::VerifyRekeyRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: nonce(input)?,
-            share: share(&mut input.fields)?,
+            nonce: take_nonce(input)?,
+            share: take_share(&mut input.fields)?,
         })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         if !response.complete {
-            return reply(verification_fields(response.status), input);
+            return route_reply(verification_fields(response.status), input);
         }
         let nonce = response.status.unwrap_or_default().nonce;
-        reply(json!({ "nonce": nonce, "complete": true }), input)
+        route_reply(json!({ "nonce": nonce, "complete": true }), input)
     }
 }
 
@@ -274,12 +274,12 @@ impl HttpCall for v1::ResetRekeyVerificationRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: nonce(input)?,
+            nonce: take_nonce(input)?,
         })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        reply(verification_fields(response.status), input)
+        route_reply(verification_fields(response.status), input)
     }
 }
 
@@ -319,7 +319,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
             );
         }
         let fields = json!({ "nonce": response.nonce, "keys": hex, "keys_base64": base64 });
-        reply(fields, input)
+        route_reply(fields, input)
     }
 }
 

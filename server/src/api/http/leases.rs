@@ -49,7 +49,7 @@ impl HttpCall for v1::LookupLeaseRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/leases/lookup")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let lease_id = input.fields.handle("lease_id")?;
+        let lease_id = input.fields.identifier("lease_id")?;
         Ok(Self { lease_id })
     }
 
@@ -98,7 +98,7 @@ impl HttpCall for v1::RenewLeaseRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            lease_id: input.capture_or_text("lease_id")?,
+            lease_id: input.capture_or_field("lease_id")?,
             increment: input.fields.duration("increment")?,
         })
     }
@@ -123,7 +123,7 @@ impl HttpCall for v1::RevokeLeaseRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.flag("sync")? == Some(false);
-        let lease_id = input.capture_or_text("lease_id")?;
+        let lease_id = input.capture_or_field("lease_id")?;
         // A malformed ID matches no lease, so treat it as already revoked.
         if !lease_id.is_empty() && LeaseId::parse(&lease_id).is_err() {
             return Err(Error::new(

@@ -68,7 +68,7 @@ impl HttpCall for v1::ReadRequest {
         let data = std::mem::take(&mut response.data);
         let ttl_seconds = seconds(response.lease_duration.as_ref());
         let lease = std::mem::take(&mut response.lease_id);
-        let reply = Reply::text(data, ttl_seconds, std::mem::take(&mut response.warnings));
+        let reply = Reply::json_data(data, ttl_seconds, std::mem::take(&mut response.warnings));
         let reply = reply.with_lease(lease, response.renewable);
         match response.deleted {
             true => reply.not_found(),
@@ -133,7 +133,7 @@ impl HttpCall for v1::ScanRequest {
 fn write_reply(data: Vec<u8>, warnings: Vec<String>) -> Reply {
     match data.is_empty() {
         true => Reply::no_content_or_warnings(warnings),
-        false => Reply::text(data, 0, warnings),
+        false => Reply::json_data(data, 0, warnings),
     }
 }
 
@@ -152,11 +152,11 @@ impl HttpCall for v1::WriteRequest {
     fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
         let warnings = std::mem::take(&mut response.warnings);
         if let Some(auth) = response.auth.take() {
-            return token::login(auth, warnings);
+            return token::login_reply(auth, warnings);
         }
         if !response.lease_id.is_empty() {
             let ttl_seconds = seconds(response.lease_duration.as_ref());
-            let reply = Reply::text(std::mem::take(&mut response.data), ttl_seconds, warnings);
+            let reply = Reply::json_data(std::mem::take(&mut response.data), ttl_seconds, warnings);
             return reply.with_lease(std::mem::take(&mut response.lease_id), response.renewable);
         }
         let reply = write_reply(std::mem::take(&mut response.data), warnings);

@@ -131,7 +131,7 @@ pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> 
 /// Redirects a request that may not be forwarded to the active node, if one is known.
 fn redirect_to_active(services: &Services, uri: &Uri) -> Option<Reply> {
     let members = services.pipeline.state.node.status()?.members;
-    let active = members.into_iter().find(|known| known.leader)?;
+    let active = members.into_iter().find(|member| member.leader)?;
     let base = active.member.api_address;
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let location = [base.trim_end_matches('/'), path].concat();
@@ -284,7 +284,7 @@ fn check_namespace(headers: &HeaderMap) -> Result<(), Error> {
     let mut namespaces = headers.get_all("x-vault-namespace").iter();
     let is_root = |name: &HeaderValue| {
         let name = name.to_str().ok();
-        let name = name.map(|name| name.trim_matches(|edge| matches!(edge, '/' | ' ')));
+        let name = name.map(|name| name.trim_matches(|character| matches!(character, '/' | ' ')));
         matches!(name, Some("" | "root"))
     };
     if namespaces.all(is_root) {

@@ -13,7 +13,7 @@ use super::{
     reply::Reply,
     route::{LOGICAL, Route, delete, help, read, write},
     seconds,
-    token_roles::{role_token_type, texts, token_type},
+    token_roles::{role_token_type, take_string_list, token_type},
     unsupported,
 };
 use crate::error::Error;
@@ -56,13 +56,16 @@ fn take_ttl(fields: &mut Fields, name: &'static str) -> Result<Option<Duration>,
 }
 
 /// Takes a list of names; `None` if the field is absent. Terraform sends `[""]` for an empty list.
-fn names(fields: &mut Fields, field: &'static str) -> Result<Option<Vec<String>>, Error> {
-    Ok(texts(fields, field)?.map(|texts| texts.values))
+fn take_names(fields: &mut Fields, field: &'static str) -> Result<Option<Vec<String>>, Error> {
+    Ok(take_string_list(fields, field)?.map(|texts| texts.values))
 }
 
 /// Takes a list of field names that audit records leave unhashed; `None` if it is absent.
-fn audit_keys(fields: &mut Fields, field: &'static str) -> Result<Option<v1::AuditKeys>, Error> {
-    Ok(names(fields, field)?.map(|keys| v1::AuditKeys { keys }))
+fn take_audit_keys(
+    fields: &mut Fields,
+    field: &'static str,
+) -> Result<Option<v1::AuditKeys>, Error> {
+    Ok(take_names(fields, field)?.map(|keys| v1::AuditKeys { keys }))
 }
 
 /// Returns the settings that Vault and OpenBao include only when they are not empty.
@@ -82,7 +85,7 @@ fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static st
 }
 
 /// Takes an auth method's `user_lockout_config`; `None` if it is absent.
-fn lockout(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> {
+fn take_lockout_config(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> {
     const FIELD: &str = "user_lockout_config";
     let is_set = fields.has(FIELD);
     let mut config = fields.fields(FIELD)?;
@@ -118,15 +121,19 @@ impl HttpCall for v1::MountRequest {
             }),
             options: fields.text_map("options")?.into_iter().collect(),
             request_id: std::mem::take(&mut input.request_id),
-            audit_non_hmac_request_keys: names(&mut config, AUDIT_REQUEST)?.unwrap_or_default(),
-            audit_non_hmac_response_keys: names(&mut config, AUDIT_RESPONSE)?.unwrap_or_default(),
+            audit_non_hmac_request_keys: take_names(&mut config, AUDIT_REQUEST)?
+                .unwrap_or_default(),
+            audit_non_hmac_response_keys: take_names(&mut config, AUDIT_RESPONSE)?
+                .unwrap_or_default(),
             seal_wrap: fields.flag("seal_wrap")?.unwrap_or(false),
             local: fields.flag("local")?.unwrap_or(false),
             external_entropy_access: fields.flag("external_entropy_access")?.unwrap_or(false),
             force_no_cache: config.flag("force_no_cache")?.unwrap_or(false),
             listing_visibility: config.text(LISTING_VISIBILITY)?,
-            passthrough_request_headers: names(&mut config, REQUEST_HEADERS)?.unwrap_or_default(),
-            allowed_response_headers: names(&mut config, RESPONSE_HEADERS)?.unwrap_or_default(),
+            passthrough_request_headers: take_names(&mut config, REQUEST_HEADERS)?
+                .unwrap_or_default(),
+            allowed_response_headers: take_names(&mut config, RESPONSE_HEADERS)?
+                .unwrap_or_default(),
         };
         fields.restore_unused("config", config);
         Ok(call)
@@ -155,15 +162,15 @@ impl HttpCall for v1::TuneMountRequest {
             max_lease_ttl: take_ttl(fields, "max_lease_ttl")?,
             options: fields.text_map("options")?.into_iter().collect(),
             token_type: role_token_type(&fields.text("token_type")?)?.into(),
-            user_lockout_config: lockout(fields)?,
-            audit_non_hmac_request_keys: audit_keys(fields, AUDIT_REQUEST)?,
-            audit_non_hmac_response_keys: audit_keys(fields, AUDIT_RESPONSE)?,
+            user_lockout_config: take_lockout_config(fields)?,
+            audit_non_hmac_request_keys: take_audit_keys(fields, AUDIT_REQUEST)?,
+            audit_non_hmac_response_keys: take_audit_keys(fields, AUDIT_RESPONSE)?,
             seal_wrap: fields.flag("seal_wrap")?,
             local: fields.flag("local")?,
             external_entropy_access: fields.flag("external_entropy_access")?,
             listing_visibility: fields.optional_text(LISTING_VISIBILITY)?,
-            passthrough_request_headers: texts(fields, REQUEST_HEADERS)?,
-            allowed_response_headers: texts(fields, RESPONSE_HEADERS)?,
+            passthrough_request_headers: take_string_list(fields, REQUEST_HEADERS)?,
+            allowed_response_headers: take_string_list(fields, RESPONSE_HEADERS)?,
         })
     }
 }
@@ -227,7 +234,7 @@ impl HttpCall for v1::GetMountRequest {
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let look = match input.pattern {
+        let view = match input.pattern {
             MOUNT_FOR_PATH => v1::MountLook::Unspecified,
             TUNE | AUTH_TUNE => v1::MountLook::Tuning,
             _ => v1::MountLook::Mount,
@@ -238,7 +245,7 @@ impl HttpCall for v1::GetMountRequest {
         };
         Ok(Self {
             path,
-            look: look.into(),
+            look: view.into(),
             uuid,
         })
     }

@@ -112,11 +112,11 @@ impl HttpCall for v1::GetCapabilitiesRequest {
         let (mut paths, path) = (fields.texts("paths")?, fields.texts("path")?);
         paths.extend(path);
         let target = match input.pattern {
-            TOKEN_CAPABILITIES => Some(Target::Token(fields.handle("token")?)),
-            ACCESSOR_CAPABILITIES => Some(Target::Accessor(fields.handle("accessor")?)),
+            TOKEN_CAPABILITIES => Some(Target::Token(fields.identifier("token")?)),
+            ACCESSOR_CAPABILITIES => Some(Target::Accessor(fields.identifier("accessor")?)),
             _ => {
                 // Clients repeat their own token in the body. The one in the headers applies.
-                fields.handle("token")?;
+                fields.identifier("token")?;
                 None
             }
         };

@@ -13,15 +13,15 @@ use super::{
 };
 use crate::error::Error;
 
-const RATE: &str = "/v1/sys/quotas/rate-limit/{name}";
-const COUNT: &str = "/v1/sys/quotas/lease-count/{name}";
+const RATE_LIMIT: &str = "/v1/sys/quotas/rate-limit/{name}";
+const LEASE_COUNT: &str = "/v1/sys/quotas/lease-count/{name}";
 
 fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
 /// Takes a non-negative integer field, which defaults to 0.
-fn number(input: &mut Input, field: &'static str) -> Result<u64, Error> {
+fn take_u64(input: &mut Input, field: &'static str) -> Result<u64, Error> {
     let value = input.fields.integer(field)?.unwrap_or_default();
     u64::try_from(value)
         .map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
@@ -37,7 +37,7 @@ fn take_echoed_fields(input: &mut Input) -> Result<(), Error> {
 }
 
 impl HttpCall for v1::WriteRateLimitRequest {
-    const ROUTES: &'static [Route] = &[write(RATE)];
+    const ROUTES: &'static [Route] = &[write(RATE_LIMIT)];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::RATE_LIMIT;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -47,7 +47,7 @@ impl HttpCall for v1::WriteRateLimitRequest {
         let limit = v1::RateLimit {
             name: name(input),
             path: input.fields.text("path")?,
-            rate: number(input, "rate")?,
+            rate: take_u64(input, "rate")?,
             interval: input.fields.duration("interval")?,
             block_interval: block.filter(|block| block.seconds > 0),
         };
@@ -56,7 +56,7 @@ impl HttpCall for v1::WriteRateLimitRequest {
 }
 
 impl HttpCall for v1::ReadRateLimitRequest {
-    const ROUTES: &'static [Route] = &[read(RATE)];
+    const ROUTES: &'static [Route] = &[read(RATE_LIMIT)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
@@ -91,7 +91,7 @@ impl HttpCall for v1::ListRateLimitsRequest {
 }
 
 impl HttpCall for v1::DeleteRateLimitRequest {
-    const ROUTES: &'static [Route] = &[delete(RATE)];
+    const ROUTES: &'static [Route] = &[delete(RATE_LIMIT)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
@@ -131,7 +131,7 @@ impl HttpCall for v1::ReadQuotaConfigRequest {
 }
 
 impl HttpCall for v1::WriteLeaseCountRequest {
-    const ROUTES: &'static [Route] = &[write(COUNT)];
+    const ROUTES: &'static [Route] = &[write(LEASE_COUNT)];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_COUNT_QUOTA;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -139,7 +139,7 @@ impl HttpCall for v1::WriteLeaseCountRequest {
         let quota = v1::LeaseCountQuota {
             name: name(input),
             path: input.fields.text("path")?,
-            max_leases: number(input, "max_leases")?,
+            max_leases: take_u64(input, "max_leases")?,
             ..v1::LeaseCountQuota::default()
         };
         Ok(Self { quota: Some(quota) })
@@ -159,7 +159,7 @@ impl HttpCall for v1::WriteLeaseCountRequest {
 }
 
 impl HttpCall for v1::ReadLeaseCountRequest {
-    const ROUTES: &'static [Route] = &[read(COUNT)];
+    const ROUTES: &'static [Route] = &[read(LEASE_COUNT)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
@@ -194,7 +194,7 @@ impl HttpCall for v1::ListLeaseCountsRequest {
 }
 
 impl HttpCall for v1::DeleteLeaseCountRequest {
-    const ROUTES: &'static [Route] = &[delete(COUNT)];
+    const ROUTES: &'static [Route] = &[delete(LEASE_COUNT)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })

@@ -77,7 +77,7 @@ impl Reply {
 
     /// Creates a 200 response from JSON text, which is empty if there is no data. `seconds` is the
     /// `lease_duration`.
-    pub fn text(data: Vec<u8>, seconds: i64, warnings: Vec<String>) -> Self {
+    pub fn json_data(data: Vec<u8>, seconds: i64, warnings: Vec<String>) -> Self {
         let data = match data.is_empty() {
             true => Data::default(),
             false => Data::Text(Zeroizing::new(data)),
@@ -261,9 +261,9 @@ impl Reply {
     }
 
     /// Creates a 200 response with text of the given media type.
-    pub fn plain(text: String, kind: &'static str) -> Self {
+    pub fn plain(text: String, content_type: &'static str) -> Self {
         Self {
-            content: Content::Plain(text, kind),
+            content: Content::Plain(text, content_type),
             ..Self::bare(StatusCode::OK, Value::Null)
         }
     }
@@ -348,18 +348,18 @@ impl Reply {
 
     /// Serializes the reply. `id` becomes the envelope's `request_id`.
     pub fn into_response(self, id: Option<RequestId>) -> Response<Body> {
-        let text = |mut text: Vec<u8>, kind| {
+        let text = |mut text: Vec<u8>, content_type| {
             if !text.ends_with(b"\n") {
                 text.push(b'\n');
             }
             // The memory limit for unread responses counts the length, not the capacity.
             text.shrink_to_fit();
-            let whole = http_body_util::Full::new(Bytes::from(text));
-            (Body::new(whole), kind)
+            let full_body = http_body_util::Full::new(Bytes::from(text));
+            (Body::new(full_body), content_type)
         };
-        let (body, kind) = match self.content {
+        let (body, content_type) = match self.content {
             Content::Empty => (Body::empty(), ""),
-            Content::Plain(plain, kind) => text(plain.into_bytes(), kind),
+            Content::Plain(plain, content_type) => text(plain.into_bytes(), content_type),
             Content::Bare(value) => text(value.to_string().into_bytes(), JSON),
             Content::Enveloped(envelope) => {
                 let id = id.map_or_else(String::new, |id| id.to_string());
@@ -375,8 +375,8 @@ impl Reply {
         for (name, value) in self.headers {
             headers.insert(name, value);
         }
-        if !kind.is_empty() {
-            headers.insert(header::CONTENT_TYPE, static_value(kind));
+        if !content_type.is_empty() {
+            headers.insert(header::CONTENT_TYPE, static_value(content_type));
         }
         if let Some(location) = self.location {
             headers.insert(header::LOCATION, location);
@@ -428,11 +428,11 @@ mod tests {
     #[tokio::test]
     async fn json_data_is_returned_unchanged() {
         let data = br#"{"n":12345678901234567890,"x":1e400,"n":0.10}"#;
-        let response = Reply::text(data.to_vec(), 60, Vec::new()).into_response(None);
+        let response = Reply::json_data(data.to_vec(), 60, Vec::new()).into_response(None);
         let bytes = response.into_body().collect().await.unwrap().to_bytes();
         let text = String::from_utf8(bytes.to_vec()).unwrap();
         assert!(text.contains(std::str::from_utf8(data).unwrap()), "{text}");
-        let (status, missing) = body(Reply::text(Vec::new(), 0, Vec::new()).not_found()).await;
+        let (status, missing) = body(Reply::json_data(Vec::new(), 0, Vec::new()).not_found()).await;
         assert_eq!(
             (status, missing.unwrap()["data"].clone()),
             (StatusCode::NOT_FOUND, Value::Null)
@@ -447,23 +447,23 @@ mod tests {
     #[tokio::test]
     async fn rendered_response_round_trips() {
         let data = br#"{"n":12345678901234567890,"x":1.50}"#;
-        let bare = |value: Reply| value.into_rendered().unwrap().json;
-        let mut secret = Reply::text(data.to_vec(), 60, vec!["careful".into()]);
+        let rendered = |value: Reply| value.into_rendered().unwrap().json;
+        let mut secret = Reply::json_data(data.to_vec(), 60, vec!["careful".into()]);
         secret.set_has_more();
         for reply in [
-            bare(secret),
-            bare(Reply::auth(json!({"accessor": "a"}), Vec::new())),
-            bare(Reply::lease("id".into(), 5, true, Vec::new())),
-            bare(Reply::data_and_fields(Map::from_iter([(
+            rendered(secret),
+            rendered(Reply::auth(json!({"accessor": "a"}), Vec::new())),
+            rendered(Reply::lease("id".into(), 5, true, Vec::new())),
+            rendered(Reply::data_and_fields(Map::from_iter([(
                 "a".to_owned(),
                 json!(2),
             )]))),
-            bare(Reply::bare(StatusCode::OK, json!({"a": 1}))),
+            rendered(Reply::bare(StatusCode::OK, json!({"a": 1}))),
         ] {
-            assert_eq!(bare(Reply::from_rendered(&reply)), reply);
+            assert_eq!(rendered(Reply::from_rendered(&reply)), reply);
         }
-        let rate_limits = Reply::auth(json!({"accessor": "a"}), Vec::new()).into_rendered();
-        assert_eq!(rate_limits.unwrap().accessor, "a");
+        let login = Reply::auth(json!({"accessor": "a"}), Vec::new()).into_rendered();
+        assert_eq!(login.unwrap().accessor, "a");
         let empty = Reply::list([], &ListWindow::default(), Vec::new());
         for nothing in [
             Reply::no_content(),

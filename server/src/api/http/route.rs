@@ -126,14 +126,14 @@ pub(super) fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
     for (index, part) in pattern.split('/').enumerate() {
         let remaining = rest?;
         if part.ends_with("...}") {
-            let end = pattern.split('/').nth(index + 1);
-            let taken = match end {
+            let final_segment = pattern.split('/').nth(index + 1);
+            let wildcard = match final_segment {
                 None => Some(remaining),
-                Some(end) => remaining
-                    .strip_suffix(end)
+                Some(final_segment) => remaining
+                    .strip_suffix(final_segment)
                     .and_then(|remaining| remaining.strip_suffix('/')),
             };
-            captured.push(taken.filter(|taken| !taken.is_empty())?.to_owned());
+            captured.push(wildcard.filter(|wildcard| !wildcard.is_empty())?.to_owned());
             return Some(captured);
         }
         let (segment, after) = match remaining.split_once('/') {

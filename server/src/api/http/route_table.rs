@@ -178,10 +178,10 @@ macro_rules! route_entries {
 /// Returns all routes, including the unauthenticated and the streamed ones.
 fn routes() -> Vec<RouteEntry> {
     let calls = tenure_proto::unary_requests!(route_entries);
-    let open = sys::UNAUTHENTICATED_ROUTES
+    let unauthenticated = sys::UNAUTHENTICATED_ROUTES
         .map(|(route, handler)| (route, Handler::Unauthenticated(handler)));
-    let files = backup::STREAMED.map(|(route, handler)| (route, Handler::Streamed(handler)));
-    let others = open.into_iter().chain(files);
+    let streamed = backup::STREAMED.map(|(route, handler)| (route, Handler::Streamed(handler)));
+    let others = unauthenticated.into_iter().chain(streamed);
     let others = others.map(|(route, handler)| RouteEntry { route, handler });
     calls.into_iter().flatten().chain(others).collect()
 }

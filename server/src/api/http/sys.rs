@@ -12,8 +12,8 @@ use tonic::Status;
 use super::{
     HttpCaller, ReplyFuture,
     body::{Input, QueryParams},
-    cluster::url,
-    keys::{pgp_key, pgp_keys, share},
+    cluster::peer_url,
+    keys::{take_pgp_key, take_pgp_keys, take_share},
     reply::Reply,
     route::{Operation, Route, read, write},
     time, unsupported,
@@ -234,7 +234,7 @@ async fn leader(services: Arc<Services>) -> Result<Reply, Status> {
         "ha_enabled": true,
         "is_self": ha.active,
         "leader_address": ha.leader_address,
-        "leader_cluster_address": url(&ha.leader_cluster_address),
+        "leader_cluster_address": peer_url(&ha.leader_cluster_address),
         "active_time": ha.active_since.map_or_else(|| NEVER.to_owned(), |at| at.to_string()),
         "performance_standby": false,
         "performance_standby_last_remote_wal": 0,
@@ -257,9 +257,9 @@ pub(super) fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> 
         secret_threshold: fields.count("secret_threshold")?.unwrap_or(0),
         recovery_shares: fields.count("recovery_shares")?.unwrap_or(0),
         recovery_threshold: fields.count("recovery_threshold")?.unwrap_or(0),
-        pgp_keys: pgp_keys(fields, "pgp_keys")?,
-        root_token_pgp_key: pgp_key(fields, "root_token_pgp_key")?,
-        recovery_pgp_keys: pgp_keys(fields, "recovery_pgp_keys")?,
+        pgp_keys: take_pgp_keys(fields, "pgp_keys")?,
+        root_token_pgp_key: take_pgp_key(fields, "root_token_pgp_key")?,
+        recovery_pgp_keys: take_pgp_keys(fields, "recovery_pgp_keys")?,
     };
     if fields
         .count("stored_shares")?
@@ -278,8 +278,8 @@ async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
     let response = call.execute(&services.pipeline.instance, None).await?;
     let hex = |shares: &[Vec<u8>]| shares.iter().map(hex::encode).collect::<Vec<_>>();
     let base64 = |shares: &[Vec<u8>]| {
-        let texts = shares.iter().map(|share| STANDARD.encode(share));
-        texts.collect::<Vec<_>>()
+        let encoded = shares.iter().map(|share| STANDARD.encode(share));
+        encoded.collect::<Vec<_>>()
     };
     let mut body = json!({
         "keys": hex(&response.shares),
@@ -301,7 +301,7 @@ pub(super) fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Err
         fields.text("key")?;
         Vec::new()
     } else {
-        share(fields)?
+        take_share(fields)?
     };
     Ok(v1::UnsealRequest {
         share,

@@ -68,7 +68,7 @@ impl HttpCall for v1::CreateTokenRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        auth(response.auth)
+        auth_reply(response.auth)
     }
 }
 
@@ -80,13 +80,13 @@ fn token_type(number: i32) -> &'static str {
 }
 
 /// Returns the reply to a login.
-pub(super) fn login(mut issued: v1::Auth, warnings: Vec<String>) -> Reply {
+pub(super) fn login_reply(mut issued: v1::Auth, warnings: Vec<String>) -> Reply {
     issued.warnings.extend(warnings);
-    auth(Some(issued))
+    auth_reply(Some(issued))
 }
 
 /// Returns the reply for a token that was issued or renewed.
-fn auth(auth: Option<v1::Auth>) -> Reply {
+fn auth_reply(auth: Option<v1::Auth>) -> Reply {
     let auth = auth.unwrap_or_default();
     let mut policies = [&auth.policies[..], &auth.identity_policies[..]].concat();
     policies.sort();
@@ -111,7 +111,7 @@ fn auth(auth: Option<v1::Auth>) -> Reply {
     Reply::auth(value, auth.warnings)
 }
 
-fn token(token: Option<v1::TokenInfo>) -> Reply {
+fn token_reply(token: Option<v1::TokenInfo>) -> Reply {
     let token = token.unwrap_or_default();
     let mut data = json!({
         "accessor": token.accessor,
@@ -163,7 +163,7 @@ impl HttpCall for v1::LookupTokenRequest {
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let mut token = input.fields.handle("token")?;
+        let mut token = input.fields.identifier("token")?;
         if token.is_empty() {
             // A GET passes the token in the query. Writes ignore the query.
             token = input.query.get("token").unwrap_or_default().to_owned();
@@ -176,7 +176,7 @@ impl HttpCall for v1::LookupTokenRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        token(response.token)
+        token_reply(response.token)
     }
 }
 
@@ -191,7 +191,7 @@ impl HttpCall for v1::LookupSelfRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        token(response.token)
+        token_reply(response.token)
     }
 }
 
@@ -199,12 +199,12 @@ impl HttpCall for v1::LookupAccessorRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/lookup-accessor")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let accessor = input.fields.handle("accessor")?;
+        let accessor = input.fields.identifier("accessor")?;
         Ok(Self { accessor })
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        token(response.token)
+        token_reply(response.token)
     }
 }
 
@@ -213,13 +213,13 @@ impl HttpCall for v1::RenewTokenRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            token: input.fields.handle("token")?,
+            token: input.fields.identifier("token")?,
             increment: input.fields.duration("increment")?,
         })
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        auth(response.auth)
+        auth_reply(response.auth)
     }
 }
 
@@ -232,7 +232,7 @@ impl HttpCall for v1::RenewSelfRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        auth(response.auth)
+        auth_reply(response.auth)
     }
 }
 
@@ -241,13 +241,13 @@ impl HttpCall for v1::RenewAccessorRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            accessor: input.fields.handle("accessor")?,
+            accessor: input.fields.identifier("accessor")?,
             increment: input.fields.duration("increment")?,
         })
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        auth(response.auth)
+        auth_reply(response.auth)
     }
 }
 
@@ -255,7 +255,7 @@ impl HttpCall for v1::RevokeTokenRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.handle("token")?;
+        let token = input.fields.identifier("token")?;
         Ok(Self { token })
     }
 
@@ -281,7 +281,7 @@ impl HttpCall for v1::RevokeOrphanRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke-orphan")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.handle("token")?;
+        let token = input.fields.identifier("token")?;
         Ok(Self { token })
     }
 
@@ -294,7 +294,7 @@ impl HttpCall for v1::RevokeAccessorRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke-accessor")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let accessor = input.fields.handle("accessor")?;
+        let accessor = input.fields.identifier("accessor")?;
         Ok(Self { accessor })
     }
 

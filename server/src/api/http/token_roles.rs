@@ -28,7 +28,10 @@ fn name(input: &Input) -> String {
 
 /// Takes a list of strings, given as an array or a comma-separated string; `None` if the field is
 /// absent.
-pub(super) fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
+pub(super) fn take_string_list(
+    fields: &mut Fields,
+    field: &'static str,
+) -> Result<Option<v1::Texts>, Error> {
     let Some(texts) = fields.optional_texts(field)? else {
         return Ok(None);
     };
@@ -59,15 +62,15 @@ impl HttpCall for v1::WriteTokenRoleRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let name = name(input);
         let fields = &mut input.fields;
-        let bound = texts(fields, "token_bound_cidrs")?;
-        let legacy_bound = texts(fields, "bound_cidrs")?;
+        let bound = take_string_list(fields, "token_bound_cidrs")?;
+        let legacy_bound = take_string_list(fields, "bound_cidrs")?;
         let suffix = fields.optional_texts("path_suffix")?;
         Ok(Self {
             name,
-            allowed_policies: texts(fields, "allowed_policies")?,
-            disallowed_policies: texts(fields, "disallowed_policies")?,
-            allowed_policies_glob: texts(fields, "allowed_policies_glob")?,
-            disallowed_policies_glob: texts(fields, "disallowed_policies_glob")?,
+            allowed_policies: take_string_list(fields, "allowed_policies")?,
+            disallowed_policies: take_string_list(fields, "disallowed_policies")?,
+            allowed_policies_glob: take_string_list(fields, "allowed_policies_glob")?,
+            disallowed_policies_glob: take_string_list(fields, "disallowed_policies_glob")?,
             orphan: fields.flag("orphan")?,
             renewable: fields.flag("renewable")?,
             path_suffix: suffix.map(|texts| texts.concat()),
@@ -170,13 +173,13 @@ impl HttpCall for v1::TuneTokensRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         // In Vault and OpenBao, "system" means 0.
-        let mut lifetime = |field| match input.fields.take_text(field, "system") {
+        let mut take_ttl = |field| match input.fields.take_text(field, "system") {
             true => Ok(Some(Duration::default())),
             false => input.fields.duration(field),
         };
         Ok(Self {
-            default_lease_ttl: lifetime("default_lease_ttl")?,
-            max_lease_ttl: lifetime("max_lease_ttl")?,
+            default_lease_ttl: take_ttl("default_lease_ttl")?,
+            max_lease_ttl: take_ttl("max_lease_ttl")?,
         })
     }
 }

@@ -25,7 +25,7 @@ pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>
     if response.method == v1::LoginRequest::METHOD {
         let login: v1::LoginResponse = response.response.into_message()?;
         let auth = login.auth.unwrap_or_default();
-        return Ok(token::login(auth, login.warnings).into_rendered());
+        return Ok(token::login_reply(auth, login.warnings).into_rendered());
     }
     let path = format!("/v1/{}", response.path);
     let (binding, pattern, captures) =
@@ -58,7 +58,7 @@ impl HttpCall for v1::WrapRequest {
     }
 
     fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
-        Reply::text(std::mem::take(&mut response.data), 0, Vec::new())
+        Reply::json_data(std::mem::take(&mut response.data), 0, Vec::new())
     }
 }
 
@@ -66,7 +66,7 @@ impl HttpCall for v1::UnwrapRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/unwrap")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.handle("token")?;
+        let token = input.fields.identifier("token")?;
         Ok(Self { token })
     }
 
@@ -84,7 +84,7 @@ impl HttpCall for v1::LookupWrappingRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let token = match input.query.get("token") {
             Some(token) => token.trim().to_owned(),
-            None => input.fields.handle("token")?,
+            None => input.fields.identifier("token")?,
         };
         Ok(Self { token })
     }
@@ -102,7 +102,7 @@ impl HttpCall for v1::RewrapRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/rewrap")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.handle("token")?;
+        let token = input.fields.identifier("token")?;
         Ok(Self { token })
     }
 

@@ -73,7 +73,7 @@ impl<'a> PolicyResults<'a> {
         let rule = request.rule.and_then(|rule| {
             Some(Rule {
                 path: rule.path.as_deref()?,
-                policies: names(&rule.policies),
+                policies: policy_names(&rule.policies),
             })
         });
         let granted_by = match &rule {
@@ -120,10 +120,10 @@ pub(super) struct RenderedAuth {
 }
 
 impl RenderedAuth {
-    pub(super) fn to_audited(&self, hashes: &DeviceHasher) -> Auth<'_> {
+    pub(super) fn to_audited(&self, hasher: &DeviceHasher) -> Auth<'_> {
         Auth {
-            client_token: Some(hashes.key.hash(&self.client_token)),
-            accessor: Some(hashes.accessor(&self.accessor)),
+            client_token: Some(hasher.key.hash(&self.client_token)),
+            accessor: Some(hasher.hash_accessor(&self.accessor)),
             policies: self.policies.iter().map(String::as_str).collect(),
             token_policies: (self.token_policies.iter().flatten())
                 .map(String::as_str)
@@ -142,13 +142,13 @@ impl RenderedAuth {
     }
 }
 
-pub(super) fn names<'a>(policies: impl IntoIterator<Item = &'a PolicyName>) -> Vec<&'a str> {
+pub(super) fn policy_names<'a>(policies: impl IntoIterator<Item = &'a PolicyName>) -> Vec<&'a str> {
     policies.into_iter().map(PolicyName::as_str).collect()
 }
 
 /// Builds the `auth` part from the caller and the authorization result.
 pub(super) fn auth<'a>(
-    hashes: &DeviceHasher,
+    hasher: &DeviceHasher,
     request: &AuditedRequest<'a>,
     token: Option<String>,
 ) -> Auth<'a> {
@@ -162,14 +162,15 @@ pub(super) fn auth<'a>(
         };
     };
     let (entry, record) = (caller.entry(), caller.entry().record());
-    let own_policies = names(record.policies.iter());
-    let identity_policies = names(entry.entity_policies());
+    let own_policies = policy_names(record.policies.iter());
+    let identity_policies = policy_names(entry.entity_policies());
     let mut policies = [&own_policies[..], &identity_policies[..]].concat();
     policies.sort_unstable();
     policies.dedup();
     Auth {
         client_token: token,
-        accessor: (record.accessor.as_ref()).map(|accessor| hashes.accessor(accessor.as_str())),
+        accessor: (record.accessor.as_ref())
+            .map(|accessor| hasher.hash_accessor(accessor.as_str())),
         display_name: record.display_name.as_str(),
         policies,
         token_policies: own_policies,

@@ -15,7 +15,7 @@ pub(super) struct DeviceHasher {
 }
 
 impl DeviceHasher {
-    pub(super) fn accessor(&self, accessor: &str) -> String {
+    pub(super) fn hash_accessor(&self, accessor: &str) -> String {
         match self.hmac_accessor && !accessor.is_empty() {
             true => self.key.hash(accessor),
             false => accessor.to_owned(),
@@ -24,23 +24,23 @@ impl DeviceHasher {
 
     /// Replaces the tokens in a path or message with their HMACs, or with a placeholder if there is
     /// no key.
-    pub(super) fn redact_tokens<'t>(hashes: Option<&Self>, text: &'t str) -> Cow<'t, str> {
+    pub(super) fn redact_tokens<'t>(hasher: Option<&Self>, text: &'t str) -> Cow<'t, str> {
         TokenId::redact(text, |token| {
-            hashes.map_or_else(|| "(a token)".to_owned(), |hashes| hashes.key.hash(token))
+            hasher.map_or_else(|| "(a token)".to_owned(), |hasher| hasher.key.hash(token))
         })
     }
 
     /// Hashes the values in a JSON object, except in fields that the mount exempts from hashing.
-    pub(super) fn data(
+    pub(super) fn hash_data(
         &self,
         (text, is_response): (&str, bool),
         fields: Option<AuditedFields>,
         non_hmac_keys: &[String],
     ) -> Option<Box<RawValue>> {
-        let treatment = |name: &str| match non_hmac_keys.iter().any(|key| key == name) {
+        let visibility = |name: &str| match non_hmac_keys.iter().any(|key| key == name) {
             true => AuditVisibility::InClear,
             false => fields.map_or(AuditVisibility::AllHashed, |fields| fields.visibility(name)),
         };
-        RawValue::from_string(hash_json(text, (&self.key, is_response), treatment)?).ok()
+        RawValue::from_string(hash_json(text, (&self.key, is_response), visibility)?).ok()
     }
 }

@@ -55,17 +55,18 @@ pub fn format_records(
     request: &AuditedRequest<'_>,
     outcome: &AuditedOutcome<'_>,
 ) -> Vec<u8> {
-    let hashes = barrier.map(|barrier| DeviceHasher {
+    let hasher = barrier.map(|barrier| DeviceHasher {
         key: barrier.audit_key(&device.path),
         hmac_accessor: device.hmac_accessor,
     });
-    let hashes = hashes.as_ref();
-    let token = hashes.and_then(|hashes| Some(hashes.key.hash(request.token?)));
-    let auth = hashes.map_or_else(Auth::unauthenticated, |hashes| {
-        auth(hashes, request, token.clone())
+    let hasher = hasher.as_ref();
+    let token = hasher.and_then(|hasher| Some(hasher.key.hash(request.token?)));
+    let auth = hasher.map_or_else(Auth::unauthenticated, |hasher| {
+        auth(hasher, request, token.clone())
     });
-    let part = RequestPart::new(hashes, request, token.as_deref(), auth.accessor.as_deref());
-    let error = (outcome.error).map(|error| DeviceHasher::redact_tokens(hashes, error));
+    let request_part =
+        RequestPart::new(hasher, request, token.as_deref(), auth.accessor.as_deref());
+    let error = (outcome.error).map(|error| DeviceHasher::redact_tokens(hasher, error));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
     let mut lines = Vec::with_capacity(2 << 10);
     let mut push = |kind, auth: &Auth<'_>, response, error| {
@@ -74,7 +75,7 @@ pub fn format_records(
             time: &time,
             kind,
             auth,
-            request: &part,
+            request: &request_part,
             response,
             error,
         };
@@ -94,8 +95,8 @@ pub fn format_records(
         .response_body
         .map(parse_response)
         .unwrap_or_default();
-    let issued = hashes.zip(rendered.auth.as_ref());
-    let issued = issued.map(|(hashes, issued)| issued.to_audited(hashes));
+    let issued = hasher.zip(rendered.auth.as_ref());
+    let issued = issued.map(|(hasher, issued)| issued.to_audited(hasher));
     let response = ResponsePart {
         auth: issued.as_ref(),
         mount: request.mount.map(MountPart::new),
@@ -104,14 +105,14 @@ pub fn format_records(
             .as_deref()
             .filter(|id| !id.is_empty())
             .map(|lease_id| Lease { lease_id }),
-        data: hashes.zip(rendered.data).and_then(|(hashes, data)| {
-            let in_clear = request.mount.map_or(&[][..], |mount| &mount.audit.response);
-            hashes.data((data.get(), true), request.fields, in_clear)
+        data: hasher.zip(rendered.data).and_then(|(hasher, data)| {
+            let non_hmac_keys = request.mount.map_or(&[][..], |mount| &mount.audit.response);
+            hasher.hash_data((data.get(), true), request.fields, non_hmac_keys)
         }),
         warnings: rendered.warnings.clone().unwrap_or_default(),
-        wrap_info: hashes
+        wrap_info: hasher
             .zip(outcome.wrap_info)
-            .map(|(hashes, info)| WrapPart::new(hashes, info)),
+            .map(|(hasher, info)| WrapPart::new(hasher, info)),
     };
     // For a login, the record describes the newly issued token.
     let auth = match request.caller {

@@ -68,18 +68,18 @@ pub(super) struct RequestPart<'a> {
 
 impl<'a> RequestPart<'a> {
     pub(super) fn new(
-        hashes: Option<&DeviceHasher>,
+        hasher: Option<&DeviceHasher>,
         request: &AuditedRequest<'a>,
         token: Option<&'a str>,
         accessor: Option<&'a str>,
     ) -> Self {
         let address: Option<SocketAddr> = request.remote.parse().ok();
-        let header_value = |header: &AuditedHeader| match hashes {
-            Some(hashes) if header.hashed => hashes.key.hash(&header.value),
+        let header_value = |header: &AuditedHeader| match hasher {
+            Some(hasher) if header.hashed => hasher.key.hash(&header.value),
             _ => header.value.clone(),
         };
         let mut headers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for header in request.headers.iter().filter(|_| hashes.is_some()) {
+        for header in request.headers.iter().filter(|_| hasher.is_some()) {
             let values = headers.entry(&header.name).or_default();
             values.push(header_value(header));
         }
@@ -93,9 +93,9 @@ impl<'a> RequestPart<'a> {
             client_token: token,
             client_token_accessor: accessor,
             namespace: Namespace { id: ROOT },
-            path: DeviceHasher::redact_tokens(hashes, request.path),
-            data: hashes.and_then(|hashes| {
-                hashes.data((request.data?, false), request.fields, non_hmac_keys)
+            path: DeviceHasher::redact_tokens(hasher, request.path),
+            data: hasher.and_then(|hasher| {
+                hasher.hash_data((request.data?, false), request.fields, non_hmac_keys)
             }),
             remote_address: match address {
                 Some(address) => address.ip().to_string(),
@@ -141,16 +141,16 @@ pub(super) struct WrapPart<'a> {
 }
 
 impl<'a> WrapPart<'a> {
-    pub(super) fn new(hashes: &DeviceHasher, info: &'a v1::WrapInfo) -> Self {
+    pub(super) fn new(hasher: &DeviceHasher, info: &'a v1::WrapInfo) -> Self {
         Self {
             ttl: info.ttl.as_ref().map_or(0, |ttl| ttl.seconds),
-            token: hashes.key.hash(&info.token),
-            accessor: hashes.accessor(&info.accessor),
+            token: hasher.key.hash(&info.token),
+            accessor: hasher.hash_accessor(&info.accessor),
             creation_time: info
                 .creation_time
                 .map_or_else(String::new, |at| at.to_string()),
-            creation_path: DeviceHasher::redact_tokens(Some(hashes), &info.creation_path),
-            wrapped_accessor: hashes.accessor(&info.wrapped_accessor),
+            creation_path: DeviceHasher::redact_tokens(Some(hasher), &info.creation_path),
+            wrapped_accessor: hasher.hash_accessor(&info.wrapped_accessor),
         }
     }
 }

@@ -53,7 +53,7 @@ fn unpacked(bytes: &[u8], chunk_size: usize) -> Result<Vec<u8>, FormatError> {
 fn archive(members: &[(&str, &[u8])]) -> Vec<u8> {
     let mut packer = Packer::default();
     for (name, data) in members {
-        packer.member(name, data).unwrap();
+        packer.write_member(name, data).unwrap();
     }
     packer.gzip.write_all(&[0; 20 * BLOCK]).unwrap();
     packer.gzip.finish().unwrap()
@@ -141,10 +141,13 @@ fn foreign_archives_are_rejected() {
             Some(FormatError::NotASnapshot)
         );
     }
-    let mut noise = GzEncoder::new(Vec::new(), Compression::fast());
-    noise.write_all(&[b'x'; 3 * BLOCK]).unwrap();
-    let noise = noise.finish().unwrap();
-    assert_eq!(unpacked(&noise, 100).err(), Some(FormatError::NotASnapshot));
+    let mut not_a_tar = GzEncoder::new(Vec::new(), Compression::fast());
+    not_a_tar.write_all(&[b'x'; 3 * BLOCK]).unwrap();
+    let not_a_tar = not_a_tar.finish().unwrap();
+    assert_eq!(
+        unpacked(&not_a_tar, 100).err(),
+        Some(FormatError::NotASnapshot)
+    );
     assert!(unpacked(&[0x1f, 0x8b, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10], 100).is_err());
     // An archive repacked by hand has `./` prefixes and more padding.
     let repacked = archive(&[("./state/1", b"Ta"), ("./SHA256SUMS.sealed", b"b")]);
@@ -158,7 +161,7 @@ fn decompression_bomb_is_unpacked_in_bounded_chunks() {
         ..Packer::default()
     };
     let size = 64 << 20;
-    packer.member("state/1", &vec![0; size]).unwrap();
+    packer.write_member("state/1", &vec![0; size]).unwrap();
     packer.gzip.write_all(&[0; 2 * BLOCK]).unwrap();
     let bomb = packer.gzip.finish().unwrap();
     assert!(bomb.len() < size / 500);

@@ -73,7 +73,7 @@ impl Runner {
         schedule: SnapshotSchedule,
         failures: Counter,
     ) -> Self {
-        let names = Names::new(&schedule.stem, cluster_id);
+        let names = Names::new(&schedule.file_name_prefix, cluster_id);
         let destination: Box<dyn Destination> = match schedule.storage.clone() {
             SnapshotStorage::Local(path) => Box::new(Directory(path)),
             SnapshotStorage::S3(config) => Box::new(S3::new(*config)),

@@ -3,7 +3,7 @@
 use tenure_edge::config::keys::UnsupportedKey::{
     Ignored, Rejected, RejectedUnless, RejectedUnlessFalse,
 };
-use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, none};
+use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, no_default};
 
 /// `audit "file" "name"`, `audit "stdout" "name"`.
 pub const AUDIT: KeyTable = KeyTable {
@@ -16,7 +16,7 @@ pub const AUDIT: KeyTable = KeyTable {
         key(
             "description",
             TEXT,
-            none,
+            no_default,
             "Human-readable description of the device.",
         ),
         key(
@@ -25,7 +25,12 @@ pub const AUDIT: KeyTable = KeyTable {
             || "the stanza's name, or else its type".into(),
             "Name of the device, if it is not given as a label after the type.",
         ),
-        key("options", ValueType::Stanza, none, "Options of the device."),
+        key(
+            "options",
+            ValueType::Stanza,
+            no_default,
+            "Options of the device.",
+        ),
     ],
     unsupported: &[(
         "local",
@@ -41,7 +46,7 @@ pub const AUDIT_OPTIONS: KeyTable = KeyTable {
         key(
             "file_path",
             PATH,
-            none,
+            no_default,
             "Absolute path of the log file, in an existing directory. Required for type \
              `file`. The file is created with mode 0600 and appended to. `stdout` selects \
              standard output.",
@@ -55,7 +60,7 @@ pub const AUDIT_OPTIONS: KeyTable = KeyTable {
         key(
             "prefix",
             TEXT,
-            none,
+            no_default,
             "Prefix for each line. Requires `allow_audit_log_prefixing`.",
         ),
     ],

@@ -2,13 +2,17 @@
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnless, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    self, ADDRESS, ConfigKey, KeyTable, UnsupportedKey, UnsupportedKeys, ValueType, joined, key,
+    self, ADDRESS, ConfigKey, KeyTable, UnsupportedKey, UnsupportedKeys, ValueType, concat_slices,
+    key,
 };
 
 /// `listener "tcp"`.
 pub const LISTENER: KeyTable = KeyTable {
-    keys: &joined::<ConfigKey, { keys::LISTENER.keys.len() + TCP.len() }>(keys::LISTENER.keys, TCP),
-    unsupported: &joined::<
+    keys: &concat_slices::<ConfigKey, { keys::LISTENER.keys.len() + TCP.len() }>(
+        keys::LISTENER.keys,
+        TCP,
+    ),
+    unsupported: &concat_slices::<
         (&str, UnsupportedKey),
         { keys::LISTENER.unsupported.len() + AGENT_KEYS.len() },
     >(keys::LISTENER.unsupported, AGENT_KEYS),
@@ -17,8 +21,11 @@ pub const LISTENER: KeyTable = KeyTable {
 
 /// `listener "unix"`.
 pub const SOCKET: KeyTable = KeyTable {
-    keys: &joined::<ConfigKey, { keys::SOCKET.keys.len() + UNIX.len() }>(keys::SOCKET.keys, UNIX),
-    unsupported: &joined::<
+    keys: &concat_slices::<ConfigKey, { keys::SOCKET.keys.len() + UNIX.len() }>(
+        keys::SOCKET.keys,
+        UNIX,
+    ),
+    unsupported: &concat_slices::<
         (&str, UnsupportedKey),
         { keys::SOCKET.unsupported.len() + AGENT_KEYS.len() },
     >(keys::SOCKET.unsupported, AGENT_KEYS),

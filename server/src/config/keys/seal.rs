@@ -2,8 +2,8 @@
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    ADDRESS, ConfigKey, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType, key, needed,
-    no, none,
+    ADDRESS, ConfigKey, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType,
+    default_false, key, no_default, required,
 };
 
 const NO_PLUGINS: &str = "Tenure does not support plugins";
@@ -13,7 +13,7 @@ const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
 const DISABLED: ConfigKey = key(
     "disabled",
     ValueType::Flag,
-    no,
+    default_false,
     "Marks the old seal during a [seal migration](operations/seal-migration.md).",
 );
 
@@ -25,25 +25,25 @@ pub const SEAL_STATIC: KeyTable = KeyTable {
         key(
             "current_key_id",
             TEXT,
-            needed,
+            required,
             "Identifier of the current key.",
         ),
         key(
             "current_key",
             SECRET,
-            needed,
+            required,
             "The current 32-byte key, in raw, hex or base64 form.",
         ),
         key(
             "previous_key_id",
             TEXT,
-            none,
+            no_default,
             "Identifier of the previous key, during a key change.",
         ),
         key(
             "previous_key",
             SECRET,
-            none,
+            no_default,
             "The previous key, during a key change.",
         ),
         DISABLED,
@@ -56,25 +56,30 @@ pub const SEAL_TRANSIT: KeyTable = KeyTable {
     stanza: "seal \"transit\"",
     about: "Auto-unseal with the transit engine of another server.",
     keys: &[
-        key("address", URL, needed, "URL of the transit server."),
+        key("address", URL, required, "URL of the transit server."),
         key(
             "token",
             SECRET,
             || "`VAULT_TOKEN` or `BAO_TOKEN`".into(),
             "Token that may encrypt and decrypt with the key.",
         ),
-        key("key_name", TEXT, needed, "Name of the transit key."),
+        key("key_name", TEXT, required, "Name of the transit key."),
         key(
             "mount_path",
             TEXT,
             || "transit".into(),
             "Mount path of the transit engine.",
         ),
-        key("namespace", TEXT, none, "Namespace of the transit engine."),
+        key(
+            "namespace",
+            TEXT,
+            no_default,
+            "Namespace of the transit engine.",
+        ),
         key(
             "disable_renewal",
             ValueType::Flag,
-            no,
+            default_false,
             "Do not renew the token, because another process renews it.",
         ),
         key(
@@ -86,13 +91,13 @@ pub const SEAL_TRANSIT: KeyTable = KeyTable {
         key(
             "tls_client_cert",
             PATH,
-            none,
+            no_default,
             "PEM file with the client certificate.",
         ),
         key(
             "tls_client_key",
             PATH,
-            none,
+            no_default,
             "PEM file with the client certificate's private key.",
         ),
         key(
@@ -139,13 +144,13 @@ pub const SEAL_AWSKMS: KeyTable = KeyTable {
         key(
             "secret_key",
             SECRET,
-            none,
+            no_default,
             "Secret access key for `access_key`.",
         ),
         key(
             "session_token",
             SECRET,
-            none,
+            no_default,
             "Session token for temporary credentials.",
         ),
         DISABLED,
@@ -168,7 +173,7 @@ pub const TELEMETRY: KeyTable = KeyTable {
     keys: &[key(
         "prometheus_address",
         ADDRESS,
-        none,
+        no_default,
         "Address that serves `/metrics`, without TLS. A bare port, such as `\":9200\"`, \
          binds to loopback.",
     )],

@@ -3,7 +3,7 @@
 use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::UnsupportedKey::{Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    KeyTable, PATH, SECRET, TEXT, URL, ValueType, key, needed, no, none,
+    KeyTable, PATH, SECRET, TEXT, URL, ValueType, default_false, key, no_default, required,
 };
 
 use crate::config::defaults::{
@@ -20,7 +20,7 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "interval",
             ValueType::Duration(SECOND, SNAPSHOT_INTERVAL_MAX),
-            needed,
+            required,
             "Time between snapshots.",
         ),
         key(
@@ -32,13 +32,13 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "storage_type",
             ValueType::Text("`local` or `aws-s3`"),
-            needed,
+            required,
             "Type of the destination.",
         ),
         key(
             "path_prefix",
             TEXT,
-            none,
+            no_default,
             "For `local`, the absolute path of a directory, which is required and is created if \
              missing. For `aws-s3`, the directory within the bucket.",
         ),
@@ -51,7 +51,7 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "aws_s3_bucket",
             TEXT,
-            none,
+            no_default,
             "Name of an existing bucket. Required for `aws-s3`.",
         ),
         key(
@@ -69,7 +69,7 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "aws_s3_force_path_style",
             ValueType::Flag,
-            no,
+            default_false,
             "Put the bucket in the URL's path instead of its host name. This is always done if \
              the endpoint is an IP address or the bucket's name contains a dot.",
         ),
@@ -82,13 +82,13 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "aws_s3_server_side_encryption",
             ValueType::Flag,
-            no,
+            default_false,
             "Request server-side encryption with keys that S3 manages (AES256).",
         ),
         key(
             "aws_s3_enable_kms",
             ValueType::Flag,
-            no,
+            default_false,
             "Request server-side encryption with AWS KMS.",
         ),
         key(
@@ -106,13 +106,13 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "aws_secret_access_key",
             SECRET,
-            none,
+            no_default,
             "AWS secret access key. Required with `aws_access_key_id`.",
         ),
         key(
             "aws_session_token",
             SECRET,
-            none,
+            no_default,
             "Session token of temporary AWS credentials.",
         ),
     ],

@@ -2,7 +2,7 @@
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    KeyTable, PATH, TEXT, URL, UnsupportedKeys, ValueType, key, needed, no, none,
+    KeyTable, PATH, TEXT, URL, UnsupportedKeys, ValueType, default_false, key, no_default, required,
 };
 use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
@@ -24,7 +24,7 @@ pub const RAFT: KeyTable = KeyTable {
         key(
             "path",
             PATH,
-            needed,
+            required,
             "Data directory. It or its parent must exist.",
         ),
         key(
@@ -36,14 +36,14 @@ pub const RAFT: KeyTable = KeyTable {
         key(
             "retry_join",
             ValueType::Stanza,
-            none,
+            no_default,
             "A node to contact in order to join the cluster; use one stanza for each. They \
              are tried until one admits this node.",
         ),
         key(
             "performance",
             ValueType::Stanza,
-            none,
+            no_default,
             "Raft heartbeat and election timing.",
         ),
         key(
@@ -58,7 +58,7 @@ pub const RAFT: KeyTable = KeyTable {
         key(
             "join_token_required",
             ValueType::Flag,
-            no,
+            default_false,
             "Require a join token from new nodes. The ability to unseal is then not enough \
              to join.",
         ),
@@ -109,7 +109,12 @@ pub const RETRY_JOIN: KeyTable = KeyTable {
     about: "In `storage \"raft\"`: a node to contact in order to join the cluster. One of the \
          two addresses is required.",
     keys: &[
-        key("leader_api_addr", URL, none, "API address of the node."),
+        key(
+            "leader_api_addr",
+            URL,
+            no_default,
+            "API address of the node.",
+        ),
         key(
             "leader_peer_addr",
             ValueType::Text("host and port"),
@@ -119,7 +124,7 @@ pub const RETRY_JOIN: KeyTable = KeyTable {
         key(
             "join_token_file",
             PATH,
-            none,
+            no_default,
             "File that contains a join token. Without one, this node authenticates by being \
              unsealed.",
         ),

@@ -4,7 +4,7 @@ use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
     KeyTable, LOG_FORMAT, LOG_LEVEL, REQUEST_DURATION, TEXT, URL, UnsupportedKeys, ValueType,
-    duration, key, needed, no, none,
+    default_false, format_duration, key, no_default, required,
 };
 use tenure_edge::limits::EdgeLimits;
 
@@ -24,13 +24,13 @@ pub const TOP: KeyTable = KeyTable {
         key(
             "listener",
             ValueType::Stanza,
-            needed,
+            required,
             "A listener for clients; use one stanza for each address.",
         ),
         key(
             "storage",
             ValueType::Stanza,
-            needed,
+            required,
             "The node's Raft storage. `backend` is an older name for this stanza.",
         ),
         key(
@@ -39,36 +39,41 @@ pub const TOP: KeyTable = KeyTable {
             || "key shares".into(),
             "Auto-unseal provider, which unseals the node at startup.",
         ),
-        key("telemetry", ValueType::Stanza, none, "Metrics settings."),
+        key(
+            "telemetry",
+            ValueType::Stanza,
+            no_default,
+            "Metrics settings.",
+        ),
         key(
             "audit",
             ValueType::Stanza,
-            none,
+            no_default,
             "An audit device; use one stanza for each. Without any, requests are not audited.",
         ),
         key(
             "snapshot_auto",
             ValueType::Stanza,
-            none,
+            no_default,
             "A schedule for saving snapshots; use one stanza for each.",
         ),
         key(
             "service_registration",
             ValueType::Stanza,
-            none,
+            no_default,
             "Labels this node's Kubernetes pod with its state.",
         ),
         key(
             "unsafe_allow_api_audit_creation",
             ValueType::Flag,
-            no,
+            default_false,
             "Allow creating audit devices through `sys/audit`. A caller with that \
              permission can make the server write to files.",
         ),
         key(
             "allow_audit_log_prefixing",
             ValueType::Flag,
-            no,
+            default_false,
             "Allow audit devices to prefix each line. A prefix can turn the log into an \
              executable script.",
         ),
@@ -99,19 +104,19 @@ pub const TOP: KeyTable = KeyTable {
         key(
             "default_lease_ttl",
             ValueType::Duration(SECOND, CENTURY),
-            || duration(defaults::DEFAULT_LEASE_TTL),
+            || format_duration(defaults::DEFAULT_LEASE_TTL),
             "Default TTL of tokens and leases.",
         ),
         key(
             "max_lease_ttl",
             ValueType::Duration(SECOND, CENTURY),
-            || duration(defaults::MAX_LEASE_TTL),
+            || format_duration(defaults::MAX_LEASE_TTL),
             "Maximum TTL of tokens and leases.",
         ),
         key(
             "default_max_request_duration",
             REQUEST_DURATION,
-            || duration(EdgeLimits::default().request_duration_max),
+            || format_duration(EdgeLimits::default().request_duration_max),
             "Default `max_request_duration` for listeners that do not set it.",
         ),
         LOG_LEVEL,

@@ -218,13 +218,13 @@ fn vault_configurations_load_with_expected_warnings() {
 #[test]
 fn no_key_is_declared_twice() {
     for table in keys::TABLES {
-        let own = table.keys.iter().map(|key| key.name);
-        let mut names: Vec<&str> = own
+        let supported = table.keys.iter().map(|key| key.name);
+        let mut names: Vec<&str> = supported
             .chain(table.unsupported.iter().map(|(name, _)| *name))
             .collect();
-        let all = names.len();
+        let total = names.len();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), all, "{:?}", table.stanza);
+        assert_eq!(names.len(), total, "{:?}", table.stanza);
     }
 }

@@ -19,7 +19,7 @@ fn schedules_are_parsed() {
     let [hourly, daily] = &config.snapshot_schedules[..] else {
         panic!("{config:?}");
     };
-    assert_eq!(hourly.stem, "tenure-snapshot-hourly");
+    assert_eq!(hourly.file_name_prefix, "tenure-snapshot-hourly");
     assert_eq!((hourly.retain, daily.retain), (1, 7));
     assert_eq!(hourly.storage, SnapshotStorage::Local("/backups".into()));
     let SnapshotStorage::S3(s3) = &daily.storage else {

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use self::{
     keys::CredentialChain,
-    query::{AwsError, read, send_action},
+    query::{AwsError, parse_response, send_action},
 };
 use super::https::{EgressPolicy, request};
 use crate::limits::{AWS_NEW_KEYS_POLL_MS, OUTBOUND_REQUEST_MS_MAX};
@@ -43,14 +43,14 @@ impl AwsClient {
     pub async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
         let result = async {
             match &call.operation {
-                AwsOperation::Identity(signed) => {
+                AwsOperation::VerifyIdentity(signed) => {
                     caller_identity(&call.account.sts, signed, deadline).await
                 }
                 AwsOperation::Action(action) => {
                     let session = self.session(&call.account, deadline).await?;
                     send_action(&session, action, deadline).await
                 }
-                AwsOperation::NewKeys => {
+                AwsOperation::AwaitKeyPropagation => {
                     let session = self.session(&call.account, deadline).await?;
                     wait_for_new_keys(&session, deadline).await
                 }
@@ -95,9 +95,9 @@ async fn wait_for_new_keys(
     let action = AwsAction::sts("GetCallerIdentity");
     loop {
         let result = send_action(session, &action, deadline).await;
-        let is_unknown = matches!(&result, Err(AwsError::Rejected { code, .. }) if code == "InvalidClientTokenId");
+        let is_key_unknown = matches!(&result, Err(AwsError::Rejected { code, .. }) if code == "InvalidClientTokenId");
         let wait = Duration::from_millis(AWS_NEW_KEYS_POLL_MS);
-        if !is_unknown || Instant::now() + wait >= deadline {
+        if !is_key_unknown || Instant::now() + wait >= deadline {
             return result;
         }
         sleep(wait).await;
@@ -127,7 +127,7 @@ async fn caller_identity(
         request_timeout(deadline),
     )
     .await?;
-    read(status, &body)
+    parse_response(status, &body)
 }
 
 /// Returns the timeout for one request.

@@ -7,7 +7,9 @@ use tenure_backends::{
     aws::{AwsAction, AwsService, AwsValues},
     external_call::HttpsRequest,
 };
-pub(super) use tenure_outbound::aws::query::{AwsError, FORM, form, read};
+pub(super) use tenure_outbound::aws::query::{
+    AwsError, FORM_CONTENT_TYPE, encode_form, parse_response,
+};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
@@ -53,8 +55,11 @@ async fn send_action_once(
     let generated = generated.map(|(name, value)| (*name, value.as_str()));
     let parameters = action.parameters.iter();
     let parameters = parameters.map(|(name, value)| (name.as_str(), value.as_str()));
-    let body = form(fixed.into_iter().chain(generated).chain(parameters));
-    let mut headers = vec![("content-type".to_owned(), Zeroizing::new(FORM.to_owned()))];
+    let body = encode_form(fixed.into_iter().chain(generated).chain(parameters));
+    let mut headers = vec![(
+        "content-type".to_owned(),
+        Zeroizing::new(FORM_CONTENT_TYPE.to_owned()),
+    )];
     let signed = signature(
         &session.keys,
         (service, endpoint),
@@ -75,5 +80,5 @@ async fn send_action_once(
         request_timeout(deadline),
     )
     .await?;
-    read(status, &body)
+    parse_response(status, &body)
 }

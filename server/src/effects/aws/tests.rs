@@ -10,7 +10,7 @@ use tokio::{
     sync::Mutex,
 };
 
-use super::{keys::CredentialChain, query::form, *};
+use super::{keys::CredentialChain, query::encode_form, *};
 
 const CREDENTIALS_RESPONSE: &str = r#"{"Code":"Success","AccessKeyId":"A","SecretAccessKey":"S","Token":"T","Expiration":"2999-01-01T00:00:00Z"}"#;
 
@@ -39,8 +39,8 @@ type Responder = fn(&str) -> &'static str;
 pub(crate) async fn mock_server(respond: Responder) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let seen: Arc<Mutex<Vec<String>>> = Arc::default();
-    let recorder = Arc::clone(&seen);
+    let received: Arc<Mutex<Vec<String>>> = Arc::default();
+    let recorder = Arc::clone(&received);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 8_192];
@@ -60,7 +60,7 @@ pub(crate) async fn mock_server(respond: Responder) -> (String, Arc<Mutex<Vec<St
             recorder.lock().await.push(request);
         }
     });
-    (url, seen)
+    (url, received)
 }
 
 fn keys(
@@ -107,7 +107,7 @@ async fn container_web_identity_and_imds_credentials_are_resolved() {
     std::fs::write(&file, "jwt\n").unwrap();
     let file = file.to_str().unwrap();
 
-    let (url, seen) = mock_server(|_| CREDENTIALS_RESPONSE).await;
+    let (url, received) = mock_server(|_| CREDENTIALS_RESPONSE).await;
     let pod = [
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file),
@@ -117,13 +117,13 @@ async fn container_web_identity_and_imds_credentials_are_resolved() {
     for _ in 0..2 {
         assert_eq!(pod_chain.find().await.unwrap().id, "A");
     }
-    let requests = seen.lock().await;
+    let requests = received.lock().await;
     assert!(
         requests.len() == 1 && requests[0].contains("authorization: jwt\r\n"),
         "{requests:?}"
     );
 
-    let (url, seen) = mock_server(|_| {
+    let (url, received) = mock_server(|_| {
         "<R><Credentials><AccessKeyId>W</AccessKeyId><SecretAccessKey>S</SecretAccessKey>\
          <SessionToken>T</SessionToken></Credentials></R>"
     })
@@ -134,19 +134,19 @@ async fn container_web_identity_and_imds_credentials_are_resolved() {
         ("AWS_ENDPOINT_URL_STS", url.as_str()),
     ];
     assert_eq!(resolve(&identity).await, keys("W", "S", Some("T")));
-    let requests = seen.lock().await;
+    let requests = received.lock().await;
     assert!(requests[0].contains("webidentitytoken=jwt"), "{requests:?}");
 
-    let (url, seen) = mock_server(|request| match request {
+    let (url, received) = mock_server(|request| match request {
         request if request.starts_with("put /latest/api/token") => "session",
         request if !request.contains("x-aws-ec2-metadata-token: session") => "",
         request if request.contains("/security-credentials/web ") => CREDENTIALS_RESPONSE,
         _ => "web\n",
     })
     .await;
-    let machine = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str())];
-    assert_eq!(resolve(&machine).await, keys("A", "S", Some("T")));
-    assert_eq!(seen.lock().await.len(), 3);
+    let imds = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str())];
+    assert_eq!(resolve(&imds).await, keys("A", "S", Some("T")));
+    assert_eq!(received.lock().await.len(), 3);
     let none = resolve(&[("AWS_EC2_METADATA_DISABLED", "true")])
         .await
         .unwrap_err();
@@ -157,21 +157,24 @@ async fn container_web_identity_and_imds_credentials_are_resolved() {
 fn parameters_are_escaped() {
     let pairs = [("Action", "A"), ("Policy", "{\"a\": \"ü&b=*\"}")];
     let expected = "Action=A&Policy=%7B%22a%22%3A%20%22%C3%BC%26b%3D%2A%22%7D";
-    assert_eq!(*form(pairs.into_iter()), expected);
+    assert_eq!(*encode_form(pairs.into_iter()), expected);
 }
 
 #[test]
 fn response_values_are_read_by_element_name() {
     let list = b"<L xmlns='https://iam'><R><K><m><Id>1</Id></m><m><Id>2</Id></m></K><N/></R></L>";
-    let values = read(200, list).ok().unwrap();
+    let values = parse_response(200, list).ok().unwrap();
     assert_eq!(values.all("Id").collect::<Vec<_>>(), ["1", "2"]);
     assert_eq!(values.get("N"), Some(""));
     let rejected = b"<E><Error><Code>NoSuchEntity</Code><Message>gone</Message></Error></E>";
-    let failed = read(404, rejected).err().unwrap();
+    let failed = parse_response(404, rejected).err().unwrap();
     assert!(matches!(failed, AwsError::Rejected { code, .. } if code == "NoSuchEntity"));
-    assert!(matches!(read(200, b"{}"), Err(AwsError::OutcomeUnknown(_))));
     assert!(matches!(
-        read(502, b""),
+        parse_response(200, b"{}"),
+        Err(AwsError::OutcomeUnknown(_))
+    ));
+    assert!(matches!(
+        parse_response(502, b""),
         Err(AwsError::Rejected { status: 502, .. })
     ));
 }
@@ -249,8 +252,8 @@ async fn user_may_exist_after_a_server_error() {
             3,
         ),
     ];
-    for (respond, expected, times) in responders {
-        let (url, seen) = mock_server(respond).await;
+    for (respond, expected, request_count) in responders {
+        let (url, received) = mock_server(respond).await;
         let spec = AwsCredentialSteps {
             account: account(&url),
             actions: vec![AwsAction::iam("CreateUser")],
@@ -258,6 +261,9 @@ async fn user_may_exist_after_a_server_error() {
         };
         let deadline = Instant::now() + Duration::from_secs(10);
         let (_, created) = AwsClient::default().create(&spec, &|| true, deadline).await;
-        assert_eq!((created, seen.lock().await.len()), (expected, times));
+        assert_eq!(
+            (created, received.lock().await.len()),
+            (expected, request_count)
+        );
     }
 }

@@ -95,14 +95,14 @@ impl AwsClient {
             Ok(session) => session,
             Err(error) => return (error.into(), CreationOutcome::NotCreated),
         };
-        let (mut created, mut last) = (CreationOutcome::NotCreated, None);
+        let (mut created, mut last_response) = (CreationOutcome::NotCreated, None);
         for action in &spec.actions {
             if !is_in_time() {
                 let problem = "timed out creating the credential".to_owned();
                 return (CreationResult::Unreachable(problem), created);
             }
             match send_action(&session, action, deadline).await {
-                Ok(values) => (created, last) = (CreationOutcome::Finished, Some(values)),
+                Ok(values) => (created, last_response) = (CreationOutcome::Finished, Some(values)),
                 Err(error) => {
                     if error.may_have_succeeded() {
                         created = CreationOutcome::Interrupted;
@@ -111,7 +111,7 @@ impl AwsClient {
                 }
             }
         }
-        let secrets = last.as_ref().and_then(spec.to_json);
+        let secrets = last_response.as_ref().and_then(spec.to_json);
         let secrets =
             secrets.map(|secrets| CreationResult::Done(Some(Zeroizing::new(secrets.into_bytes()))));
         let no_keys =

@@ -40,7 +40,7 @@ pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: Can
                 credentials: Arc::clone(&credentials),
             },
             tasks: JoinSet::new(),
-            busy: Vec::new(),
+            busy_connections: Vec::new(),
         };
         deactivated.run_until_cancelled(worker.run()).await;
         drop(worker);
@@ -62,7 +62,7 @@ struct RevocationWorker {
     /// One task per busy connection. Each returns its connection, and is aborted when the worker is
     /// dropped.
     tasks: JoinSet<ConnectionKey>,
-    busy: Vec<ConnectionKey>,
+    busy_connections: Vec<ConnectionKey>,
 }
 
 impl RevocationWorker {
@@ -76,8 +76,8 @@ impl RevocationWorker {
                 last_sweep = Instant::now();
                 self.deps.credentials.sweep();
             }
-            let next = match self.start_due().await {
-                Ok(next) => next,
+            let next_due_in = match self.start_due_revocations().await {
+                Ok(next_due_in) => next_due_in,
                 Err(error) => {
                     tracing::debug!(
                         reason = error.reason,
@@ -87,13 +87,13 @@ impl RevocationWorker {
                 }
             };
             let recheck = rechecks.iter_mut().find_map(Option::take);
-            let wait = next.map_or(SLEEP_MAX, |next| next.min(SLEEP_MAX));
+            let wait = next_due_in.map_or(SLEEP_MAX, |next_due_in| next_due_in.min(SLEEP_MAX));
             let wait = recheck.map_or(wait, |recheck| recheck.min(wait));
             tokio::select! {
                 () = self.deps.credentials.wake.notified() => rechecks = RECHECK_DELAYS.map(Some),
                 Some(joined) = self.tasks.join_next() => {
                     match joined {
-                        Ok(connection) => self.busy.retain(|busy| *busy != connection),
+                        Ok(connection) => self.busy_connections.retain(|busy_connections| *busy_connections != connection),
                         // The failed task's connection is unknown, so stop them all.
                         Err(_) => self.stop_all().await,
                     }
@@ -105,13 +105,13 @@ impl RevocationWorker {
 
     async fn stop_all(&mut self) {
         self.tasks.shutdown().await;
-        self.busy.clear();
+        self.busy_connections.clear();
     }
 
     /// Starts a task for each connection with revocations due. Returns the time until more are due,
     /// if known.
-    async fn start_due(&mut self) -> Result<Option<Duration>, Error> {
-        let (due, next, closing) = {
+    async fn start_due_revocations(&mut self) -> Result<Option<Duration>, Error> {
+        let (due, next_due_in, unmounting) = {
             let deps = &self.deps;
             let pinned = deps
                 .state
@@ -119,23 +119,27 @@ impl RevocationWorker {
                 .await?;
             let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
-            let closing = keys.cache.mounts.singleton(&view)?;
-            let mut closing = closing.iter().flat_map(|mounts| mounts.iter());
-            let closing = closing.any(|mount| mount.closing);
-            let (due, next) =
-                due_connections(&view, pinned.now, &self.busy, &deps.credentials.outages())?;
-            (due, next, closing)
+            let unmounting = keys.cache.mounts.singleton(&view)?;
+            let mut unmounting = unmounting.iter().flat_map(|mounts| mounts.iter());
+            let unmounting = unmounting.any(|mount| mount.closing);
+            let (due, next_due_in) = due_connections(
+                &view,
+                pinned.now,
+                &self.busy_connections,
+                &deps.credentials.outages(),
+            )?;
+            (due, next_due_in, unmounting)
         };
         for connection in due {
-            self.busy.push(connection);
+            self.busy_connections.push(connection);
             self.tasks.spawn(self.deps.clone().revoke_all(connection));
         }
-        let finish: TxnPlanner<'_> =
+        let finish_unmounts: TxnPlanner<'_> =
             &|context, random| Ok(mount::finish_unmounts(context, random)?);
-        if closing && commit(&self.deps.state, finish).await? {
+        if unmounting && commit(&self.deps.state, finish_unmounts).await? {
             self.deps.credentials.progress.send_replace(());
         }
-        Ok(next)
+        Ok(next_due_in)
     }
 }
 
@@ -144,20 +148,21 @@ impl RevocationWorker {
 fn due_connections(
     view: &View<'_>,
     now: UnixMillis,
-    busy: &[ConnectionKey],
+    busy_connections: &[ConnectionKey],
     outages: &Outages,
 ) -> Result<(Vec<ConnectionKey>, Option<Duration>), Error> {
-    let (mut due, mut next, mut last) = (Vec::new(), None::<Duration>, None);
+    let (mut due, mut next_due_in, mut previous_connection) = (Vec::new(), None::<Duration>, None);
     let mut retries = Vec::new();
-    while busy.len() + due.len() < CREDENTIAL_CONNECTIONS_MAX {
-        let Some(connection) = credential::next_connection(view, last.as_ref())? else {
+    while busy_connections.len() + due.len() < CREDENTIAL_CONNECTIONS_MAX {
+        let Some(connection) = credential::next_connection(view, previous_connection.as_ref())?
+        else {
             break;
         };
-        last = Some(connection);
-        if busy.contains(&connection) {
+        previous_connection = Some(connection);
+        if busy_connections.contains(&connection) {
             continue;
         }
-        let (rows, later) = credential::next_due(view, &connection, now, (None, 1))?;
+        let (rows, next_due_at) = credential::next_due(view, &connection, now, (None, 1))?;
         let wait = match (rows.is_empty(), outages.get(&connection)) {
             (false, None) => {
                 due.push(connection);
@@ -171,18 +176,18 @@ fn due_connections(
                 }
                 Some(wait)
             }
-            (true, _) => {
-                later.map(|later| Duration::from_millis(later.get().saturating_sub(now.get())))
-            }
+            (true, _) => next_due_at.map(|next_due_at| {
+                Duration::from_millis(next_due_at.get().saturating_sub(now.get()))
+            }),
         };
-        next = [next, wait].into_iter().flatten().min();
+        next_due_in = [next_due_in, wait].into_iter().flatten().min();
     }
-    let busy_retries = busy
+    let busy_retries = busy_connections
         .iter()
-        .filter(|busy| outages.contains_key(busy))
+        .filter(|busy_connections| outages.contains_key(busy_connections))
         .count();
-    schedule_retries(&mut due, retries, (busy.len(), busy_retries));
-    Ok((due, next))
+    schedule_retries(&mut due, retries, (busy_connections.len(), busy_retries));
+    Ok((due, next_due_in))
 }
 
 /// Gives task slots to connections that were unreachable on their last attempt, longest waiting
@@ -191,9 +196,9 @@ fn due_connections(
 fn schedule_retries(
     due: &mut Vec<ConnectionKey>,
     mut retries: Vec<(Instant, ConnectionKey)>,
-    (busy, busy_retries): (usize, usize),
+    (busy_count, busy_retries): (usize, usize),
 ) {
-    let free = CREDENTIAL_CONNECTIONS_MAX.saturating_sub(busy + due.len());
+    let free = CREDENTIAL_CONNECTIONS_MAX.saturating_sub(busy_count + due.len());
     let retry_slots = (CREDENTIAL_CONNECTIONS_MAX / 2).saturating_sub(busy_retries);
     retries.sort_unstable();
     due.extend(
@@ -212,7 +217,7 @@ struct RevocationBatch {
     to_revoke: Vec<CredentialRevocation>,
     queued: Vec<QueuedCredential>,
     /// Whether to pause after this batch, to leave capacity for client requests.
-    is_paced: bool,
+    pause_after: bool,
 }
 
 impl RevocationBatch {
@@ -237,9 +242,9 @@ impl RevocationBatch {
 impl RevocationDeps {
     /// Revokes a connection's credentials until none is due or the external system is unreachable.
     async fn revoke_all(self, connection: ConnectionKey) -> ConnectionKey {
-        let mut last = None;
+        let mut scan_cursor = None;
         loop {
-            match self.revoke_batch(&connection, &mut last).await {
+            match self.revoke_batch(&connection, &mut scan_cursor).await {
                 Ok(true) => {}
                 Ok(false) => return connection,
                 Err(problem) => {
@@ -256,10 +261,10 @@ impl RevocationDeps {
     async fn revoke_batch(
         &self,
         connection: &ConnectionKey,
-        last: &mut Option<QueuedCredential>,
+        scan_cursor: &mut Option<QueuedCredential>,
     ) -> Result<bool, String> {
         let started = Instant::now();
-        let batch = self.plan(connection, last).await;
+        let batch = self.read_batch(connection, scan_cursor).await;
         let batch = batch.map_err(|error| error.message)?;
         let Some(mut batch) = batch else {
             return Ok(false);
@@ -268,7 +273,7 @@ impl RevocationDeps {
             let started_at = UnixMillis::new(self.state.node.cluster_time_ms());
             let errors = self.credentials.drivers.revoke(&batch.to_revoke).await?;
             if let Some(first_unprocessed) = batch.record_results(errors, started_at) {
-                *last = Some(first_unprocessed);
+                *scan_cursor = Some(first_unprocessed);
             }
         }
         for (_, result) in &batch.results {
@@ -280,22 +285,22 @@ impl RevocationDeps {
             }
         }
         let results = batch.results;
-        let settle: TxnPlanner<'_> =
+        let record_results: TxnPlanner<'_> =
             &|context, random| Ok(credential::record_results(context, &results, random)?);
-        let settled = commit(&self.state, settle);
-        settled.await.map_err(|error| error.message)?;
+        let committed = commit(&self.state, record_results);
+        committed.await.map_err(|error| error.message)?;
         self.credentials.outages().remove(connection);
         self.credentials.progress.send_replace(());
-        if batch.is_paced {
+        if batch.pause_after {
             pace::pause(started.elapsed()).await;
         }
         Ok(true)
     }
 
-    async fn plan(
+    async fn read_batch(
         &self,
         connection: &ConnectionKey,
-        last: &mut Option<QueuedCredential>,
+        scan_cursor: &mut Option<QueuedCredential>,
     ) -> Result<Option<RevocationBatch>, Error> {
         let pinned = self
             .state
@@ -305,14 +310,14 @@ impl RevocationDeps {
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
         let context = pinned.context(&view, &keys, &ttl, &(), None);
-        let range = (last.as_ref(), CREDENTIAL_REVOCATION_BATCH);
+        let range = (scan_cursor.as_ref(), CREDENTIAL_REVOCATION_BATCH);
         let (rows, _) = credential::next_due(&view, connection, pinned.now, range)?;
-        *last = rows.last().cloned();
+        *scan_cursor = rows.last().cloned();
         if rows.is_empty() {
             return Ok(None);
         }
         let mut batch = RevocationBatch {
-            is_paced: is_paced(&rows, pinned.now),
+            pause_after: should_pause_after(&rows, pinned.now),
             ..RevocationBatch::default()
         };
         for queued in rows {
@@ -339,7 +344,7 @@ impl RevocationDeps {
 
 /// Returns whether to pause after this batch: it is full, none of it is overdue, and no caller is
 /// waiting for it.
-fn is_paced(rows: &[QueuedCredential], now: UnixMillis) -> bool {
+fn should_pause_after(rows: &[QueuedCredential], now: UnixMillis) -> bool {
     let can_wait = |row: &QueuedCredential| {
         row.stage != RevocationStage::Revoked && pace::can_pause(row.at, now)
     };
@@ -369,16 +374,17 @@ mod tests {
 
     #[test]
     fn only_full_batches_of_recently_expired_credentials_are_paced() {
-        let (many, late) = (CREDENTIAL_REVOCATION_BATCH, crate::limits::PACE_LATE_MS_MAX);
+        let (full_batch, overdue_ms) =
+            (CREDENTIAL_REVOCATION_BATCH, crate::limits::PACE_LATE_MS_MAX);
         for (stage, count, now, expected) in [
-            (RevocationStage::Expired, many, 1, true),
-            (RevocationStage::Expired, many - 1, 1, false),
-            (RevocationStage::Expired, many, late, false),
-            (RevocationStage::Revoked, many, 1, false),
+            (RevocationStage::Expired, full_batch, 1, true),
+            (RevocationStage::Expired, full_batch - 1, 1, false),
+            (RevocationStage::Expired, full_batch, overdue_ms, false),
+            (RevocationStage::Revoked, full_batch, 1, false),
         ] {
             let rows = vec![QueuedCredential { stage, ..queued(0) }; count];
             assert_eq!(
-                is_paced(&rows, UnixMillis::new(now)),
+                should_pause_after(&rows, UnixMillis::new(now)),
                 expected,
                 "{stage:?} {count} {now}"
             );
@@ -424,14 +430,14 @@ mod tests {
         let half = CREDENTIAL_CONNECTIONS_MAX / 2;
         // The connection that has waited longest comes first.
         assert_eq!((due.len(), due[1]), (1 + half, connection(199)));
-        for (busy, slots) in [
+        for (busy_counts, slots) in [
             ((half, half), 0),
             ((half, half - 1), 1),
             ((2 * half - 1, 0), 1),
         ] {
             let mut due = Vec::new();
-            schedule_retries(&mut due, retries.clone(), busy);
-            assert_eq!(due.len(), slots, "{busy:?}");
+            schedule_retries(&mut due, retries.clone(), busy_counts);
+            assert_eq!(due.len(), slots, "{busy_counts:?}");
         }
     }
 }

@@ -14,7 +14,7 @@ const PASSWORD: &str = "{{password}}";
 const DEFAULT_PORT: u16 = 5432;
 
 /// Parameters of libpq and pgx that tune the client and do not affect what Tenure does in the database.
-const TUNING: [&str; 15] = [
+const IGNORED_TUNING_PARAMETERS: [&str; 15] = [
     "application_name",
     "fallback_application_name",
     "client_encoding",
@@ -32,7 +32,7 @@ const TUNING: [&str; 15] = [
     "description_cache_capacity",
 ];
 /// Parameters of libpq that would change how Tenure connects or authenticates.
-const UNSUPPORTED: [&str; 14] = [
+const UNSUPPORTED_PARAMETERS: [&str; 14] = [
     "passfile",
     "service",
     "replication",
@@ -146,7 +146,7 @@ impl Address {
                 "hostaddr" => lists.ips.extend(list),
                 "port" => lists.ports.extend(list),
                 "options" => options.push(text.into_owned()),
-                key => options.extend(address.set(key, &text)?),
+                key => options.extend(address.apply_parameter(key, &text)?),
             }
         }
         if !options.is_empty() {
@@ -158,7 +158,7 @@ impl Address {
 
     /// Applies a parameter. A parameter that is not a client option is treated as a PostgreSQL
     /// setting, and is returned as a startup option.
-    fn set(&mut self, key: &str, value: &str) -> Result<Option<String>, String> {
+    fn apply_parameter(&mut self, key: &str, value: &str) -> Result<Option<String>, String> {
         match (key, value) {
             ("dbname", name) => _ = self.config.dbname(name),
             ("sslmode", "disable") => self.tls = TlsMode::Disable,
@@ -207,8 +207,10 @@ impl Address {
                     "{key} is not supported; put the client certificate and its key in tls_certificate"
                 ));
             }
-            _ if UNSUPPORTED.contains(&key) => return Err(format!("{key} is not supported")),
-            _ if TUNING.contains(&key) => {}
+            _ if UNSUPPORTED_PARAMETERS.contains(&key) => {
+                return Err(format!("{key} is not supported"));
+            }
+            _ if IGNORED_TUNING_PARAMETERS.contains(&key) => {}
             _ => return server_setting(key, value).map(Some),
         }
         Ok(None)
@@ -320,9 +322,12 @@ mod tests {
             assert_eq!(config.get_password(), Some(&b"p@/?#:"[..]));
             assert_eq!(address.tls, TlsMode::Disable);
         }
-        let own = address("postgresql://u:own@db/app").unwrap();
-        assert_eq!(own.with_password("p").get_password(), Some(&b"own"[..]));
-        assert_eq!(own.tls, TlsMode::VerifyFull);
+        let with_inline_password = address("postgresql://u:own@db/app").unwrap();
+        assert_eq!(
+            with_inline_password.with_password("p").get_password(),
+            Some(&b"own"[..])
+        );
+        assert_eq!(with_inline_password.tls, TlsMode::VerifyFull);
     }
 
     #[test]

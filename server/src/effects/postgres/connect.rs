@@ -21,7 +21,7 @@ use tokio_util::either::Either;
 use super::{
     TIMED_OUT,
     address::{Address, Host, Target, TlsMode},
-    session::{Session, SessionError, describe},
+    session::{Session, SessionError, describe_error},
     statements, tls,
 };
 use crate::effects::https::is_allowed_address;
@@ -33,7 +33,7 @@ type Stream = Either<TcpStream, UnixStream>;
 pub(super) struct LoginError {
     pub problem: String,
     /// Whether a host rejected the password.
-    pub is_password: bool,
+    pub is_wrong_password: bool,
     /// Whether a host accepted the login but is read-only.
     is_read_only: bool,
 }
@@ -56,7 +56,7 @@ impl LoginError {
     fn add(&mut self, host: &Host, other: Self) {
         let separator = if self.problem.is_empty() { "" } else { "; " };
         self.problem = format!("{}{separator}{host}: {}", self.problem, other.problem);
-        self.is_password |= other.is_password;
+        self.is_wrong_password |= other.is_wrong_password;
         self.is_read_only |= other.is_read_only;
     }
 }
@@ -162,7 +162,7 @@ struct Connector<'a> {
 
 impl Connector<'_> {
     async fn resolve<'h>(&self, host: &'h Host) -> Result<Vec<Endpoint<'h>>, LoginError> {
-        let (name, found) = match host {
+        let (name, addresses) = match host {
             Host::Unix(path) => return Ok(vec![Endpoint::Unix(path)]),
             Host::Tcp {
                 name,
@@ -171,15 +171,20 @@ impl Connector<'_> {
             } => (name, vec![SocketAddr::new(*ip, *port)]),
             Host::Tcp { name, port, .. } => {
                 let lookup = lookup_host((name.as_str(), *port));
-                let found = timeout(self.address.connect_timeout, lookup).await;
-                let found = found.map_err(|_| LoginError::timed_out())?;
-                (name, found.map_err(|error| error.to_string())?.collect())
+                let addresses = timeout(self.address.connect_timeout, lookup).await;
+                let addresses = addresses.map_err(|_| LoginError::timed_out())?;
+                (
+                    name,
+                    addresses.map_err(|error| error.to_string())?.collect(),
+                )
             }
         };
-        let allowed = found
+        let allowed = addresses
             .into_iter()
-            .filter(|found| is_allowed_address(found.ip()));
-        let endpoints: Vec<_> = allowed.map(|found| Endpoint::Tcp(found, name)).collect();
+            .filter(|addresses| is_allowed_address(addresses.ip()));
+        let endpoints: Vec<_> = allowed
+            .map(|addresses| Endpoint::Tcp(addresses, name))
+            .collect();
         match endpoints.is_empty() {
             true => Err("link-local and cloud metadata addresses are blocked"
                 .to_owned()
@@ -192,7 +197,9 @@ impl Connector<'_> {
     async fn open(&self, endpoint: &Endpoint<'_>) -> Result<Session, LoginError> {
         let opened = self.open_with(endpoint, &self.server.password).await;
         match (&self.server.next_password, opened) {
-            (Some(next), Err(error)) if error.is_password => self.open_with(endpoint, next).await,
+            (Some(next), Err(error)) if error.is_wrong_password => {
+                self.open_with(endpoint, next).await
+            }
             (_, opened) => opened,
         }
     }
@@ -202,19 +209,21 @@ impl Connector<'_> {
         endpoint: &Endpoint<'_>,
         password: &Secret<String>,
     ) -> Result<Session, LoginError> {
-        let limit = self.address.connect_timeout;
-        let logged_in = timeout(limit, self.log_in(endpoint, password)).await;
+        let connect_timeout = self.address.connect_timeout;
+        let logged_in = timeout(connect_timeout, self.log_in(endpoint, password)).await;
         let mut session = logged_in.map_err(|_| LoginError::timed_out())??;
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + connect_timeout;
         let is_writable = session.is_writable(deadline).await;
         if !is_writable.map_err(SessionError::into_message)? {
             return Err(LoginError {
                 problem: "the server is read-only".to_owned(),
-                is_password: false,
+                is_wrong_password: false,
                 is_read_only: true,
             });
         }
-        let configured = session.run(&statements::session(), deadline).await;
+        let configured = session
+            .run(&statements::session_settings_sql(), deadline)
+            .await;
         configured.map_err(SessionError::into_message)?;
         Ok(session)
     }
@@ -237,15 +246,18 @@ impl Connector<'_> {
                 (Either::Right(stream), None)
             }
         };
-        let failed = |error: tokio_postgres::Error| LoginError {
-            problem: describe(&error),
-            is_password: error.code() == Some(&SqlState::INVALID_PASSWORD),
+        let login_error = |error: tokio_postgres::Error| LoginError {
+            problem: describe_error(&error),
+            is_wrong_password: error.code() == Some(&SqlState::INVALID_PASSWORD),
             is_read_only: false,
         };
         let mut config = self.address.with_password(password.expose());
         let Some((tls, name)) = tls else {
             config.ssl_mode(SslMode::Disable);
-            let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(failed)?;
+            let (client, connection) = config
+                .connect_raw(stream, NoTls)
+                .await
+                .map_err(login_error)?;
             let task = tokio::spawn(async move { drop(connection.await) });
             return Ok(Session::new(client, task));
         };
@@ -253,7 +265,7 @@ impl Connector<'_> {
         let mut tls = MakeRustlsConnect::new(tls);
         let tls = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, name);
         let tls = tls.map_err(|error| error.to_string())?;
-        let (client, connection) = config.connect_raw(stream, tls).await.map_err(failed)?;
+        let (client, connection) = config.connect_raw(stream, tls).await.map_err(login_error)?;
         let task = tokio::spawn(async move { drop(connection.await) });
         Ok(Session::new(client, task))
     }

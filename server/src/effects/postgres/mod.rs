@@ -81,7 +81,7 @@ impl DatabaseDriver for PostgresDriver {
     async fn log_in(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
         let pool = self.pool(server);
         // Checking out a session verifies the login.
-        let pooled = match pool.session(deadline).await {
+        let pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
@@ -102,7 +102,7 @@ impl DatabaseDriver for PostgresDriver {
             Ok(None) => return DatabaseOutcome::Unreachable("the server is read-only".to_owned()),
             Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
-        let check = statements::check_admin(&server.connection);
+        let check = statements::check_admin_sql(&server.connection);
         match session.run(&check, deadline).await {
             Ok(()) => DatabaseOutcome::Done,
             Err(SessionError::Rejected(problem)) => DatabaseOutcome::Refused(problem),
@@ -115,7 +115,7 @@ impl DatabaseDriver for PostgresDriver {
         let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
         match timeout_at(deadline, connect::open(server, &cursor)).await {
             Ok(Ok(_)) => Some(true),
-            Ok(Err(error)) if error.is_password => Some(false),
+            Ok(Err(error)) if error.is_wrong_password => Some(false),
             _ => None,
         }
     }
@@ -129,7 +129,7 @@ impl DatabaseDriver for PostgresDriver {
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome) {
         let pool = self.pool(server);
-        let mut pooled = match pool.session(deadline).await {
+        let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
@@ -138,9 +138,9 @@ impl DatabaseDriver for PostgresDriver {
                 );
             }
         };
-        let mark = statements::mark(cluster, &server.connection, Some(lease));
+        let marker = statements::user_marker(cluster, &server.connection, Some(lease));
         let result = (pooled.session)
-            .create((user, &mark), is_in_time, deadline)
+            .create_user((user, &marker), is_in_time, deadline)
             .await;
         pool.release(pooled.session);
         match result {
@@ -173,12 +173,12 @@ impl DatabaseDriver for PostgresDriver {
         deadline: Instant,
     ) -> DatabaseOutcome {
         let pool = self.pool(server);
-        let mut pooled = match pool.session(deadline).await {
+        let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
-        let text = statements::change(user);
-        let result = pooled.session.run(&text, deadline).await;
+        let sql = statements::alter_user_sql(user);
+        let result = pooled.session.run(&sql, deadline).await;
         pool.release(pooled.session);
         match result {
             Ok(()) => DatabaseOutcome::Done,
@@ -197,11 +197,11 @@ impl DatabaseDriver for PostgresDriver {
         deadline: Instant,
     ) -> Result<Vec<MarkedUser>, String> {
         let pool = self.pool(server);
-        let mut pooled = pool.session(deadline).await?;
-        let mark = statements::mark(cluster, &server.connection, None);
+        let mut pooled = pool.check_out_session(deadline).await?;
+        let marker = statements::user_marker(cluster, &server.connection, None);
         let found = pooled
             .session
-            .list_marked_users(&mark, after, deadline)
+            .list_marked_users(&marker, after, deadline)
             .await;
         pool.release(pooled.session);
         found.map_err(SessionError::into_message)
@@ -215,7 +215,7 @@ impl DatabaseDriver for PostgresDriver {
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome) {
         let pool = self.pool(server);
-        let mut pooled = match pool.session(deadline).await {
+        let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
@@ -224,7 +224,10 @@ impl DatabaseDriver for PostgresDriver {
                 );
             }
         };
-        let result = pooled.session.rotate(user, is_in_time, deadline).await;
+        let result = pooled
+            .session
+            .rotate_password(user, is_in_time, deadline)
+            .await;
         pool.release(pooled.session);
         match result {
             Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
@@ -251,24 +254,26 @@ impl DatabaseDriver for PostgresDriver {
         let pool = self.pool(server);
         let stop_at = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
         // One failure rolls back the whole batch, so the users are then revoked one by one.
-        let mut committed = None;
+        let mut error_after_commit = None;
         if users.len() > 1 {
             match pool.revoke(users).await? {
                 None => return Ok(vec![None; users.len()]),
                 Some(incomplete) => {
-                    committed = incomplete.is_committed.then_some(incomplete.problem)
+                    error_after_commit = incomplete.is_committed.then_some(incomplete.problem)
                 }
             }
         }
         let mut results = Vec::with_capacity(users.len());
         for user in users {
             let user = DatabaseUserRevocation {
-                is_retry: committed.is_some() || user.is_retry,
+                is_retry: error_after_commit.is_some() || user.is_retry,
                 ..user.clone()
             };
             match pool.revoke(&[user]).await {
                 Ok(result) => results.push(result.map(|incomplete| incomplete.problem)),
-                Err(problem) if results.is_empty() && committed.is_none() => return Err(problem),
+                Err(problem) if results.is_empty() && error_after_commit.is_none() => {
+                    return Err(problem);
+                }
                 Err(_) => break,
             }
             if Instant::now() >= stop_at {
@@ -278,8 +283,8 @@ impl DatabaseDriver for PostgresDriver {
         // The batch may already have dropped the users that the loop did not reach. Report its
         // error for them, so that their next attempt counts as a retry and checks for sessions that
         // are still open.
-        if committed.is_some() {
-            results.resize(users.len(), committed);
+        if error_after_commit.is_some() {
+            results.resize(users.len(), error_after_commit);
         }
         Ok(results)
     }
@@ -355,13 +360,13 @@ impl Pool {
         // One statement timeout to wait for the lock, and two for the work.
         let timeout = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);
         let deadline = Instant::now() + timeout;
-        let mut pooled = self.session(deadline).await?;
+        let mut pooled = self.check_out_session(deadline).await?;
         let result = revocation::revoke(&mut pooled.session, users, deadline).await;
         self.release(pooled.session);
         result
     }
 
-    async fn session(&self, deadline: Instant) -> Result<PooledSession<'_>, String> {
+    async fn check_out_session(&self, deadline: Instant) -> Result<PooledSession<'_>, String> {
         let permit = timeout_at(deadline, self.permits.acquire()).await;
         let permit =
             permit.map_err(|_| "timed out waiting for a free database connection".to_owned())?;

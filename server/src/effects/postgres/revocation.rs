@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     script::{self, array, array_variable, do_block, variable},
     session::{Session, SessionError},
-    statements::with_name,
+    statements::fill_user_name,
 };
 use crate::limits::{
     DATABASE_DISABLE_LOGIN_MS_MAX, DATABASE_SESSION_EXIT_MS_MAX, DATABASE_SESSION_EXIT_POLL_MS,
@@ -55,14 +55,14 @@ pub(super) async fn revoke(
     if let Err(error) = revocation.lock_out().await
         && !revocation.session.is_open()
     {
-        return Ok(Some(revocation.explain(error).await));
+        return Ok(Some(revocation.describe_failure(error).await));
     }
-    let waited = revocation.run(&script::lock()).await;
+    let waited = revocation.run(&script::advisory_lock_sql()).await;
     waited.map_err(SessionError::into_message)?;
-    revocation.session.revoked += users.len();
-    match revocation.remove().await {
+    revocation.session.revocations_attempted += users.len();
+    match revocation.remove_users().await {
         Ok(()) => Ok(None),
-        Err(error) => Ok(Some(revocation.explain(error).await)),
+        Err(error) => Ok(Some(revocation.describe_failure(error).await)),
     }
 }
 
@@ -74,12 +74,12 @@ struct Revocation<'a> {
 }
 
 impl Revocation<'_> {
-    async fn run(&mut self, text: &str) -> Result<(), SessionError> {
-        self.session.run(text, self.deadline).await
+    async fn run(&mut self, sql: &str) -> Result<(), SessionError> {
+        self.session.run(sql, self.deadline).await
     }
 
     /// Returns the first column of a query's result.
-    async fn column(&mut self, query: &str) -> Result<Vec<String>, SessionError> {
+    async fn query_column(&mut self, query: &str) -> Result<Vec<String>, SessionError> {
         let rows = self.session.query(query, self.deadline).await?;
         let values = rows.into_iter().filter_map(|row| row.into_iter().next());
         Ok(values.collect())
@@ -89,29 +89,38 @@ impl Revocation<'_> {
     async fn role_column(&mut self, column: &str) -> Result<Vec<String>, SessionError> {
         let names = array("name", names(self.users));
         let query = format!("SELECT {column} FROM pg_roles WHERE rolname = ANY ({names})");
-        self.column(&query).await
+        self.query_column(&query).await
     }
 
     /// Commits NOLOGIN, and then signals the sessions that logged in before the commit.
     async fn lock_out(&mut self) -> Result<(), SessionError> {
-        self.run(&disable_login(self.users)).await?;
+        self.run(&disable_login_sql(self.users)).await?;
         let names = array("name", names(self.users));
-        let pids = self.sessions(&format!("usename = ANY ({names})")).await?;
+        let pids = self
+            .session_pids(&format!("usename = ANY ({names})"))
+            .await?;
         match pids.is_empty() {
             true => Ok(()),
-            false => self.run(&terminate(&pids)).await,
+            false => self.run(&terminate_sessions_sql(&pids)).await,
         }
     }
 
-    async fn remove(&mut self) -> Result<(), SessionError> {
+    async fn remove_users(&mut self) -> Result<(), SessionError> {
         // A creation or renewal that held the lock may have enabled a login since the first attempt.
         let cleanup = do_block(
-            &[script::mark_pattern()],
+            &[script::marker_pattern_variable()],
             include_str!("sql/leave_revoked_users.sql"),
         );
-        self.run(&[script::lock(), disable_login(self.users), cleanup].concat())
-            .await?;
-        self.run(&finish_logins(self.users)).await?;
+        self.run(
+            &[
+                script::advisory_lock_sql(),
+                disable_login_sql(self.users),
+                cleanup,
+            ]
+            .concat(),
+        )
+        .await?;
+        self.run(&finish_logins_sql(self.users)).await?;
         // Sessions are found by OID, because they lose their user name when the user is dropped.
         let oids = self.role_column("oid").await?;
         if oids.len() < self.users.len() {
@@ -119,7 +128,7 @@ impl Revocation<'_> {
         }
         let user_condition = format!("usesysid = ANY ({})", array("oid", &oids));
         // Revocation statements may call a function that has the privileges which the admin lacks.
-        let has_statements = self.users.iter().all(|user| !user.texts.is_empty());
+        let has_statements = self.users.iter().all(|user| !user.templates.is_empty());
         match self
             .close_sessions(&user_condition, Wait::IfSignalled)
             .await
@@ -127,7 +136,7 @@ impl Revocation<'_> {
             Err(SessionError::Rejected(_)) if has_statements => {}
             closed => closed?,
         }
-        let removed = self.run(&remove(self.users)).await;
+        let removed = self.run(&remove_users_sql(self.users)).await;
         // A connection can break after the commit.
         self.is_committed = matches!(removed, Ok(()) | Err(SessionError::ConnectionLost(_)));
         removed?;
@@ -144,7 +153,7 @@ impl Revocation<'_> {
         let query = format!(
             "SELECT rolname FROM pg_roles WHERE lower(rolname::text) = lower(({name})[1]) LIMIT 1"
         );
-        if let Some(other) = self.column(&query).await?.pop() {
+        if let Some(other) = self.query_column(&query).await?.pop() {
             return Err(SessionError::Rejected(format!(
                 "user {:?} does not exist, but {other:?} does: put {{{{name}}}} in double quotes in \
                  creation_statements, and drop that user by hand",
@@ -158,35 +167,35 @@ impl Revocation<'_> {
         // indistinguishable from the sessions of other dropped users, so they are reported but not
         // terminated.
         let pids = self
-            .sessions("usesysid IS NOT NULL AND usename IS NULL")
+            .session_pids("usesysid IS NOT NULL AND usename IS NULL")
             .await?;
         match pids.is_empty() {
             true => Ok(()),
-            false => Err(sessions_remain(&pids, "their user was dropped")),
+            false => Err(sessions_remain_error(&pids, "their user was dropped")),
         }
     }
 
     /// Returns the process IDs of the sessions that match a condition on `pg_stat_activity`.
-    async fn sessions(&mut self, condition: &str) -> Result<Vec<String>, SessionError> {
+    async fn session_pids(&mut self, condition: &str) -> Result<Vec<String>, SessionError> {
         let query = format!("SELECT pid FROM pg_stat_activity WHERE {condition} ORDER BY pid");
-        self.column(&query).await
+        self.query_column(&query).await
     }
 
     /// Terminates the sessions that match a condition, and waits until they have exited.
     async fn close_sessions(&mut self, condition: &str, wait: Wait) -> Result<(), SessionError> {
-        let give_up = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
+        let give_up_at = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
         let mut denied = None;
         loop {
-            let pids = self.sessions(condition).await?;
+            let pids = self.session_pids(condition).await?;
             if pids.is_empty() {
                 return Ok(());
             }
-            if Instant::now() >= give_up || (denied.is_some() && wait == Wait::IfSignalled) {
+            if Instant::now() >= give_up_at || (denied.is_some() && wait == Wait::IfSignalled) {
                 let reason = denied.as_deref().unwrap_or("they did not exit in time");
-                return Err(sessions_remain(&pids, reason));
+                return Err(sessions_remain_error(&pids, reason));
             }
             if denied.is_none() {
-                match self.run(&terminate(&pids)).await {
+                match self.run(&terminate_sessions_sql(&pids)).await {
                     Err(SessionError::Rejected(reason)) => denied = Some(reason),
                     signalled => signalled?,
                 }
@@ -196,7 +205,7 @@ impl Revocation<'_> {
     }
 
     /// Describes a failure, and notes if the user can still log in.
-    async fn explain(&mut self, error: SessionError) -> IncompleteRevocation {
+    async fn describe_failure(&mut self, error: SessionError) -> IncompleteRevocation {
         let mut problem = error.into_message();
         if problem.contains(COMMIT_GUARD) {
             problem = "revocation_statements must not commit their transaction".to_owned();
@@ -223,7 +232,7 @@ enum Wait {
     Always,
 }
 
-fn sessions_remain(pids: &[String], reason: &str) -> SessionError {
+fn sessions_remain_error(pids: &[String], reason: &str) -> SessionError {
     let listed = pids.get(..LISTED_SESSIONS_MAX).unwrap_or(pids).join(", ");
     SessionError::Rejected(format!(
         "sessions are still open (process IDs {listed}) and need pg_terminate_backend: {reason}"
@@ -236,15 +245,15 @@ fn names<'a>(
     users.into_iter().map(|user| user.name.as_str())
 }
 
-fn disable_login(users: &[DatabaseUserRevocation]) -> String {
+fn disable_login_sql(users: &[DatabaseUserRevocation]) -> String {
     let variables = [
         array_variable("names", "name", names(users)),
-        script::lock_limits(DATABASE_DISABLE_LOGIN_MS_MAX),
+        script::lock_limit_variables(DATABASE_DISABLE_LOGIN_MS_MAX),
     ];
     do_block(&variables, include_str!("sql/disable_login.sql"))
 }
 
-fn finish_logins(users: &[DatabaseUserRevocation]) -> String {
+fn finish_logins_sql(users: &[DatabaseUserRevocation]) -> String {
     let variables = [
         array_variable("names", "name", names(users)),
         variable("wait_max", "interval", format!("{LOGIN_WAIT_MS} ms")),
@@ -253,7 +262,7 @@ fn finish_logins(users: &[DatabaseUserRevocation]) -> String {
 }
 
 /// Returns a statement that signals sessions to exit, and fails if the admin may not signal all of them.
-fn terminate(pids: &[String]) -> String {
+fn terminate_sessions_sql(pids: &[String]) -> String {
     let script = format!(
         "DECLARE failure text; BEGIN SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};
 -- include terminate.sql
@@ -264,18 +273,23 @@ IF failure IS NOT NULL THEN RAISE EXCEPTION '%', failure; END IF; END;"
 
 /// Returns the transaction that drops users or runs their revocation statements. It holds the
 /// advisory lock, so it has one time limit as a whole and does not wait long for a table lock.
-fn remove(users: &[DatabaseUserRevocation]) -> String {
+fn remove_users_sql(users: &[DatabaseUserRevocation]) -> String {
     let mut steps = vec![do_block(
         &[array_variable("names", "name", names(users))],
         "DECLARE target name; BEGIN FOREACH target IN ARRAY names LOOP\n-- include join.sql\nEND LOOP; END;",
     )];
-    let (dropped, custom): (Vec<_>, Vec<_>) = users.iter().partition(|user| user.texts.is_empty());
-    if !dropped.is_empty() {
+    let (default_users, custom_users): (Vec<_>, Vec<_>) =
+        users.iter().partition(|user| user.templates.is_empty());
+    if !default_users.is_empty() {
         let variables = [
-            array_variable("names", "name", names(dropped.iter().copied())),
-            array_variable("sources", "text", dropped.iter().map(|user| &user.source)),
+            array_variable("names", "name", names(default_users.iter().copied())),
+            array_variable(
+                "sources",
+                "text",
+                default_users.iter().map(|user| &user.issuing_path),
+            ),
         ];
-        let identifiers: Vec<_> = names(dropped).map(escape_identifier).collect();
+        let identifiers: Vec<_> = names(default_users).map(escape_identifier).collect();
         let identifiers = identifiers.join(", ");
         steps.extend([
             do_block(&variables, include_str!("sql/reassign.sql")),
@@ -283,9 +297,9 @@ fn remove(users: &[DatabaseUserRevocation]) -> String {
             format!("DROP ROLE {identifiers};\n"),
         ]);
     }
-    for user in custom {
-        for statement in &user.texts {
-            let statement = with_name(&without_commit(statement), &user.name);
+    for user in custom_users {
+        for statement in &user.templates {
+            let statement = fill_user_name(&without_commit(statement), &user.name);
             // The line break ends a trailing comment.
             steps.push(format!("{statement}\n;\n"));
         }
@@ -298,21 +312,21 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
     }
     steps.push(do_block(&[], include_str!("sql/leave.sql")));
     // Limits the next statement to the rest of the transaction's time.
-    let time_left = do_block(
+    let limit_statement_sql = do_block(
         &[],
         &format!(
             "PERFORM set_config('statement_timeout', greatest(1, {DATABASE_STATEMENT_MS_MAX} - 1000 * \
              extract(epoch FROM clock_timestamp() - statement_timestamp()))::int::text, true);"
         ),
     );
-    let mut text = script::lock();
-    text.push_str(&format!(
+    let mut sql = script::advisory_lock_sql();
+    sql.push_str(&format!(
         "SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};\n"
     ));
     for step in steps {
-        text.extend([time_left.as_str(), &step]);
+        sql.extend([limit_statement_sql.as_str(), &step]);
     }
-    text
+    sql
 }
 
 /// Removes plain `COMMIT` and `END` statements, which would commit the admin's temporary membership
@@ -346,22 +360,22 @@ mod tests {
     fn user(texts: &[&str]) -> DatabaseUserRevocation {
         DatabaseUserRevocation {
             name: "v-\"a".to_owned(),
-            texts: texts.iter().map(|text| (*text).to_owned()).collect(),
-            source: "db/creds/app".to_owned(),
+            templates: texts.iter().map(|text| (*text).to_owned()).collect(),
+            issuing_path: "db/creds/app".to_owned(),
             is_retry: false,
         }
     }
 
     #[test]
     fn users_without_statements_are_dropped_by_one_statement() {
-        let text = remove(&[user(&[]), user(&["SELECT gone()"]), user(&[])]);
+        let text = remove_users_sql(&[user(&[]), user(&["SELECT gone()"]), user(&[])]);
         assert!(text.contains("\nDROP ROLE \"v-\"\"a\", \"v-\"\"a\";\n"));
         assert!(text.contains("\nSELECT gone()\n;\n"));
     }
 
     #[test]
     fn revocation_statements_replace_the_default() {
-        let text = remove(&[user(&["SELECT gone('{{name}}')"])]);
+        let text = remove_users_sql(&[user(&["SELECT gone('{{name}}')"])]);
         assert!(text.contains("\nSELECT gone('v-\"a')\n;\n"), "{text}");
         assert!(!text.contains("DROP") && !text.contains("REASSIGN"));
     }

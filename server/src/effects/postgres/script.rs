@@ -9,7 +9,7 @@ use crate::limits::{DATABASE_LOCK_ATTEMPT_MS, DATABASE_STATEMENT_MS_MAX};
 const LOCK_KEY: i64 = 8_389_754_676_633_367_137;
 /// Matches the marker that Tenure stores in the role comment of a leased user, for any connection
 /// and cluster.
-const MARK_PATTERN: &str = "(^| )tenure:[0-9a-f]*:[0-9a-f]+:";
+const MARKER_PATTERN: &str = "(^| )tenure:[0-9a-f]*:[0-9a-f]+:";
 
 /// The files that a script can name in an `-- include` line. Each one comes before the files that it includes.
 const INCLUDES: [(&str, &str); 3] = [
@@ -75,26 +75,26 @@ pub(super) fn array(kind: &str, values: impl IntoIterator<Item = impl ToString>)
 }
 
 /// Declares the SQL variable that matches the marker in any leased user's role comment.
-pub(super) fn mark_pattern() -> String {
-    variable("mark_pattern", "text", MARK_PATTERN)
+pub(super) fn marker_pattern_variable() -> String {
+    variable("mark_pattern", "text", MARKER_PATTERN)
 }
 
 /// Declares the limits of a script that retries while it waits for a lock.
-pub(super) fn lock_limits(wait_ms_max: u64) -> String {
+pub(super) fn lock_limit_variables(wait_ms_max: u64) -> String {
     variable("wait_max", "interval", format!("{wait_ms_max} ms"))
         + &variable("lock_attempt_ms", "int4", DATABASE_LOCK_ATTEMPT_MS)
 }
 
 /// Returns a statement that takes Tenure's advisory lock until the transaction ends. Concurrent changes to the same
 /// catalog row would fail each other, and a revocation must wait for a creation that is still in progress.
-pub(super) fn lock() -> String {
+pub(super) fn advisory_lock_sql() -> String {
     // Gives up before the statement timeout, so that the error can name the session that holds the
     // lock.
     let wait_ms_max = DATABASE_STATEMENT_MS_MAX - 2 * DATABASE_LOCK_ATTEMPT_MS;
     let variables = [
         variable("lock_key", "int8", LOCK_KEY),
-        lock_limits(wait_ms_max),
-        mark_pattern(),
+        lock_limit_variables(wait_ms_max),
+        marker_pattern_variable(),
     ];
     do_block(&variables, include_str!("sql/lock.sql"))
 }
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn nested_includes_are_expanded() {
-        let lock = lock();
+        let lock = advisory_lock_sql();
         assert!(lock.contains("pg_terminate_backend") && lock.contains("TO CURRENT_USER"));
         assert!(!lock.contains("--"), "{lock}");
     }

@@ -53,7 +53,7 @@ pub(super) struct Session {
     task: JoinHandle<()>,
     is_busy: bool,
     /// The number of users that this session has tried to revoke.
-    pub revoked: usize,
+    pub revocations_attempted: usize,
     /// When the session was last used.
     pub last_used: Instant,
 }
@@ -75,7 +75,7 @@ impl Session {
             client,
             task,
             is_busy: false,
-            revoked: 0,
+            revocations_attempted: 0,
             last_used: Instant::now(),
         }
     }
@@ -87,7 +87,7 @@ impl Session {
 
     /// Returns whether the session may return to the pool.
     pub fn is_reusable(&self) -> bool {
-        self.is_open() && self.revoked < DATABASE_SESSION_DROPPED_USERS_MAX
+        self.is_open() && self.revocations_attempted < DATABASE_SESSION_DROPPED_USERS_MAX
     }
 
     /// Returns whether the session may stay in the pool.
@@ -98,13 +98,13 @@ impl Session {
 
     /// Runs statements as one transaction. No transaction depends on the session state of an earlier one, so a
     /// pooler may run each on a different connection.
-    pub async fn run(&mut self, text: &str, deadline: Instant) -> Result<(), SessionError> {
+    pub async fn run(&mut self, sql: &str, deadline: Instant) -> Result<(), SessionError> {
         let timeout =
             format!("BEGIN; SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX};\n");
-        let text = Zeroizing::new([&timeout, text, "\n;COMMIT"].concat());
+        let sql = Zeroizing::new([&timeout, sql, "\n;COMMIT"].concat());
         self.is_busy = true;
-        let result = timeout_at(deadline, self.client.batch_execute(&text)).await;
-        let result = self.finish(result);
+        let result = timeout_at(deadline, self.client.batch_execute(&sql)).await;
+        let result = self.finish_statement(result);
         if result.is_err() && self.is_open() {
             self.is_busy = true;
             let rolled_back = timeout_at(deadline, self.client.batch_execute("ROLLBACK")).await;
@@ -122,22 +122,29 @@ impl Session {
         let query = format!("SET LOCAL search_path = pg_catalog, pg_temp; {query}");
         self.is_busy = true;
         let result = timeout_at(deadline, self.client.simple_query(&query)).await;
-        let rows = self.finish(result)?.into_iter().filter_map(|message| {
-            let SimpleQueryMessage::Row(row) = message else {
-                return None;
-            };
-            let value = |index| row.try_get(index).ok().flatten().unwrap_or_default();
-            Some(
-                (0..row.len())
-                    .map(|index| value(index).to_owned())
-                    .collect(),
-            )
-        });
+        let rows = self
+            .finish_statement(result)?
+            .into_iter()
+            .filter_map(|message| {
+                let SimpleQueryMessage::Row(row) = message else {
+                    return None;
+                };
+                let value = |index| row.try_get(index).ok().flatten().unwrap_or_default();
+                Some(
+                    (0..row.len())
+                        .map(|index| value(index).to_owned())
+                        .collect(),
+                )
+            });
         Ok(rows.collect())
     }
 
     /// Returns the only value of a query's result.
-    async fn value(&mut self, query: &str, deadline: Instant) -> Result<String, SessionError> {
+    async fn query_value(
+        &mut self,
+        query: &str,
+        deadline: Instant,
+    ) -> Result<String, SessionError> {
         let rows = self.query(query, deadline).await?;
         let value = rows.into_iter().flatten().next();
         value.ok_or_else(|| SessionError::Rejected("the server returned no row".to_owned()))
@@ -146,7 +153,9 @@ impl Session {
     /// Returns whether the database accepts writes. A standby does not, nor does a primary that is
     /// being demoted.
     pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, SessionError> {
-        let read_only = self.value("SHOW transaction_read_only", deadline).await?;
+        let read_only = self
+            .query_value("SHOW transaction_read_only", deadline)
+            .await?;
         Ok(read_only == "off")
     }
 
@@ -158,7 +167,9 @@ impl Session {
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
     ) -> Result<String, SessionError> {
-        let time = self.value(&statements::deadline(), deadline).await?;
+        let time = self
+            .query_value(&statements::commit_deadline_query(), deadline)
+            .await?;
         match is_in_time() {
             true => Ok(time),
             false => Err(SessionError::Rejected(
@@ -168,26 +179,29 @@ impl Session {
     }
 
     /// Creates a user and stores `marker` in its role comment, unless `is_in_time` returns false.
-    pub async fn create(
+    pub async fn create_user(
         &mut self,
-        (user, mark): (&Statements, &str),
+        (user, marker): (&Statements, &str),
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
     ) -> Result<(), SessionError> {
         let commit_by = self.commit_deadline(is_in_time, deadline).await?;
-        self.run(&statements::create(user, mark, &commit_by), deadline)
-            .await
+        self.run(
+            &statements::create_user_sql(user, marker, &commit_by),
+            deadline,
+        )
+        .await
     }
 
     /// Waits for any change to users that is in progress. Then sets a password, if statements are
     /// given and `is_in_time` returns true.
-    pub async fn rotate(
+    pub async fn rotate_password(
         &mut self,
         user: Option<&Statements>,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
     ) -> Result<(), SessionError> {
-        let waited = self.run(&script::lock(), deadline).await;
+        let waited = self.run(&script::advisory_lock_sql(), deadline).await;
         // The advisory lock may be held by an earlier rotation attempt, so report the outcome as
         // unknown.
         waited.map_err(|error| SessionError::ConnectionLost(error.into_message()))?;
@@ -195,7 +209,7 @@ impl Session {
             return Ok(());
         };
         let commit_by = self.commit_deadline(is_in_time, deadline).await?;
-        self.run(&statements::set_password(user, &commit_by), deadline)
+        self.run(&statements::set_password_sql(user, &commit_by), deadline)
             .await
     }
 
@@ -203,12 +217,12 @@ impl Session {
     /// lease.
     pub async fn list_marked_users(
         &mut self,
-        mark: &str,
+        marker: &str,
         after: &str,
         deadline: Instant,
     ) -> Result<Vec<MarkedUser>, SessionError> {
         let rows = self
-            .query(&statements::marked_users_query(mark, after), deadline)
+            .query(&statements::marked_users_query(marker, after), deadline)
             .await?;
         let marked = rows.into_iter().filter_map(|row| {
             let [name, lease] = <[String; 2]>::try_from(row).ok()?;
@@ -217,7 +231,7 @@ impl Session {
         Ok(marked.collect())
     }
 
-    fn finish<T>(
+    fn finish_statement<T>(
         &mut self,
         result: Result<Result<T, tokio_postgres::Error>, tokio::time::error::Elapsed>,
     ) -> Result<T, SessionError> {
@@ -226,7 +240,7 @@ impl Session {
         };
         self.is_busy = false;
         result.map_err(|error| {
-            let problem = describe(&error);
+            let problem = describe_error(&error);
             // A fatal error may arrive after the commit.
             let rejected = error.as_db_error();
             match rejected.filter(|error| error.parsed_severity() == Some(Severity::Error)) {
@@ -244,7 +258,7 @@ impl Session {
 }
 
 /// Returns PostgreSQL's error message, or the chain of causes of a connection error.
-pub(super) fn describe(error: &tokio_postgres::Error) -> String {
+pub(super) fn describe_error(error: &tokio_postgres::Error) -> String {
     if let Some(error) = error.as_db_error() {
         // These details name the missing privilege or the blocking objects. Other details can quote row values.
         let has_safe_detail = [

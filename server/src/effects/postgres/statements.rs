@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::{
     ClusterId,
-    script::{do_block, lock, variable},
+    script::{advisory_lock_sql, do_block, variable},
 };
 use crate::limits::{DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX, MARKED_USERS_PAGE};
 
@@ -27,7 +27,7 @@ const EXPIRATION_MARGIN_SECONDS: u64 = 15;
 
 /// Returns the settings of a new session. They make PostgreSQL cancel slow statements even if
 /// Tenure no longer waits for them.
-pub(super) fn session() -> String {
+pub(super) fn session_settings_sql() -> String {
     let timeout_ms = DATABASE_STATEMENT_MS_MAX;
     format!(
         "SET statement_timeout = {timeout_ms}; SET idle_in_transaction_session_timeout = {timeout_ms}"
@@ -36,19 +36,19 @@ pub(super) fn session() -> String {
 
 /// Returns a query for the time, by PostgreSQL's clock, until which a transaction that starts now
 /// may commit.
-pub(super) fn deadline() -> String {
+pub(super) fn commit_deadline_query() -> String {
     let seconds = DATABASE_STATEMENT_MS_MAX / 1_000;
     format!("SELECT extract(epoch from clock_timestamp()) + {seconds}")
 }
 
 /// Sets a transaction-local flag. If the operator's statements end the transaction, the flag
 /// disappears, which `commit_guard_sql` detects.
-const OPEN: &str = "SET LOCAL tenure.transaction = 'open';\n";
+const SET_TRANSACTION_FLAG: &str = "SET LOCAL tenure.transaction = 'open';\n";
 
 /// Returns a statement that fails if the operator's statements ended the transaction, or if
 /// `commit_by` has passed. It runs last and under the advisory lock, so a revocation that gets the
 /// lock after that deadline sees the transaction's final outcome.
-fn check_in_time(commit_by: &str) -> String {
+fn commit_guard_sql(commit_by: &str) -> String {
     do_block(
         &[variable("commit_by", "float8", commit_by)],
         "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
@@ -60,35 +60,39 @@ IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'the t
 /// Returns the transaction that creates a user and stores `marker` in its role comment. It fails
 /// unless the user gets exactly the given name, because revocation would not find the user
 /// otherwise.
-pub(super) fn create(statements: &Statements, mark: &str, commit_by: &str) -> Zeroizing<String> {
+pub(super) fn create_user_sql(
+    statements: &Statements,
+    marker: &str,
+    commit_by: &str,
+) -> Zeroizing<String> {
     let variables = [
         variable("username", "name", &statements.name),
-        variable("mark", "text", mark),
+        variable("mark", "text", marker),
     ];
-    let before = format!(
+    let check_name_is_free = format!(
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION 'a user with this name already exists' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
     // A missing privilege is ignored, because an admin user that creates users through a function
     // may not be allowed to comment on them.
-    let after = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
+    let check_and_mark_user = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION 'the statements created no user with exactly the given name: put it in double quotes'; END IF;
 BEGIN EXECUTE format('COMMENT ON ROLE %I IS %L', username,
 concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark));
 EXCEPTION WHEN insufficient_privilege THEN NULL; END;";
     let parts: [&str; 6] = [
-        &lock(),
-        OPEN,
-        &do_block(&variables, &before),
+        &advisory_lock_sql(),
+        SET_TRANSACTION_FLAG,
+        &do_block(&variables, &check_name_is_free),
         &fill_placeholders(statements),
-        &do_block(&variables, after),
-        &check_in_time(commit_by),
+        &do_block(&variables, check_and_mark_user),
+        &commit_guard_sql(commit_by),
     ];
     Zeroizing::new(parts.concat())
 }
 
 /// Returns a statement that fails if the session's user could not revoke the existing users of a connection.
-pub(super) fn check_admin(connection: &ConnectionKey) -> String {
+pub(super) fn check_admin_sql(connection: &ConnectionKey) -> String {
     let connection = hex::encode(connection.name.as_bytes());
     let pattern = format!("(^| )tenure:[0-9a-f]*:{connection}:");
     do_block(
@@ -100,7 +104,7 @@ pub(super) fn check_admin(connection: &ConnectionKey) -> String {
 /// Returns the marker that is stored in a user's comment. It identifies the cluster, connection and
 /// lease, so that the user can be found without its lease. It contains only IDs and keyed hashes,
 /// so it reveals no names.
-pub(super) fn mark(
+pub(super) fn user_marker(
     cluster: Option<ClusterId>,
     connection: &ConnectionKey,
     lease: Option<&NameChain>,
@@ -113,23 +117,23 @@ pub(super) fn mark(
 
 /// Returns a query for a page of the users whose marker starts with `marker_prefix`, each with the
 /// rest of its marker.
-pub(super) fn marked_users_query(mark: &str, after: &str) -> String {
-    let (mark, after) = (escape_literal(mark), escape_literal(after));
+pub(super) fn marked_users_query(marker_prefix: &str, after: &str) -> String {
+    let (marker_prefix, after) = (escape_literal(marker_prefix), escape_literal(after));
     format!(
-        "SELECT u.rolname, split_part(split_part(d.description, {mark}, 2), ' ', 1)
+        "SELECT u.rolname, split_part(split_part(d.description, {marker_prefix}, 2), ' ', 1)
 FROM pg_catalog.pg_shdescription d JOIN pg_catalog.pg_roles u ON u.oid = d.objoid
-WHERE d.classoid = 'pg_catalog.pg_authid'::regclass AND strpos(d.description, {mark}) > 0
+WHERE d.classoid = 'pg_catalog.pg_authid'::regclass AND strpos(d.description, {marker_prefix}) > 0
 AND u.rolname > {after} ORDER BY u.rolname LIMIT {MARKED_USERS_PAGE}"
     )
 }
 
 /// Returns the transaction that sets a password. It fails if `commit_by` has passed.
-pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizing<String> {
+pub(super) fn set_password_sql(statements: &Statements, commit_by: &str) -> Zeroizing<String> {
     let parts: [&str; 4] = [
-        &lock_for_change(),
-        OPEN,
+        &lock_for_alter_sql(),
+        SET_TRANSACTION_FLAG,
         &fill_placeholders(statements),
-        &check_in_time(commit_by),
+        &commit_guard_sql(commit_by),
     ];
     Zeroizing::new(parts.concat())
 }
@@ -141,7 +145,7 @@ pub(super) fn redact_password(problem: String, statements: Option<&Statements>) 
     let Some(password) = password else {
         return problem;
     };
-    if statements.is_some_and(|statements| statements.is_plain) {
+    if statements.is_some_and(|statements| statements.sends_plaintext_password) {
         // Quoted text may be a fragment of the password or an escaped form of it, so drop all of
         // it.
         let is_quote =
@@ -158,74 +162,84 @@ pub(super) fn redact_password(problem: String, statements: Option<&Statements>) 
 }
 
 /// Returns the transaction that changes an existing user.
-pub(super) fn change(statements: &Statements) -> Zeroizing<String> {
-    Zeroizing::new([lock_for_change().as_str(), &fill_placeholders(statements)].concat())
+pub(super) fn alter_user_sql(statements: &Statements) -> Zeroizing<String> {
+    Zeroizing::new(
+        [
+            lock_for_alter_sql().as_str(),
+            &fill_placeholders(statements),
+        ]
+        .concat(),
+    )
 }
 
 /// Returns the SQL that takes the advisory lock for a change to an existing user, and sets a lock
 /// timeout. That user may have locked its own catalog row. Without the timeout, the change would
 /// wait for that row while it holds the advisory lock, and block all other changes.
-fn lock_for_change() -> String {
+fn lock_for_alter_sql() -> String {
     format!(
         "{}SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};\n",
-        lock()
+        advisory_lock_sql()
     )
 }
 
 /// Fills in the placeholders for the user name.
-pub(super) fn with_name(statement: &str, name: &str) -> String {
+pub(super) fn fill_user_name(statement: &str, name: &str) -> String {
     statement
         .replace("{{name}}", name)
         .replace("{{username}}", name)
 }
 
 fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::new());
+    let mut sql = Zeroizing::new(String::new());
     let password = statements.password.as_ref();
-    let password = password.map(|password| match statements.is_plain {
+    let password = password.map(|password| match statements.sends_plaintext_password {
         // The placeholder is inside single quotes.
         true => Zeroizing::new(password.expose().replace('\'', "''")),
         false => Zeroizing::new(scram_sha_256(password.expose().as_bytes())),
     });
-    let mut expires = false;
-    for statement in &statements.texts {
-        let mut rendered = Zeroizing::new(with_name(statement, &statements.name));
+    let mut sets_expiration = false;
+    for statement in &statements.templates {
+        let mut rendered = Zeroizing::new(fill_user_name(statement, &statements.name));
         if let Some(password) = &password {
             *rendered = rendered.replace("{{password}}", password);
         }
         if rendered.contains(EXPIRATION)
             && let Some(ttl) = statements.ttl
         {
-            expires = true;
+            sets_expiration = true;
             *rendered = rendered.replace(EXPIRATION, &expiry_by_local_clock(ttl));
         }
-        text.push_str(&rendered);
+        sql.push_str(&rendered);
         // The line break ends a trailing comment.
-        text.push_str("\n;\n");
+        sql.push_str("\n;\n");
     }
-    if let Some(ttl) = statements.ttl.filter(|_| expires) {
+    if let Some(ttl) = statements.ttl.filter(|_| sets_expiration) {
         // Set `VALID UNTIL` again by PostgreSQL's clock, which is the one that enforces it. An
         // admin user that manages users through functions lacks the privilege for this, so its
         // users keep the time computed from Tenure's clock.
         let variables = [
             variable("username", "name", &statements.name),
-            variable("ttl", "interval", format!("{} seconds", seconds(ttl))),
+            variable(
+                "ttl",
+                "interval",
+                format!("{} seconds", validity_seconds(ttl)),
+            ),
         ];
-        text.push_str(&do_block(
+        sql.push_str(&do_block(
             &variables,
             "BEGIN EXECUTE format('ALTER ROLE %I VALID UNTIL %L', username, clock_timestamp() + ttl);
 EXCEPTION WHEN insufficient_privilege THEN NULL; END;",
         ));
     }
-    text
+    sql
 }
 
-fn seconds(ttl: Ttl) -> u64 {
+fn validity_seconds(ttl: Ttl) -> u64 {
     ttl.as_seconds().saturating_add(EXPIRATION_MARGIN_SECONDS)
 }
 
 fn expiry_by_local_clock(ttl: Ttl) -> String {
-    let expiry = SystemTime::now().checked_add(Duration::from_secs(seconds(ttl)));
+    let expiry = SystemTime::now().checked_add(Duration::from_secs(validity_seconds(ttl)));
     expiry.map_or_else(
         || "infinity".to_owned(),
         |expiry| Timestamp::from(expiry).to_string(),
@@ -238,12 +252,12 @@ mod tests {
 
     use super::*;
 
-    fn statements(texts: &[&str], is_plain: bool) -> Statements {
+    fn statements(texts: &[&str], sends_plaintext_password: bool) -> Statements {
         Statements {
-            texts: texts.iter().map(|text| (*text).to_owned()).collect(),
+            templates: texts.iter().map(|text| (*text).to_owned()).collect(),
             name: "v-a".to_owned(),
             password: Some(Secret::new("canary".to_owned())),
-            is_plain,
+            sends_plaintext_password,
             ttl: Ttl::from_seconds(60).ok(),
         }
     }
@@ -254,7 +268,7 @@ mod tests {
             r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}' -- so"#,
             r#"GRANT app TO "{{username}}";"#,
         ];
-        let text = create(&statements(&texts, false), "tenure:a:b", "1");
+        let text = create_user_sql(&statements(&texts, false), "tenure:a:b", "1");
         assert!(
             text.contains("CREATE ROLE \"v-a\" LOGIN PASSWORD 'SCRAM-SHA-256$4096:"),
             "{}",
@@ -275,7 +289,7 @@ mod tests {
             "{}",
             *text
         );
-        let plain = change(&statements(&["ALTER ROLE x PASSWORD '{{password}}'"], true));
+        let plain = alter_user_sql(&statements(&["ALTER ROLE x PASSWORD '{{password}}'"], true));
         assert!(plain.contains("PASSWORD 'canary'") && !plain.contains("VALID UNTIL"));
     }
 
@@ -302,17 +316,17 @@ mod tests {
         ] {
             assert_eq!(redact_password(message.to_owned(), Some(&plain)), expected);
         }
-        let text = set_password(
+        let text = set_password_sql(
             &statements(&["ALTER ROLE x PASSWORD '{{password}}'"], false),
             "12.5",
         );
         let (before, after) = text.split_once("ALTER ROLE x").unwrap();
-        assert!(before.starts_with(&lock()) && after.contains("'12.5'"));
+        assert!(before.starts_with(&advisory_lock_sql()) && after.contains("'12.5'"));
     }
 
     #[test]
     fn creation_checks_the_user_name_before_and_after() {
-        let text = create(&statements(&["CREATE ROLE {{name}}"], false), "", "1");
+        let text = create_user_sql(&statements(&["CREATE ROLE {{name}}"], false), "", "1");
         let (before, after) = text.split_once("CREATE ROLE v-a").unwrap();
         let exists = "EXISTS (SELECT FROM pg_roles WHERE rolname = username)";
         assert!(

@@ -11,30 +11,30 @@ use tenure_core::{
 
 use crate::{
     error::Error,
-    expiration::job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+    expiration::job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
     random::SystemRandom,
 };
 
-pub(super) const JOB: JobKind = JobKind::new::<QueuedTasks>("CleanupQueue", Runs::Always);
+pub(super) const JOB: JobKind = JobKind::new::<QueuedTasks>("CleanupQueue", RunCondition::Always);
 
 #[derive(Default)]
 struct QueuedTasks {
     path_cursors: BTreeMap<NameChain, PathCursor>,
     /// The task that was processed last.
-    last: Option<CleanupTask>,
+    last_task: Option<CleanupTask>,
     /// The revision at which the queue was last found empty. The queue is not scanned again until a
     /// new task is committed, or failed tasks are released from the retry queue.
-    empty_at: Option<u64>,
+    empty_at_revision: Option<u64>,
 }
 
 impl QueuedTasks {
     /// Returns the next task that is not waiting in the retry queue, wrapping around at the end of
     /// the cleanup queue.
-    fn next(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
+    fn next_task(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
         let deferred = &shared.retry_queue;
         let is_deferred =
             |task: &CleanupTask| deferred.contains_row(|| key_of::<CleanupQueue>(task));
-        let (mut after, mut wrapped) = (self.last.clone(), false);
+        let (mut after, mut wrapped) = (self.last_task.clone(), false);
         loop {
             match token::next_cleanup_task(view, after.as_ref())? {
                 Some(task) if is_deferred(&task) => after = Some(task),
@@ -50,7 +50,7 @@ impl QueuedTasks {
             PathProgress::More(cursor) => self.path_cursors.insert(path.clone(), cursor),
             PathProgress::Done => self.path_cursors.remove(&path),
         };
-        self.last = Some(CleanupTask::Path(path));
+        self.last_task = Some(CleanupTask::Path(path));
     }
 }
 
@@ -62,12 +62,15 @@ impl Job for QueuedTasks {
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
         let last_queued = shared.deps.wakeup.last_cleanup_revision();
-        if self.empty_at.is_some_and(|at| last_queued <= at) {
+        if self
+            .empty_at_revision
+            .is_some_and(|revision| last_queued <= revision)
+        {
             return Ok(None);
         }
-        Ok(match self.next(context.view, shared)? {
+        Ok(match self.next_task(context.view, shared)? {
             None => {
-                self.empty_at = Some(context.view.revision());
+                self.empty_at_revision = Some(context.view.revision());
                 None
             }
             Some(CleanupTask::Path(path)) => {
@@ -80,18 +83,18 @@ impl Job for QueuedTasks {
             Some(CleanupTask::Cubbyhole(token)) => {
                 let plan = token::clean_up_cubbyhole(context, &token, rows)?;
                 Some(Step::new(plan.txn, move |_| {
-                    self.last = Some(CleanupTask::Cubbyhole(token));
+                    self.last_task = Some(CleanupTask::Cubbyhole(token));
                 }))
             }
         })
     }
 
     fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
-        let task = self.next(context.view, shared)?;
+        let task = self.next_task(context.view, shared)?;
         Ok(task.map(|task| key_of::<CleanupQueue>(&task).into()))
     }
 
     fn on_retry(&mut self) {
-        self.empty_at = None;
+        self.empty_at_revision = None;
     }
 }

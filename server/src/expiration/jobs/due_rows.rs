@@ -54,7 +54,7 @@ pub(super) fn first(
 pub(super) fn record_lag<'a>(shared: &Shared, rows: impl IntoIterator<Item = &'a Due>) {
     let now = shared.deps.state.node.cluster_time_ms();
     for row in rows {
-        let late = Duration::from_millis(now.saturating_sub(row.at.get()));
-        shared.deps.metrics.record_deletion(&row.kind, late);
+        let lag = Duration::from_millis(now.saturating_sub(row.at.get()));
+        shared.deps.metrics.record_deletion(&row.kind, lag);
     }
 }

@@ -4,11 +4,11 @@ use tenure_core::{event::EventTidy, token::Context};
 
 use crate::{
     error::Error,
-    expiration::job::{Job, JobKind, Runs, Shared, Step},
+    expiration::job::{Job, JobKind, RunCondition, Shared, Step},
     random::SystemRandom,
 };
 
-pub(super) const JOB: JobKind = JobKind::new::<Events>("Events", Runs::Always);
+pub(super) const JOB: JobKind = JobKind::new::<Events>("Events", RunCondition::Always);
 
 #[derive(Default)]
 struct Events(EventTidy);
@@ -20,9 +20,12 @@ impl Job for Events {
         _shared: &Shared,
         _rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
-        let Some((txn, done)) = self.0.step(context.view, context.now, &mut SystemRandom)? else {
+        let Some((txn, progress)) = self.0.step(context.view, context.now, &mut SystemRandom)?
+        else {
             return Ok(None);
         };
-        Ok(Some(Step::new(txn, move |_| self.0.record_commit(done))))
+        Ok(Some(Step::new(txn, move |_| {
+            self.0.record_commit(progress)
+        })))
     }
 }

@@ -10,12 +10,12 @@ use tenure_core::{
 use super::due_rows;
 use crate::{
     error::Error,
-    expiration::job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+    expiration::job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
     random::SystemRandom,
 };
 
 pub(super) const JOB: JobKind =
-    JobKind::new::<ExpiredResponses>("ExpiredResponses", Runs::WhileHeld);
+    JobKind::new::<ExpiredResponses>("ExpiredResponses", RunCondition::WhileExpirationHeld);
 
 #[derive(Default)]
 struct ExpiredResponses;
@@ -27,7 +27,7 @@ impl Job for ExpiredResponses {
         shared: &Shared,
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
-        let mut due = due_rows::read(context, shared, &shared.time_index.responses, rows)?;
+        let mut due = due_rows::read(context, shared, &shared.time_index.idempotency_scan, rows)?;
         if due.all.is_empty() {
             return Ok(None);
         }
@@ -36,12 +36,12 @@ impl Job for ExpiredResponses {
         Ok(Some(Step::new(plan.txn, move |shared| {
             let deleted = due.all.iter().filter(|row| is_idempotency_record(row));
             due_rows::record_lag(shared, deleted);
-            shared.time_index.record_responses_scanned(&due.all);
+            shared.time_index.record_idempotency_scan(&due.all);
         })))
     }
 
     fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
-        due_rows::first(context, shared, &shared.time_index.responses)
+        due_rows::first(context, shared, &shared.time_index.idempotency_scan)
     }
 }
 

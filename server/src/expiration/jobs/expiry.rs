@@ -5,12 +5,13 @@ use tenure_core::token::{self, Context};
 use super::due_rows;
 use crate::{
     error::Error,
-    expiration::job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+    expiration::job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
     pace,
     random::SystemRandom,
 };
 
-pub(in crate::expiration) const JOB: JobKind = JobKind::new::<Expiry>("Expiry", Runs::UnlessHeld);
+pub(in crate::expiration) const JOB: JobKind =
+    JobKind::new::<Expiry>("Expiry", RunCondition::UnlessExpirationHeld);
 
 #[derive(Default)]
 struct Expiry {
@@ -27,18 +28,20 @@ impl Job for Expiry {
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
         let due = due_rows::read(context, shared, &shared.time_index.due, rows)?;
-        let Some(first) = due.all.first().map(|first| first.at) else {
+        let Some(earliest_expiry) = due.all.first().map(|earliest_expiry| earliest_expiry.at)
+        else {
             return Ok(None);
         };
         let plan = token::expire(context, &due.eligible, &mut SystemRandom)?;
-        let revocations = context.revocations.tombstones_len() + context.revocations.prefixes_len();
+        let pending_revocations =
+            context.revocations.tombstones_len() + context.revocations.prefixes_len();
         self.is_paced = plan.response.credentials > rows / 2
-            && revocations == 0
-            && pace::can_pause(first, context.now);
+            && pending_revocations == 0
+            && pace::can_pause(earliest_expiry, context.now);
         tracing::debug!(
             leases = plan.response.leases,
             tokens = plan.response.tokens,
-            late_ms = context.now.get().saturating_sub(first.get()),
+            late_ms = context.now.get().saturating_sub(earliest_expiry.get()),
             "deleting expired records"
         );
         Ok(Some(Step::new(plan.txn, move |shared| {

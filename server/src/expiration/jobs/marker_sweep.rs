@@ -11,12 +11,12 @@ use tenure_core::{
 use crate::{
     error::Error,
     expiration::{
-        job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+        job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
         retry_queue::RetryQueue,
     },
 };
 
-pub(super) const JOB: JobKind = JobKind::new::<MarkerSweep>("MarkerSweep", Runs::Always);
+pub(super) const JOB: JobKind = JobKind::new::<MarkerSweep>("MarkerSweep", RunCondition::Always);
 
 /// The number of orphan markers to check before giving up for this step. A marker stays as long as
 /// a child token is valid, which may be forever.
@@ -25,18 +25,22 @@ const MARKERS_PER_STEP: usize = 8;
 #[derive(Default)]
 struct MarkerSweep {
     /// The marker that was checked last.
-    last: Option<TokenHash>,
+    last_marker: Option<TokenHash>,
 }
 
 impl MarkerSweep {
     /// Returns the next marker that is not waiting in the retry queue.
-    fn next(&self, set: &Revocations, deferred: &RetryQueue) -> Option<TokenHash> {
-        let mut last = self.last;
-        let mut all = (0..set.markers_len()).map_while(|_| {
-            last = set.next_marker(last.as_ref()).copied();
+    fn next_marker(
+        &self,
+        revocations: &Revocations,
+        retry_queue: &RetryQueue,
+    ) -> Option<TokenHash> {
+        let mut last = self.last_marker;
+        let mut markers = (0..revocations.markers_len()).map_while(|_| {
+            last = revocations.next_marker(last.as_ref()).copied();
             last
         });
-        all.find(|marker| !deferred.contains_row(|| key_of::<OrphanMarkers>(marker)))
+        markers.find(|marker| !retry_queue.contains_row(|| key_of::<OrphanMarkers>(marker)))
     }
 }
 
@@ -48,11 +52,11 @@ impl Job for MarkerSweep {
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
         for _ in 0..MARKERS_PER_STEP {
-            let Some(marker) = self.next(context.revocations, &shared.retry_queue) else {
+            let Some(marker) = self.next_marker(context.revocations, &shared.retry_queue) else {
                 break;
             };
             let plan = token::sweep_marker(context, &marker, rows)?;
-            self.last = Some(marker);
+            self.last_marker = Some(marker);
             // The response is whether there was anything to delete.
             if plan.response {
                 return Ok(Some(Step::new(plan.txn, |_| {})));
@@ -62,7 +66,7 @@ impl Job for MarkerSweep {
     }
 
     fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
-        let marker = self.next(context.revocations, &shared.retry_queue);
+        let marker = self.next_marker(context.revocations, &shared.retry_queue);
         Ok(marker.map(|marker| key_of::<OrphanMarkers>(&marker).into()))
     }
 }

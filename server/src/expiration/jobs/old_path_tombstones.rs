@@ -9,17 +9,17 @@ use tenure_core::{
 
 use crate::{
     error::Error,
-    expiration::job::{Job, JobKind, Runs, Shared, Step},
+    expiration::job::{Job, JobKind, RunCondition, Shared, Step},
     limits::REVOKED_PATHS_SCAN_MS,
 };
 
 pub(super) const JOB: JobKind =
-    JobKind::new::<OldPathTombstones>("OldPathTombstones", Runs::UnlessHeld);
+    JobKind::new::<OldPathTombstones>("OldPathTombstones", RunCondition::UnlessExpirationHeld);
 
 #[derive(Default)]
 struct OldPathTombstones {
     /// The tombstone that was scanned last, while a scan is in progress.
-    last: Option<NameChain>,
+    last_scanned: Option<NameChain>,
     next_scan: UnixMillis,
 }
 
@@ -34,12 +34,12 @@ impl Job for OldPathTombstones {
         if now < self.next_scan {
             return Ok(None);
         }
-        let plan = token::queue_old_path_tombstones(context, self.last.as_ref(), rows)?;
+        let plan = token::queue_old_path_tombstones(context, self.last_scanned.as_ref(), rows)?;
         Ok(Some(Step::new(plan.txn, move |_| {
             if plan.response.is_none() {
                 self.next_scan = now.saturating_add_ms(REVOKED_PATHS_SCAN_MS);
             }
-            self.last = plan.response;
+            self.last_scanned = plan.response;
         })))
     }
 }

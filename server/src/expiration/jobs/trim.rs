@@ -5,10 +5,10 @@ use tenure_core::token::{self, Context};
 
 use crate::{
     error::Error,
-    expiration::job::{Job, JobKind, Runs, Shared, Step},
+    expiration::job::{Job, JobKind, RunCondition, Shared, Step},
 };
 
-pub(super) const JOB: JobKind = JobKind::new::<Trim>("Trim", Runs::UnlessHeld);
+pub(super) const JOB: JobKind = JobKind::new::<Trim>("Trim", RunCondition::UnlessExpirationHeld);
 
 #[derive(Default)]
 struct Trim;

@@ -76,7 +76,7 @@ async fn each_service_reports_its_own_status() {
         stop,
     } = setup(disk.clone());
     use ServingStatus::{NotServing, Serving};
-    for (now, ready, active) in [
+    for (health_state, ready, active) in [
         (
             HealthState {
                 ready: false,
@@ -102,7 +102,7 @@ async fn each_service_reports_its_own_status() {
             Serving,
         ),
     ] {
-        state.send_replace(now);
+        state.send_replace(health_state);
         assert_eq!(check(&health, SERVICE_READY).await.unwrap(), ready);
         assert_eq!(check(&health, SERVICE_ACTIVE).await.unwrap(), active);
         assert_eq!(
@@ -233,10 +233,10 @@ async fn watches_follow_changes_and_close_on_shutdown() {
 #[tokio::test]
 async fn excess_watch_is_rejected_and_evicts_none() {
     let Setup { health, .. } = setup(mock_probe());
-    let share = health.watches.limits().per_client;
-    assert!(share < HEALTH_WATCHES_MAX);
+    let per_client_limit = health.watches.limits().per_client;
+    assert!(per_client_limit < HEALTH_WATCHES_MAX);
     let mut streams = Vec::new();
-    for _ in 0..share {
+    for _ in 0..per_client_limit {
         streams.push(open_watch(&health, SERVICE_READY).await);
     }
     let excess = health.watch(Request::new(HealthCheckRequest::default()));

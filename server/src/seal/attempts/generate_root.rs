@@ -53,7 +53,7 @@ impl TokenProtection {
 
     fn encode(&self, token: &TokenId) -> Result<Secret<String>, Error> {
         match self {
-            Self::Otp(otp) => Ok(encode(token, otp)),
+            Self::Otp(otp) => Ok(encode_with_otp(token, otp)),
             Self::Pgp(key) => {
                 let message = key.encrypt(token.expose().as_bytes());
                 let message = message.map_err(|error| Error::internal(error.to_string()))?;
@@ -125,7 +125,7 @@ fn resolve_otp(
 }
 
 /// XORs a token with a one-time password of the same length.
-fn encode(token: &TokenId, otp: &Secret<String>) -> Secret<String> {
+fn encode_with_otp(token: &TokenId, otp: &Secret<String>) -> Secret<String> {
     let pairs = token.expose().bytes().zip(otp.expose().bytes());
     let xored: Zeroizing<Vec<u8>> = Zeroizing::new(pairs.map(|(a, b)| a ^ b).collect());
     Secret::new(STANDARD_NO_PAD.encode(xored.as_slice()))
@@ -293,7 +293,7 @@ impl Attempts {
             Ok(_) => {}
             Err(error) if error.applied != Applied::Maybe => return Err(error),
             Err(_) if self.wait_for_token(&response.id, deadline).await => {}
-            Err(_) => return Err(in_doubt(&response.info)),
+            Err(_) => return Err(commit_in_doubt_error(&response.info)),
         }
         let accessor = response.info.accessor.as_ref().map(Accessor::as_str);
         tracing::warn!(
@@ -325,7 +325,7 @@ impl Attempts {
 
 /// Returns the error for an unknown commit outcome. The token was never returned, so the error
 /// names its accessor.
-fn in_doubt(generated: &token::TokenInfo) -> Error {
+fn commit_in_doubt_error(generated: &token::TokenInfo) -> Error {
     let accessor = generated.accessor.as_ref().map_or("", Accessor::as_str);
     tracing::error!(
         accessor,
@@ -352,7 +352,7 @@ mod tests {
         let mut text = String::new();
         push_base62(&mut SystemRandom, TokenId::ISSUED_CHARS, &mut text);
         let otp = Secret::new(text);
-        let encoded = encode(&token, &otp);
+        let encoded = encode_with_otp(&token, &otp);
         let bytes = STANDARD_NO_PAD.decode(encoded.expose()).unwrap();
         let decoded = bytes.iter().zip(otp.expose().bytes()).map(|(a, b)| a ^ b);
         assert_eq!(decoded.collect::<Vec<_>>(), token.expose().as_bytes());

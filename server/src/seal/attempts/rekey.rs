@@ -113,7 +113,7 @@ impl Attempts {
         if is_taken(self.lock_slots().rekey(kind)) {
             return Err(attempt_in_progress());
         }
-        let plan = self.rekey_plan(kind, plan, requester).await?;
+        let plan = self.validate_rekey_plan(kind, plan, requester).await?;
         let required = self.shares_needed(requester).await?;
         let mut slots = self.lock_slots();
         let slot = slots.rekey(kind);
@@ -131,7 +131,7 @@ impl Attempts {
     }
 
     /// Validates the plan and parses its PGP keys.
-    async fn rekey_plan(
+    async fn validate_rekey_plan(
         &self,
         kind: ShareKind,
         plan: RekeyPlan,
@@ -210,7 +210,7 @@ impl Attempts {
     ) -> Result<RekeyUpdate, Error> {
         let current = self.current_shares(requester).await?;
         let required = current.threshold;
-        let (status, complete) = {
+        let (status, threshold_shares) = {
             let mut slots = self.lock_slots();
             let completed = slots.completed.as_ref();
             if let Some(replayed) =
@@ -224,10 +224,10 @@ impl Attempts {
                 return Err(attempt_in_progress());
             }
             current.check(&share)?;
-            let complete = attempt.collector.add(share, nonce, required)?;
-            (attempt_status(Some(attempt), required), complete)
+            let threshold_shares = attempt.collector.add(share, nonce, required)?;
+            (attempt_status(Some(attempt), required), threshold_shares)
         };
-        let Some(submitted) = complete else {
+        let Some(submitted) = threshold_shares else {
             return Ok(RekeyUpdate {
                 status,
                 shares: None,

@@ -74,7 +74,7 @@ struct KmsError {
     message: String,
 }
 
-fn failed(problem: impl std::fmt::Display) -> ProviderError {
+fn provider_error(problem: impl std::fmt::Display) -> ProviderError {
     ProviderError::new(KIND, problem)
 }
 
@@ -85,8 +85,8 @@ fn endpoint_from_env() -> Option<String> {
 impl AwsKms {
     /// Creates the provider from its configuration.
     pub fn new(config: AwsKmsSeal) -> Self {
-        let is_plain = |url: &String| url.starts_with("http://");
-        if config.endpoint.is_none() && endpoint_from_env().is_some_and(|url| is_plain(&url)) {
+        let lacks_tls = |url: &String| url.starts_with("http://");
+        if config.endpoint.is_none() && endpoint_from_env().is_some_and(|url| lacks_tls(&url)) {
             tracing::warn!(
                 "AWS_KMS_ENDPOINT does not use TLS, so the root key crosses the network in \
                  plain text"
@@ -132,8 +132,11 @@ impl AwsKms {
         input: &Q,
     ) -> Result<A, ProviderError> {
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
-        serde_json::to_writer(&mut *body, input).map_err(failed)?;
-        let (keys, endpoint) = (self.keys().await.map_err(failed)?, self.endpoint().await);
+        serde_json::to_writer(&mut *body, input).map_err(provider_error)?;
+        let (keys, endpoint) = (
+            self.keys().await.map_err(provider_error)?,
+            self.endpoint().await,
+        );
         let text = |text: &str| Zeroizing::new(text.to_owned());
         let mut headers = vec![
             (
@@ -146,7 +149,7 @@ impl AwsKms {
             ),
         ];
         let signed = signature(&keys, ("kms", &endpoint), &headers, &body);
-        headers.extend(signed.map_err(failed)?);
+        headers.extend(signed.map_err(provider_error)?);
         let https_request = HttpsRequest {
             method: "POST",
             url: endpoint.url,
@@ -156,15 +159,16 @@ impl AwsKms {
         };
         let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
         let response = request(&https_request, EgressPolicy::ALLOW_HTTP, timeout).await;
-        let (status, body) = response.map_err(|error| failed(error.problem))?;
+        let (status, body) = response.map_err(|error| provider_error(error.problem))?;
         if status != 200 {
             let KmsError { code, message } = serde_json::from_slice(&body).unwrap_or_default();
-            return Err(failed(format!(
+            return Err(provider_error(format!(
                 "AWS KMS responded {status}: {code} {message}"
             )));
         }
         // Omit the parser's error, which may quote the response.
-        serde_json::from_slice(&body).map_err(|_| failed("failed to parse the AWS KMS response"))
+        serde_json::from_slice(&body)
+            .map_err(|_| provider_error("failed to parse the AWS KMS response"))
     }
 }
 
@@ -180,7 +184,7 @@ impl SealProvider for AwsKms {
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
             key_id: response.key_id,
-            sealed: sealed.map_err(|_| failed("the ciphertext is not base64"))?,
+            sealed: sealed.map_err(|_| provider_error("the ciphertext is not base64"))?,
         })
     }
 
@@ -191,8 +195,8 @@ impl SealProvider for AwsKms {
         };
         let response: DecryptResponse = self.call("Decrypt", &input).await?;
         let bytes = STANDARD.decode(&response.plaintext).map(Zeroizing::new);
-        let bytes = bytes.map_err(|_| failed("the plaintext is not base64"))?;
-        RootKey::from_slice(&bytes).ok_or_else(|| failed("the plaintext is not a root key"))
+        let bytes = bytes.map_err(|_| provider_error("the plaintext is not base64"))?;
+        RootKey::from_slice(&bytes).ok_or_else(|| provider_error("the plaintext is not a root key"))
     }
 
     /// Detects a changed `kms_key_id` and an alias that points to another key.

@@ -44,7 +44,7 @@ struct ErrorResponse {
 }
 
 /// Returns the `errors` of a response, without any `secrets` that the server echoed.
-fn errors_in(body: &[u8], secrets: [&str; 2]) -> String {
+fn redacted_errors(body: &[u8], secrets: [&str; 2]) -> String {
     let errors = serde_json::from_slice(body).map(|body: ErrorResponse| body.errors.join("; "));
     let Some(errors) = errors.ok().filter(|errors| !errors.is_empty()) else {
         return "no error message".to_owned();
@@ -71,14 +71,14 @@ pub async fn send(
         .trim_start_matches('[')
         .trim_end_matches(']');
     let token = config.token.text().map_err(HttpError::Token)?;
-    let request = request(config, method, path, &name, token.expose(), body)?;
+    let request = build_request(config, method, path, &name, token.expose(), body)?;
     let tls = match config.address.is_tls() {
         false => None,
         true => {
             let server = config.tls_server_name.as_deref().unwrap_or(host).to_owned();
             let server = ServerName::try_from(server);
             let server = server.map_err(|error| HttpError::Tls(error.to_string()))?;
-            Some((tls(config).map_err(HttpError::Tls)?, server))
+            Some((tls_config(config).map_err(HttpError::Tls)?, server))
         }
     };
     let found = lookup_host((host, host_port.port())).await;
@@ -95,12 +95,12 @@ pub async fn send(
         true => Ok(body),
         false => Err(HttpError::Status(
             status,
-            errors_in(&body, [token.expose(), secret]),
+            redacted_errors(&body, [token.expose(), secret]),
         )),
     }
 }
 
-fn request(
+fn build_request(
     config: &TransitSeal,
     method: Method,
     path: &str,
@@ -127,11 +127,11 @@ fn request(
         .map_err(|_| http_client::HttpError::Interrupted.into())
 }
 
-fn tls(to: &TransitSeal) -> Result<ClientConfig, String> {
-    let roots = match &to.tls_ca_cert {
+fn tls_config(seal: &TransitSeal) -> Result<ClientConfig, String> {
+    let roots = match &seal.tls_ca_cert {
         Some(path) => {
             let mut roots = RootCertStore::empty();
-            for certificate in certificates("tls_ca_cert", path)? {
+            for certificate in read_certificates("tls_ca_cert", path)? {
                 let added = roots.add(certificate);
                 added.map_err(|error| format!("tls_ca_cert: {error}"))?;
             }
@@ -141,10 +141,10 @@ fn tls(to: &TransitSeal) -> Result<ClientConfig, String> {
     };
     let config =
         client_config_builder(roots).map_err(|problem| format!("{problem}: set tls_ca_cert"))?;
-    match &to.tls_client {
+    match &seal.tls_client {
         None => Ok(config.with_no_client_auth()),
         Some((certificate, key)) => {
-            let chain = certificates("tls_client_cert", certificate)?;
+            let chain = read_certificates("tls_client_cert", certificate)?;
             let key = PrivateKeyDer::from_pem_file(key)
                 .map_err(|error| format!("tls_client_key: {error}"))?;
             config
@@ -154,7 +154,7 @@ fn tls(to: &TransitSeal) -> Result<ClientConfig, String> {
     }
 }
 
-fn certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn read_certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
     found.map_err(|error| format!("{name}: {}: {error}", path.display()))
 }
@@ -167,12 +167,15 @@ mod tests {
     #[test]
     fn errors_are_quoted_on_one_line_without_secrets() {
         let body = br#"{"errors":["bad token hvs.abc","1 error:\n\t* cm9vdA== \u001bis invalid"]}"#;
-        let error = ProviderError::new("transit", errors_in(body, ["hvs.abc", "cm9vdA=="]));
+        let error = ProviderError::new("transit", redacted_errors(body, ["hvs.abc", "cm9vdA=="]));
         assert_eq!(
             error.problem,
             "bad token [redacted]; 1 error: * [redacted] is invalid"
         );
-        assert_eq!(errors_in(b"<html>", ["hvs.abc", ""]), "no error message");
+        assert_eq!(
+            redacted_errors(b"<html>", ["hvs.abc", ""]),
+            "no error message"
+        );
         let long = ProviderError::new("transit", "x".repeat(1 << 20));
         assert_eq!(long.problem.len(), SEAL_ERROR_CHARS_MAX);
     }

@@ -22,7 +22,7 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 /// The static key provider.
 pub struct StaticKey(pub StaticSeal);
 
-fn failed(problem: impl std::fmt::Display) -> ProviderError {
+fn provider_error(problem: impl std::fmt::Display) -> ProviderError {
     ProviderError::new(KIND, problem)
 }
 
@@ -33,18 +33,21 @@ impl SealProvider for StaticKey {
     }
 
     async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
-        let key = self.0.current_key.key().map_err(failed)?;
+        let key = self.0.current_key.key().map_err(provider_error)?;
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
             key_id: self.0.current_key_id.clone(),
-            sealed: seal_stored(&key, root, &mut SystemRandom).map_err(failed)?,
+            sealed: seal_stored(&key, root, &mut SystemRandom).map_err(provider_error)?,
         })
     }
 
     async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
-        let key = self.key_source(&stored.key_id)?.key().map_err(failed)?;
+        let key = self
+            .key_source(&stored.key_id)?
+            .key()
+            .map_err(provider_error)?;
         open_stored(&key, &stored.sealed).map_err(|_| {
-            failed(format!(
+            provider_error(format!(
                 "failed to decrypt the root key: key {:?} is not the one that encrypted it",
                 stored.key_id
             ))
@@ -69,7 +72,7 @@ impl StaticKey {
         }
         match &self.0.previous {
             Some((previous_id, previous)) if previous_id == key_id => Ok(previous),
-            _ => Err(failed(format!(
+            _ => Err(provider_error(format!(
                 "the root key is encrypted with key {key_id:?}, which is neither \
                  current_key_id nor previous_key_id"
             ))),

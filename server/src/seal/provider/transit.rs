@@ -85,7 +85,7 @@ struct TokenInfo {
     renewable: bool,
 }
 
-fn failed(problem: impl std::fmt::Display) -> ProviderError {
+fn provider_error(problem: impl std::fmt::Display) -> ProviderError {
     ProviderError::new(KIND, problem)
 }
 
@@ -96,12 +96,12 @@ fn key_version(ciphertext: &[u8]) -> Result<u64, ProviderError> {
         let version = parts.nth(1)?.strip_prefix('v')?.parse().ok()?;
         parts.next().map(|_| version)
     };
-    version().ok_or_else(|| failed("the ciphertext does not name a key version"))
+    version().ok_or_else(|| provider_error("the ciphertext does not name a key version"))
 }
 
-fn parse<T: DeserializeOwned>(response: &[u8]) -> Result<T, ProviderError> {
+fn parse_response<T: DeserializeOwned>(response: &[u8]) -> Result<T, ProviderError> {
     // The parser's error could quote the response.
-    serde_json::from_slice(response).map_err(|_| failed("failed to parse the response"))
+    serde_json::from_slice(response).map_err(|_| provider_error("failed to parse the response"))
 }
 
 impl Transit {
@@ -124,9 +124,9 @@ impl Transit {
         let (mount, key) = (&self.config.mount_path, &self.config.key_name);
         let path = format!("{mount}/{operation}/{key}");
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
-        serde_json::to_writer(&mut *body, request).map_err(failed)?;
+        serde_json::to_writer(&mut *body, request).map_err(provider_error)?;
         let response = http::send(&self.config, Method::POST, &path, body, secret).await;
-        parse(&response.map_err(|error| failed(format!("{path}: {error}")))?)
+        parse_response(&response.map_err(|error| provider_error(format!("{path}: {error}")))?)
     }
 
     async fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, ProviderError> {
@@ -137,7 +137,7 @@ impl Transit {
         Ok(response.data.ciphertext.into_bytes())
     }
 
-    async fn call_token(
+    async fn call_token_endpoint(
         &self,
         method: Method,
         operation: &str,
@@ -150,21 +150,23 @@ impl Transit {
 
     /// Renews the token and returns its new TTL, or `None` if the token is not renewable.
     async fn renew_token(&self) -> Result<Option<Duration>, ProviderError> {
-        let error = match self.call_token(Method::POST, "renew-self").await {
+        let error = match self.call_token_endpoint(Method::POST, "renew-self").await {
             Ok(response) => {
-                let seconds = parse::<RenewResponse>(&response)?.auth.lease_duration;
+                let seconds = parse_response::<RenewResponse>(&response)?
+                    .auth
+                    .lease_duration;
                 return Ok(Some(Duration::from_secs(seconds)));
             }
             Err(error) => error,
         };
         // Servers also report transient failures as 400, so look the token up to be sure.
         if matches!(error, HttpError::Status(StatusCode::BAD_REQUEST, _))
-            && let Ok(response) = self.call_token(Method::GET, "lookup-self").await
-            && !parse::<LookupResponse>(&response)?.data.renewable
+            && let Ok(response) = self.call_token_endpoint(Method::GET, "lookup-self").await
+            && !parse_response::<LookupResponse>(&response)?.data.renewable
         {
             return Ok(None);
         }
-        Err(failed(error))
+        Err(provider_error(error))
     }
 }
 
@@ -187,14 +189,14 @@ impl SealProvider for Transit {
 
     async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
         let ciphertext = String::from_utf8(stored.sealed.clone())
-            .map_err(|_| failed("the stored root key is not a transit ciphertext"))?;
+            .map_err(|_| provider_error("the stored root key is not a transit ciphertext"))?;
         let response: DecryptResponse =
             self.call("decrypt", &Ciphertext { ciphertext }, "").await?;
         let bytes = STANDARD
             .decode(&response.data.plaintext)
             .map(Zeroizing::new);
-        let bytes = bytes.map_err(|_| failed("the plaintext is not base64"))?;
-        RootKey::from_slice(&bytes).ok_or_else(|| failed("the plaintext is not a root key"))
+        let bytes = bytes.map_err(|_| provider_error("the plaintext is not base64"))?;
+        RootKey::from_slice(&bytes).ok_or_else(|| provider_error("the plaintext is not a root key"))
     }
 
     /// Encrypts a dummy value to learn the latest key version. Unlike reading the key, this needs
@@ -211,7 +213,7 @@ impl SealProvider for Transit {
         if self.config.disable_renewal {
             return Ok(RENEW_AFTER_MAX);
         }
-        let token = self.config.token.text().map_err(failed)?;
+        let token = self.config.token.text().map_err(provider_error)?;
         let token = self.hasher.hash_one(token.expose());
         let not_renewable = || {
             self.not_renewable

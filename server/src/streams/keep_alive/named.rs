@@ -42,7 +42,7 @@ struct Deadlines {
 pub(super) async fn renew(
     pipeline: &Pipeline,
     caller: (&MetadataMap, &Extensions),
-    own: Vec<v1::LeaseRenewal>,
+    stream_renewals: Vec<v1::LeaseRenewal>,
     tokens: Vec<v1::TokenRenewal>,
 ) -> Result<v1::KeepAliveResponse, Status> {
     let leases: usize = tokens.iter().map(|token| token.renewals.len()).sum();
@@ -60,15 +60,15 @@ pub(super) async fn renew(
     };
     let renewed = tokens
         .into_iter()
-        .map(|token| renew_one(pipeline, caller, deadlines, token));
+        .map(|token| renew_named_token(pipeline, caller, deadlines, token));
     // Run them concurrently, so that an auth method that waits for an external system does not
     // delay the others, and so that their commits share log entries.
-    let own = renew_own(pipeline, caller, deadlines, own);
-    let (results, tokens) = try_join(own, try_join_all(renewed)).await?;
+    let stream_renewals = renew_stream_leases(pipeline, caller, deadlines, stream_renewals);
+    let (results, tokens) = try_join(stream_renewals, try_join_all(renewed)).await?;
     Ok(v1::KeepAliveResponse { results, tokens })
 }
 
-async fn renew_own(
+async fn renew_stream_leases(
     pipeline: &Pipeline,
     caller: (&MetadataMap, &Extensions),
     deadlines: Deadlines,
@@ -77,39 +77,42 @@ async fn renew_own(
     if renewals.is_empty() {
         return Ok(Vec::new());
     }
-    let ids = ids(&renewals);
+    let ids = lease_ids(&renewals);
     let renew = v1::KeepAliveRequest {
         renewals,
         tokens: Vec::new(),
     };
     match call(pipeline, caller, deadlines.leases, renew).await? {
         Ok(renewed) => Ok(renewed.results),
-        Err(error) => handle_own_error(error, ids),
+        Err(error) => handle_stream_lease_error(error, ids),
     }
 }
 
 /// Handles a failure to renew the stream token's own leases. Only an invalid token or an invalid
 /// message closes the stream. Other errors are reported per lease.
-fn handle_own_error(error: Status, leases: Vec<String>) -> Result<Vec<v1::LeaseRenewed>, Status> {
+fn handle_stream_lease_error(
+    error: Status,
+    leases: Vec<String>,
+) -> Result<Vec<v1::LeaseRenewed>, Status> {
     match error.code() {
         Code::Unauthenticated | Code::InvalidArgument => Err(error),
         _ => Ok(failed_renewal(&error, leases).results),
     }
 }
 
-fn ids(renewals: &[v1::LeaseRenewal]) -> Vec<String> {
+fn lease_ids(renewals: &[v1::LeaseRenewal]) -> Vec<String> {
     let ids = renewals.iter().map(|renewal| renewal.lease_id.clone());
     ids.collect()
 }
 
-async fn renew_one(
+async fn renew_named_token(
     pipeline: &Pipeline,
     (metadata, extensions): (&MetadataMap, &Extensions),
     deadlines: Deadlines,
     mut renewal: v1::TokenRenewal,
 ) -> Result<v1::TokenRenewed, Status> {
     let token = Zeroizing::new(std::mem::take(&mut renewal.token));
-    let ids = ids(&renewal.renewals);
+    let ids = lease_ids(&renewal.renewals);
     let Some(metadata) = with_token(metadata, &token) else {
         return Ok(failed_renewal(&Error::invalid_token().into(), ids));
     };
@@ -229,7 +232,8 @@ mod tests {
             (Code::ResourceExhausted, "RATE_LIMITED"),
             (Code::DeadlineExceeded, "DEADLINE_EXCEEDED"),
         ] {
-            let results = handle_own_error(status(code, reason), vec!["a".into(), "b".into()]);
+            let results =
+                handle_stream_lease_error(status(code, reason), vec!["a".into(), "b".into()]);
             let results = results.unwrap();
             let results: Vec<_> = (results.iter())
                 .map(|lease| (lease.lease_id.as_str(), lease.reason.as_str()))
@@ -240,7 +244,7 @@ mod tests {
             (Code::Unauthenticated, "INVALID_TOKEN"),
             (Code::InvalidArgument, "INVALID_ARGUMENT"),
         ] {
-            let result = handle_own_error(status(code, reason), vec!["a".into()]);
+            let result = handle_stream_lease_error(status(code, reason), vec!["a".into()]);
             assert_eq!(result.unwrap_err().code(), code);
         }
     }

@@ -84,24 +84,27 @@ fn lowest_priority_holder_is_preempted_own_client_first() {
     holders[1].pinned.store(true, Ordering::SeqCst);
     let held: Vec<_> = holders
         .iter()
-        .map(|player| {
+        .map(|test_holder| {
             limiter
-                .acquire_preemptible(1, SlotClass::Common, player.clone())
+                .acquire_preemptible(1, SlotClass::Common, test_holder.clone())
                 .unwrap()
         })
         .collect();
     // The client's share is full, so its own oldest unpinned holder at the lowest level is
     // preempted.
     let fifth = limiter.acquire(1, SlotClass::Common).unwrap();
-    let preempted: Vec<_> = holders.iter().map(|player| is_preempted(player)).collect();
+    let preempted: Vec<_> = holders
+        .iter()
+        .map(|test_holder| is_preempted(test_holder))
+        .collect();
     assert_eq!(preempted, [false, false, true, false]);
     assert_eq!(limiter.in_use(), 4);
     let others = [holder(0), holder(0)];
     let more: Vec<_> = others
         .iter()
-        .map(|player| {
+        .map(|test_holder| {
             limiter
-                .acquire_preemptible(2, SlotClass::Common, player.clone())
+                .acquire_preemptible(2, SlotClass::Common, test_holder.clone())
                 .unwrap()
         })
         .collect();
@@ -176,13 +179,13 @@ proptest! {
                     }
                 }
                 _ => {
-                    let player = holder(action % 2);
-                    if let Ok(slot) = limiter.acquire_preemptible(client, SlotClass::Common, player.clone()) {
-                        held.push((client, player, slot));
+                    let test_holder = holder(action % 2);
+                    if let Ok(slot) = limiter.acquire_preemptible(client, SlotClass::Common, test_holder.clone()) {
+                        held.push((client, test_holder, slot));
                     }
                 }
             }
-            held.retain(|(_, player, _)| !is_preempted(player));
+            held.retain(|(_, test_holder, _)| !is_preempted(test_holder));
             prop_assert_eq!(limiter.in_use(), held.len());
             prop_assert!(held.len() <= LIMITS.total - LIMITS.reserved);
             for client in 0..4 {

@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::{AwsEndpoint, AwsKeys, query::FORM, signature};
+use super::{AwsEndpoint, AwsKeys, query::FORM_CONTENT_TYPE, signature};
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
@@ -24,7 +24,7 @@ pub fn login(
 ) -> Result<Zeroizing<Vec<u8>>, String> {
     let endpoint = AwsEndpoint::sts(region, "");
     let zeroizing = |text: &str| Zeroizing::new(text.to_owned());
-    let mut headers = vec![("content-type".to_owned(), zeroizing(FORM))];
+    let mut headers = vec![("content-type".to_owned(), zeroizing(FORM_CONTENT_TYPE))];
     if !header_value.is_empty() {
         headers.push((
             "x-vault-aws-iam-server-id".to_owned(),

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use crate::https::SendError;
 
 /// The content type of a request.
-pub const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
+pub const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
 /// An error from an AWS API call.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl AwsError {
 }
 
 /// Form-encodes parameters, percent-encoding every value byte that is not unreserved.
-pub fn form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> Zeroizing<String> {
+pub fn encode_form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::new());
     for (name, value) in parameters {
         if !text.is_empty() {
@@ -104,7 +104,7 @@ pub(super) fn push_encoded(text: &mut String, value: &str) {
 ///
 /// # Errors
 /// AWS returned an error, or the response is not valid XML.
-pub fn read(status: u16, body: &[u8]) -> Result<AwsValues, AwsError> {
+pub fn parse_response(status: u16, body: &[u8]) -> Result<AwsValues, AwsError> {
     let text = std::str::from_utf8(body).unwrap_or_default();
     let parsed = roxmltree::Document::parse(text);
     let leaves = parsed.iter().flat_map(|document| document.descendants());

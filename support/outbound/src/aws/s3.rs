@@ -200,11 +200,11 @@ impl Bucket {
 
     async fn send_for_xml(&self, call: &Call<'_>) -> Result<AwsValues, String> {
         let body = self.send(call).await?.into_body();
-        let values = query::read(200, body.trim_ascii_start());
-        let values = values.map_err(|error| call.failed(&error.into_message()))?;
+        let values = query::parse_response(200, body.trim_ascii_start());
+        let values = values.map_err(|error| call.error_message(&error.into_message()))?;
         // S3 reports an error with status 200 if it has already sent the headers.
         match values.get("Code") {
-            Some(code) => Err(call.failed(code)),
+            Some(code) => Err(call.error_message(code)),
             None => Ok(values),
         }
     }
@@ -215,7 +215,7 @@ impl Bucket {
             match self.send_once(call).await {
                 Ok(response) => return Ok(response),
                 Err(error) if attempts == S3_ATTEMPTS_MAX || !is_transient(&error) => {
-                    return Err(call.failed(&error.into_message()));
+                    return Err(call.error_message(&error.into_message()));
                 }
                 Err(_) => tokio::time::sleep(RETRY_DELAY * attempts).await,
             }
@@ -262,7 +262,7 @@ impl Bucket {
         let response = response.map(|body| body.to_bytes());
         if !response.status().is_success() {
             // This returns an error for every status but 200.
-            query::read(response.status().as_u16(), response.body())?;
+            query::parse_response(response.status().as_u16(), response.body())?;
         }
         Ok(response)
     }
@@ -276,11 +276,14 @@ impl Call<'_> {
         let path = path.replace("%2F", "/");
         match self.query {
             [] => path,
-            query => format!("{path}?{}", query::form(query.iter().copied()).as_str()),
+            query => format!(
+                "{path}?{}",
+                query::encode_form(query.iter().copied()).as_str()
+            ),
         }
     }
 
-    fn failed(&self, problem: &str) -> String {
+    fn error_message(&self, problem: &str) -> String {
         format!("S3 {} failed: {problem}", self.action)
     }
 }

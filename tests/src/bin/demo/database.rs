@@ -12,7 +12,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_un
 
 use crate::stage::{Stage, abbreviate, detail};
 
-const ADMIN: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
+const CREATE_ADMIN_SQL: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 /// The demo fails if the user can still log in this long after its token is revoked.
 const REVOCATION_LIMIT: Duration = Duration::from_secs(1);
@@ -55,12 +55,12 @@ pub async fn issue(
     logs: &Path,
 ) -> Outcome<Option<LeasedUser>> {
     stage.step("Issue dynamic PostgreSQL credentials to a service");
-    if postgres::programs().is_none() {
+    if postgres::bin_dir().is_none() {
         detail("skipped: PostgreSQL is not installed (Debian package \"postgresql\")");
         return Ok(None);
     }
     let database = Postgres::start(logs)?;
-    database.sql(ADMIN)?;
+    database.sql(CREATE_ADMIN_SQL)?;
     detail(format!("PostgreSQL is listening on {}", database.address));
     let (admin, standby) = (cluster.client()?, cluster.standby().await?);
     mount(&admin, "database", "database").await?;

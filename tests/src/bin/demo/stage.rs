@@ -22,11 +22,11 @@ pub fn run(demo: impl Future<Output = Outcome<()>>) -> ExitCode {
     };
     // Dropping the demo's future kills its processes and deletes its directory, on every exit path.
     runtime.block_on(async {
-        let (mut interrupt, mut end) = match (
+        let (mut interrupt, mut terminate) = match (
             signal(SignalKind::interrupt()),
             signal(SignalKind::terminate()),
         ) {
-            (Ok(interrupt), Ok(end)) => (interrupt, end),
+            (Ok(interrupt), Ok(terminate)) => (interrupt, terminate),
             (Err(error), _) | (_, Err(error)) => {
                 return failed(&format!("failed to install signal handlers: {error}"));
             }
@@ -38,7 +38,7 @@ pub fn run(demo: impl Future<Output = Outcome<()>>) -> ExitCode {
                 Err(_) => failed(&format!("timed out after {} s", TIMEOUT.as_secs())),
             },
             _ = interrupt.recv() => interrupted(),
-            _ = end.recv() => interrupted(),
+            _ = terminate.recv() => interrupted(),
         }
     })
 }
@@ -62,8 +62,8 @@ pub struct Stage {
 impl Stage {
     pub fn step(&mut self, title: &str) {
         self.steps += 1;
-        let at = self.started.elapsed().as_secs_f64();
-        println!("\n{:2}. {title}  [{at:.1} s]", self.steps);
+        let elapsed = self.started.elapsed().as_secs_f64();
+        println!("\n{:2}. {title}  [{elapsed:.1} s]", self.steps);
     }
 }
 

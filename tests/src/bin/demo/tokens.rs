@@ -38,7 +38,7 @@ impl TokenTree {
             ("deploy", "team", 30, "        └─ deploy"),
         ] {
             let parent = tree.tokens.get(parent).unwrap_or(&root);
-            let auth = create(&node.client_with_token(parent), name, minutes * 60).await?;
+            let auth = create_token(&node.client_with_token(parent), name, minutes * 60).await?;
             detail(format!(
                 "{line:<24} {}  {minutes} minutes",
                 abbreviate(&auth.client_token)
@@ -75,7 +75,7 @@ async fn write_policy(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()>
     Ok(())
 }
 
-async fn create(client: &Client, name: &str, seconds: i64) -> Outcome<Auth> {
+async fn create_token(client: &Client, name: &str, seconds: i64) -> Outcome<Auth> {
     let request = CreateTokenRequest {
         policies: vec!["builder".to_owned()],
         display_name: name.to_owned(),
@@ -118,14 +118,17 @@ pub async fn renew(
         active + 1
     ));
     for (index, node) in cluster.nodes.iter().enumerate() {
-        let now = remaining_ttl(node, build).await?;
-        if !(3500..=3600).contains(&now) {
+        let ttl_seconds = remaining_ttl(node, build).await?;
+        if !(3500..=3600).contains(&ttl_seconds) {
             return Err(format!(
-                "server {} reports a TTL of {now} s after the renewal",
+                "server {} reports a TTL of {ttl_seconds} s after the renewal",
                 index + 1
             ));
         }
-        detail(format!("server {} reports a TTL of {now} s", index + 1));
+        detail(format!(
+            "server {} reports a TTL of {ttl_seconds} s",
+            index + 1
+        ));
     }
     Ok(())
 }
@@ -134,7 +137,7 @@ pub async fn expire(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()> {
     stage.step("Let a token and a lease expire");
     let client = cluster.client()?;
     let requested_at = Instant::now();
-    let auth = create(&client, "short", SHORT_SECONDS).await?;
+    let auth = create_token(&client, "short", SHORT_SECONDS).await?;
     let created_at = Instant::now();
     let token = Secret::new(auth.client_token);
     for node in &cluster.nodes {

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::http::Http;
 
-const ADMIN: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
+const CREATE_ADMIN_SQL: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 
 /// The demo's processes and their addresses. Dropping it stops them.
@@ -31,14 +31,14 @@ fn error_string(error: impl std::fmt::Display) -> String {
 
 impl Environment {
     pub async fn start() -> Outcome<Self> {
-        if postgres::programs().is_none() {
+        if postgres::bin_dir().is_none() {
             return Err("PostgreSQL is not installed (Debian package \"postgresql\")".to_owned());
         }
         let temp_dir = tempfile::Builder::new().prefix("tenure-demo-").tempdir();
         let temp_dir =
             temp_dir.map_err(|error| format!("failed to create a temporary directory: {error}"))?;
         let database = Postgres::start(&temp_dir.path().join("logs"))?;
-        database.sql(ADMIN)?;
+        database.sql(CREATE_ADMIN_SQL)?;
         let mut environment = Self {
             server: ports::free_address(),
             agent: ports::free_address(),
@@ -49,7 +49,7 @@ impl Environment {
         let listen = format!("-dev-listen-address={}", environment.server);
         environment.run("server", &["server", "-dev", &listen])?;
         wait_until("the server has a root token", WAIT_TIMEOUT, async || {
-            environment.root()
+            environment.root_token()
         })
         .await?;
         environment.configure().await?;
@@ -67,7 +67,7 @@ impl Environment {
     }
 
     /// Returns the dev server's root token.
-    pub fn root(&self) -> Outcome<String> {
+    pub fn root_token(&self) -> Outcome<String> {
         let token = std::fs::read_to_string(self.temp_dir.path().join(".tenure-token"));
         let token = token.map_err(error_string)?.trim().to_owned();
         match token.is_empty() {
@@ -78,7 +78,7 @@ impl Environment {
 
     /// Creates the roles and policies from `docs/agent.md`.
     async fn configure(&self) -> Outcome<()> {
-        let (server, root) = (Http(self.server), self.root()?);
+        let (server, root) = (Http(self.server), self.root_token()?);
         let url = format!(
             "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
             self.database.address

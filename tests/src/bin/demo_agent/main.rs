@@ -117,7 +117,7 @@ async fn demo() -> Outcome<()> {
 
     stage.step("Revoke the database lease directly on the server, bypassing the agent");
     let lease = format!("{{\"lease_id\":\"{}\"}}", first.string_at("/lease_id")?);
-    let root = environment.root()?;
+    let root = environment.root_token()?;
     let direct = Http(environment.server);
     direct
         .post("/v1/sys/leases/revoke", &root, &lease)

@@ -8,7 +8,8 @@ use base64::{Engine, engine::general_purpose};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 
 use super::{
-    CONFIG, LOGIN, SECOND, claims, cluster, login_data, mock_api_server, signature, unsigned,
+    CONFIG, LOGIN, NOW_SECONDS, claims, login_data, mock_api_server, new_cluster, signature,
+    unsigned,
 };
 use crate::testing::*;
 
@@ -27,11 +28,11 @@ fn key() -> (EncodingKey, String) {
 #[test]
 fn public_keys_verify_tokens() {
     let ((key, pem), (other_key, other_pem)) = (self::key(), self::key());
-    let mut world = cluster(6, json!({ "pem_keys": [other_pem, pem] }));
+    let mut cluster = new_cluster(6, json!({ "pem_keys": [other_pem, pem] }));
     let signed = |key: &EncodingKey, claims: Value| {
         encode(&Header::new(Algorithm::ES256), &claims, key).unwrap()
     };
-    let mut log_in = |jwt: &str| reason(world.log_in(LOGIN, login_data(jwt)));
+    let mut log_in = |jwt: &str| reason(cluster.log_in(LOGIN, login_data(jwt)));
     let good = signed(&key, claims());
     assert_eq!(log_in(&good), "OK");
     assert_eq!(log_in(&signed(&other_key, claims())), "OK");
@@ -45,13 +46,13 @@ fn public_keys_verify_tokens() {
     let confused = encode(&Header::new(Algorithm::HS256), &claims(), &secret).unwrap();
     assert_eq!(log_in(&confused), "PERMISSION_DENIED");
     for (name, value, expected) in [
-        ("exp", json!(SECOND - 30), "OK"),
-        ("exp", json!(SECOND - 61), "PERMISSION_DENIED"),
+        ("exp", json!(NOW_SECONDS - 30), "OK"),
+        ("exp", json!(NOW_SECONDS - 61), "PERMISSION_DENIED"),
         ("exp", Value::Null, "PERMISSION_DENIED"),
         ("exp", json!("never"), "PERMISSION_DENIED"),
-        ("exp", json!(SECOND as f64 + 0.5), "OK"),
-        ("nbf", json!(SECOND + 30), "OK"),
-        ("nbf", json!(SECOND + 90), "PERMISSION_DENIED"),
+        ("exp", json!(NOW_SECONDS as f64 + 0.5), "OK"),
+        ("nbf", json!(NOW_SECONDS + 30), "OK"),
+        ("nbf", json!(NOW_SECONDS + 90), "PERMISSION_DENIED"),
         ("nbf", json!("now"), "PERMISSION_DENIED"),
         ("aud", json!("tenure"), "OK"),
         ("aud", json!("others"), "PERMISSION_DENIED"),
@@ -63,19 +64,20 @@ fn public_keys_verify_tokens() {
     }
     // If both keys and a host are configured, both must accept the token.
     let both = json!({ "pem_keys": pem, "kubernetes_host": "k8s" });
-    world.write(CONFIG, both).unwrap();
+    cluster.write(CONFIG, both).unwrap();
     assert_eq!(
-        reason(world.log_in(LOGIN, login_data(&good))),
+        reason(cluster.log_in(LOGIN, login_data(&good))),
         "SYSTEM_UNREACHABLE"
     );
-    mock_api_server(&mut world, 201, &good);
-    assert_eq!(reason(world.log_in(LOGIN, login_data(&good))), "OK");
+    mock_api_server(&mut cluster, 201, &good);
+    assert_eq!(reason(cluster.log_in(LOGIN, login_data(&good))), "OK");
 }
 
 /// Uses an RSA key and a certificate that OpenSSL generated.
 #[test]
 fn rsa_keys_and_certificates_are_accepted() {
-    let algorithms = |pem| signature::key(pem).map(|(_, algorithms)| algorithms.to_vec());
+    let algorithms =
+        |pem| signature::parse_public_key(pem).map(|(_, algorithms)| algorithms.to_vec());
     assert_eq!(algorithms(RSA_KEY), Some(vec![Algorithm::RS256]));
     assert_eq!(algorithms(EC_CERTIFICATE), Some(vec![Algorithm::ES384]));
     assert_eq!(algorithms("-----BEGIN PUBLIC KEY-----"), None);
@@ -128,11 +130,11 @@ nxQe_8SBz8ZQ0T98fsikHwi1b8Y5qW76Lrh7T4njd6g9qucbdK3jw3_mDMe6s203KLnP6rN5MFwi7YZc
 #[test]
 fn private_and_oversized_keys_are_rejected() {
     let (_, pem) = key();
-    assert!(super::super::signature::key(&pem).is_some());
+    assert!(super::super::signature::parse_public_key(&pem).is_some());
     let nested = general_purpose::STANDARD.encode([0x30, 0x80].repeat(8_000));
     let nested = format!("-----BEGIN PUBLIC KEY-----\n{nested}\n-----END PUBLIC KEY-----\n");
     let private = pem.replace("PUBLIC", "PRIVATE");
     for invalid in [nested, private] {
-        assert!(super::super::signature::key(&invalid).is_none());
+        assert!(super::super::signature::parse_public_key(&invalid).is_none());
     }
 }

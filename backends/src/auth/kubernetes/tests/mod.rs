@@ -9,21 +9,21 @@ use tenure_core::types::{PolicySet, TokenId};
 
 use super::*;
 use crate::{
-    external_call::{HttpsRequest, ServiceAccount as OfPod},
+    external_call::{HttpsRequest, ServiceAccount as PodServiceAccount},
     testing::*,
 };
 
 const LOGIN: &str = "auth/k8s/login";
 const CONFIG: &str = "auth/k8s/config";
 const ROLE_PATH: &str = "auth/k8s/role/shop";
-const SECOND: u64 = 1_700_000_000;
+const NOW_SECONDS: u64 = 1_700_000_000;
 
 /// Returns the claims of a pod's token.
 fn claims() -> Value {
     json!({
         "aud": ["https://kubernetes.default.svc", "tenure"],
         "iss": "https://kubernetes.default.svc",
-        "iat": SECOND, "nbf": SECOND, "exp": SECOND + 3_600,
+        "iat": NOW_SECONDS, "nbf": NOW_SECONDS, "exp": NOW_SECONDS + 3_600,
         "sub": "system:serviceaccount:shop:orders",
         "kubernetes.io": {
             "namespace": "shop",
@@ -42,7 +42,7 @@ fn unsigned(claims: &Value) -> String {
 
 /// Returns a cluster with the auth method at `auth/k8s`, and a role for the accounts `ord*` in the
 /// namespace `shop`.
-fn cluster(seed: u64, config: Value) -> TestCluster {
+fn new_cluster(seed: u64, config: Value) -> TestCluster {
     let mut cluster = TestCluster::new(seed);
     cluster.mount("auth/k8s", &BACKEND);
     cluster.write(CONFIG, config).unwrap();
@@ -93,13 +93,13 @@ fn header(request: &HttpsRequest, name: &str) -> String {
 /// Covers "kubernetes" in `docs/semantics.md`.
 #[test]
 fn authenticated_service_account_logs_in() {
-    let mut world = cluster(
+    let mut cluster = new_cluster(
         1,
         json!({ "kubernetes_host": "10.0.0.1:6443", "token_reviewer_jwt": "own" }),
     );
     let jwt = unsigned(&claims());
-    let requests = mock_api_server(&mut world, 201, &jwt);
-    let info = world.log_in(LOGIN, login_data(&jwt)).unwrap().info;
+    let requests = mock_api_server(&mut cluster, 201, &jwt);
+    let info = cluster.log_in(LOGIN, login_data(&jwt)).unwrap().info;
     let policies = PolicySet::parse(["default", "maker", "p"]).unwrap();
     assert_eq!(info.policies, policies);
     assert_eq!(info.display_name.as_str(), "k8s-shop-orders");
@@ -114,17 +114,17 @@ fn authenticated_service_account_logs_in() {
     assert_eq!(info.meta.iter().collect::<Vec<_>>(), token_meta);
 
     let entity = format!("identity/entity/id/{}", info.entity.unwrap());
-    let alias = world.read(&entity).unwrap()["aliases"][0].clone();
+    let alias = cluster.read(&entity).unwrap()["aliases"][0].clone();
     assert_eq!(alias["name"], "orders-uid");
     for (key, value) in alias_meta {
         assert_eq!(alias["metadata"][key], value);
     }
     let by_name = json!({ "alias_name_source": "serviceaccount_name" });
-    world.write(ROLE_PATH, by_name).unwrap();
-    let entity = world.log_in(LOGIN, login_data(&jwt)).unwrap().info.entity;
+    cluster.write(ROLE_PATH, by_name).unwrap();
+    let entity = cluster.log_in(LOGIN, login_data(&jwt)).unwrap().info.entity;
     let entity = format!("identity/entity/id/{}", entity.unwrap());
     assert_eq!(
-        world.read(&entity).unwrap()["aliases"][0]["name"],
+        cluster.read(&entity).unwrap()["aliases"][0]["name"],
         "shop/orders"
     );
 
@@ -147,11 +147,11 @@ fn legacy_secret_token_logs_in() {
         format!("{name}/service-account.name"): "orders",
         format!("{name}/service-account.uid"): "orders-uid",
     });
-    let mut world = cluster(2, json!({ "kubernetes_host": "k8s" }));
-    world.write(ROLE_PATH, json!({ "audience": "" })).unwrap();
+    let mut cluster = new_cluster(2, json!({ "kubernetes_host": "k8s" }));
+    cluster.write(ROLE_PATH, json!({ "audience": "" })).unwrap();
     let jwt = unsigned(&claims);
-    mock_api_server(&mut world, 201, &jwt);
-    let info = world.log_in(LOGIN, login_data(&jwt)).unwrap().info;
+    mock_api_server(&mut cluster, 201, &jwt);
+    let info = cluster.log_in(LOGIN, login_data(&jwt)).unwrap().info;
     let secret = info
         .meta
         .iter()
@@ -162,70 +162,74 @@ fn legacy_secret_token_logs_in() {
 /// Neither the error nor the calls made reveal which roles exist or whom they allow.
 #[test]
 fn all_denials_have_same_error_and_review() {
-    let mut world = cluster(
+    let mut cluster = new_cluster(
         3,
         json!({ "kubernetes_host": "k8s", "token_reviewer_jwt": "own" }),
     );
     let jwt = unsigned(&claims());
-    let rejection = |world: &mut TestCluster, known: &str, proof: Value| {
-        let requests = mock_api_server(world, 201, known);
-        let error = world.log_in(LOGIN, proof).err().unwrap();
+    let rejection = |cluster: &mut TestCluster, known: &str, login_body: Value| {
+        let requests = mock_api_server(cluster, 201, known);
+        let error = cluster.log_in(LOGIN, login_body).err().unwrap();
         assert_eq!(error.reason, "PERMISSION_DENIED");
         assert!(error.cause.is_some() && !format!("{error:?}").contains(&jwt));
         (error.message, requests.borrow().len())
     };
-    let unknown = rejection(&mut world, "another", login_data(&jwt));
+    let unknown = rejection(&mut cluster, "another", login_data(&jwt));
     assert_eq!(unknown.1, 1);
     let no_role = json!({ "role": "none", "jwt": jwt });
-    assert_eq!(rejection(&mut world, &jwt, no_role), unknown);
+    assert_eq!(rejection(&mut cluster, &jwt, no_role), unknown);
     for (field, value) in [
         ("bound_service_account_names", "order"),
         ("bound_service_account_namespaces", "shop2,sho"),
         ("audience", "others"),
     ] {
-        let before = world.read(ROLE_PATH).unwrap()[field].clone();
-        world.write(ROLE_PATH, json!({ field: value })).unwrap();
+        let before = cluster.read(ROLE_PATH).unwrap()[field].clone();
+        cluster.write(ROLE_PATH, json!({ field: value })).unwrap();
         assert_eq!(
-            rejection(&mut world, &jwt, login_data(&jwt)),
+            rejection(&mut cluster, &jwt, login_data(&jwt)),
             unknown,
             "{field}"
         );
-        world.write(ROLE_PATH, json!({ field: before })).unwrap();
+        cluster.write(ROLE_PATH, json!({ field: before })).unwrap();
     }
     // Kubernetes attributes the token to a different account.
     let mut other = claims();
     other["kubernetes.io"]["serviceaccount"]["uid"] = json!("other-uid");
     let other = unsigned(&other);
-    assert_eq!(rejection(&mut world, &other, login_data(&other)), unknown);
+    assert_eq!(rejection(&mut cluster, &other, login_data(&other)), unknown);
     // A malformed token is never sent to Kubernetes.
     for text in ["a.b.c", "canary", "", &format!("{jwt}\r\nx: y")] {
-        assert_eq!(rejection(&mut world, text, login_data(text)).1, 0, "{text}");
+        assert_eq!(
+            rejection(&mut cluster, text, login_data(text)).1,
+            0,
+            "{text}"
+        );
     }
-    mock_api_server(&mut world, 201, &jwt);
-    assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), "OK");
+    mock_api_server(&mut cluster, 201, &jwt);
+    assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), "OK");
 }
 
 #[test]
 fn kubernetes_outage_is_not_reported_as_denial() {
-    let mut world = cluster(
+    let mut cluster = new_cluster(
         4,
         json!({ "kubernetes_host": "k8s", "token_reviewer_jwt": "own" }),
     );
     let jwt = unsigned(&claims());
     assert_eq!(
-        reason(world.log_in(LOGIN, login_data(&jwt))),
+        reason(cluster.log_in(LOGIN, login_data(&jwt))),
         "SYSTEM_UNREACHABLE"
     );
     // A rejected reviewer token is not reported as a denial either.
     for status in [401, 403, 404, 429, 500, 503] {
-        mock_api_server(&mut world, status, &jwt);
+        mock_api_server(&mut cluster, status, &jwt);
         assert_eq!(
-            reason(world.log_in(LOGIN, login_data(&jwt))),
+            reason(cluster.log_in(LOGIN, login_data(&jwt))),
             "SYSTEM_UNREACHABLE"
         );
     }
     // If the login token is its own reviewer, a 401 denies the login.
-    world
+    cluster
         .write(CONFIG, json!({ "kubernetes_host": "k8s" }))
         .unwrap();
     for (status, expected) in [
@@ -233,8 +237,8 @@ fn kubernetes_outage_is_not_reported_as_denial() {
         (500, "SYSTEM_UNREACHABLE"),
         (201, "OK"),
     ] {
-        let requests = mock_api_server(&mut world, status, &jwt);
-        assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), expected);
+        let requests = mock_api_server(&mut cluster, status, &jwt);
+        assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), expected);
         assert_eq!(
             header(&requests.borrow()[0], "authorization"),
             format!("Bearer {jwt}")
@@ -244,54 +248,54 @@ fn kubernetes_outage_is_not_reported_as_denial() {
 
 #[test]
 fn reviewer_token_and_ca_default_to_pod() {
-    let mut world = cluster(5, json!({ "kubernetes_host": "k8s" }));
+    let mut cluster = new_cluster(5, json!({ "kubernetes_host": "k8s" }));
     let jwt = unsigned(&claims());
     let pod_account = |token: &str| {
-        Some(OfPod {
+        Some(PodServiceAccount {
             token: token.to_owned().into(),
             ca_certificates: format!("ca of {token}"),
         })
     };
-    let sent_credentials = |world: &mut TestCluster| {
-        let requests = mock_api_server(world, 201, &jwt);
-        assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), "OK");
+    let sent_credentials = |cluster: &mut TestCluster| {
+        let requests = mock_api_server(cluster, 201, &jwt);
+        assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), "OK");
         let requests = requests.borrow();
         (
             header(&requests[0], "authorization"),
             requests[0].ca_certs.clone(),
         )
     };
-    world.service_account = pod_account("one");
+    cluster.service_account = pod_account("one");
     assert_eq!(
-        sent_credentials(&mut world),
+        sent_credentials(&mut cluster),
         ("Bearer one".into(), "ca of one".into())
     );
     // Kubernetes has rotated the pod's token.
-    world.service_account = pod_account("two");
+    cluster.service_account = pod_account("two");
     assert_eq!(
-        sent_credentials(&mut world),
+        sent_credentials(&mut cluster),
         ("Bearer two".into(), "ca of two".into())
     );
     let ca = "-----BEGIN CERTIFICATE-----";
     let config = json!({ "kubernetes_host": "k8s", "kubernetes_ca_cert": ca });
-    world.write(CONFIG, config).unwrap();
+    cluster.write(CONFIG, config).unwrap();
     assert_eq!(
-        sent_credentials(&mut world),
+        sent_credentials(&mut cluster),
         ("Bearer two".into(), ca.into())
     );
     let config = json!({ "kubernetes_host": "k8s", "disable_local_ca_jwt": true });
-    world.write(CONFIG, config).unwrap();
+    cluster.write(CONFIG, config).unwrap();
     assert_eq!(
-        sent_credentials(&mut world),
+        sent_credentials(&mut cluster),
         (format!("Bearer {jwt}"), String::new())
     );
 }
 
 #[test]
 fn issuer_is_checked_when_enabled() {
-    let mut world = cluster(7, json!({ "kubernetes_host": "k8s" }));
+    let mut cluster = new_cluster(7, json!({ "kubernetes_host": "k8s" }));
     let jwt = unsigned(&claims());
-    mock_api_server(&mut world, 201, &jwt);
+    mock_api_server(&mut cluster, 201, &jwt);
     for (config, expected) in [
         (json!({ "issuer": "others" }), "OK"),
         (
@@ -305,14 +309,14 @@ fn issuer_is_checked_when_enabled() {
     ] {
         let mut config = config;
         config["kubernetes_host"] = json!("k8s");
-        world.write(CONFIG, config).unwrap();
-        assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), expected);
+        cluster.write(CONFIG, config).unwrap();
+        assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), expected);
     }
 }
 
 #[test]
 fn roles_and_configurations_are_managed() {
-    let mut world = cluster(
+    let mut cluster = new_cluster(
         8,
         json!({ "kubernetes_host": "https://k8s/", "token_reviewer_jwt": "canary" }),
     );
@@ -320,7 +324,7 @@ fn roles_and_configurations_are_managed() {
         "kubernetes_host": "https://k8s", "kubernetes_ca_cert": "", "pem_keys": [], "issuer": "",
         "disable_iss_validation": true, "disable_local_ca_jwt": false, "token_reviewer_jwt_set": true,
     });
-    assert_eq!(world.read(CONFIG).unwrap(), config);
+    assert_eq!(cluster.read(CONFIG).unwrap(), config);
     for (field, value) in [
         ("kubernetes_host", json!("http://k8s")),
         ("kubernetes_ca_cert", json!("/etc/ca.crt")),
@@ -330,58 +334,58 @@ fn roles_and_configurations_are_managed() {
     ] {
         let mut config = json!({ "kubernetes_host": "k8s" });
         config[field] = value;
-        let rejection = world.write(CONFIG, config).err().unwrap().to_string();
+        let rejection = cluster.write(CONFIG, config).err().unwrap().to_string();
         assert!(rejection.starts_with(field), "{rejection}");
     }
-    let empty_config = world.write(CONFIG, json!({})).err().unwrap();
+    let empty_config = cluster.write(CONFIG, json!({})).err().unwrap();
     assert!(empty_config.to_string().starts_with("kubernetes_host: "));
-    assert_eq!(world.read(CONFIG).unwrap(), config);
+    assert_eq!(cluster.read(CONFIG).unwrap(), config);
 
-    let role = world.read("auth/k8s/role/SHOP").unwrap();
+    let role = cluster.read("auth/k8s/role/SHOP").unwrap();
     assert_eq!(role["bound_service_account_names"], json!(["ord*"]));
     assert_eq!(role["alias_name_source"], "serviceaccount_uid");
     // The current field name takes precedence over the deprecated one.
     let old = json!({ "period": "1h", "num_uses": 3, "token_num_uses": 4 });
-    world.write(ROLE_PATH, old).unwrap();
-    let role = world.read(ROLE_PATH).unwrap();
+    cluster.write(ROLE_PATH, old).unwrap();
+    let role = cluster.read(ROLE_PATH).unwrap();
     let read = (&role["token_period"], &role["token_num_uses"]);
     assert_eq!(read, (&json!(3600), &json!(4)));
-    assert!(world.exists("auth/k8s/role/Shop") && !world.exists("auth/k8s/role/none"));
+    assert!(cluster.exists("auth/k8s/role/Shop") && !cluster.exists("auth/k8s/role/none"));
     for (field, value) in [
         ("bound_service_account_names", ""),
         ("bound_service_account_namespaces", "*,a"),
         ("alias_name_source", "name"),
         ("token_policies", "root"),
     ] {
-        let rejection = world.write(ROLE_PATH, json!({ field: value }));
+        let rejection = cluster.write(ROLE_PATH, json!({ field: value }));
         let rejection = rejection.err().unwrap().to_string();
         assert!(rejection.starts_with(field), "{rejection}");
     }
-    let half = world.write(
+    let missing_namespaces = cluster.write(
         "auth/k8s/role/half",
         json!({ "bound_service_account_names": "a" }),
     );
-    assert_eq!(reason(half), "INVALID_ARGUMENT");
-    assert_eq!(world.list("auth/k8s/role").unwrap(), ["shop"]);
-    world.delete("auth/k8s/role/shop").unwrap();
-    assert_eq!(reason(world.read(ROLE_PATH)), "SECRET_NOT_FOUND");
+    assert_eq!(reason(missing_namespaces), "INVALID_ARGUMENT");
+    assert_eq!(cluster.list("auth/k8s/role").unwrap(), ["shop"]);
+    cluster.delete("auth/k8s/role/shop").unwrap();
+    assert_eq!(reason(cluster.read(ROLE_PATH)), "SECRET_NOT_FOUND");
 }
 
 /// Covers "kubernetes renewal" in `docs/semantics.md`. Renewal does not need the service account
 /// token to be valid.
 #[test]
 fn token_is_renewable_while_role_allows_account() {
-    let mut world = cluster(9, json!({ "kubernetes_host": "k8s" }));
-    world.write_policy(
+    let mut cluster = new_cluster(9, json!({ "kubernetes_host": "k8s" }));
+    cluster.write_policy(
         "maker",
         r#"path "auth/token/renew-self" { capabilities = ["update"] }"#,
     );
     let jwt = unsigned(&claims());
-    mock_api_server(&mut world, 201, &jwt);
-    let token: TokenId = world.log_in(LOGIN, login_data(&jwt)).unwrap().id;
-    world.https_mock = Box::new(|_| None);
-    assert_eq!(reason(world.renew(&token)), "OK");
-    for (changed, back) in [
+    mock_api_server(&mut cluster, 201, &jwt);
+    let token: TokenId = cluster.log_in(LOGIN, login_data(&jwt)).unwrap().id;
+    cluster.https_mock = Box::new(|_| None);
+    assert_eq!(reason(cluster.renew(&token)), "OK");
+    for (changed, restored) in [
         (
             json!({ "token_policies": "p" }),
             json!({ "token_policies": "maker,p" }),
@@ -395,11 +399,11 @@ fn token_is_renewable_while_role_allows_account() {
             json!({ "audience": "tenure" }),
         ),
     ] {
-        world.write(ROLE_PATH, changed).unwrap();
-        assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
-        world.write(ROLE_PATH, back).unwrap();
-        assert_eq!(reason(world.renew(&token)), "OK");
+        cluster.write(ROLE_PATH, changed).unwrap();
+        assert_eq!(reason(cluster.renew(&token)), "NOT_RENEWABLE");
+        cluster.write(ROLE_PATH, restored).unwrap();
+        assert_eq!(reason(cluster.renew(&token)), "OK");
     }
-    world.delete(ROLE_PATH).unwrap();
-    assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
+    cluster.delete(ROLE_PATH).unwrap();
+    assert_eq!(reason(cluster.renew(&token)), "NOT_RENEWABLE");
 }

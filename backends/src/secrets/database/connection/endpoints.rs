@@ -25,7 +25,7 @@ use crate::{
     refusals::NOT_FOUND,
     request::{Request, Scope},
     secrets::database::{
-        change::pending,
+        change::rotation_pending_error,
         settings, unsupported,
         url::{database_target, redact},
         username,
@@ -43,7 +43,7 @@ pub(crate) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let connection = request.get::<Connection>(request.segment("name"))?;
     let connection = connection.ok_or(NOT_FOUND)?;
-    let authentication = match connection.is_plain {
+    let authentication = match connection.sends_plaintext_password {
         true => PLAIN,
         false => SCRAM,
     };
@@ -61,7 +61,7 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             CONNECTIONS.name: connection.connections_max,
         },
     });
-    settings::show(&connection.settings, &mut data);
+    settings::add_to_response(&connection.settings, &mut data);
     Ok(Reply::json(data.to_string()))
 }
 
@@ -77,42 +77,42 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let mut connection = found.unwrap_or_default();
     let old_url = connection.url.clone();
-    let (old, user) = (database_target(&old_url), connection.username.clone());
+    let (old_target, old_user) = (database_target(&old_url), connection.username.clone());
     connection.update(request)?;
     let change = connection.password_change.take();
     let changes_login = request.is_given(&PASSWORD)
-        || user != connection.username
-        || old != database_target(&connection.url);
+        || old_user != connection.username
+        || old_target != database_target(&connection.url);
     if changes_login
-        && (change.as_ref()).is_some_and(|change| change.is_unsettled(request.context.now))
+        && (change.as_ref()).is_some_and(|change| change.is_in_flight(request.context.now))
     {
-        return Err(pending());
+        return Err(rotation_pending_error());
     }
-    if change.is_some() && user != connection.username {
+    if change.is_some() && old_user != connection.username {
         let problem = "cannot be changed until the unfinished password rotation is resolved; run \
              rotate-root first";
         return Err(RequestError::argument(USERNAME.name, problem));
     }
-    let is_verified = request.boolean(&VERIFY)?.unwrap_or(true);
+    let verify_connection = request.boolean(&VERIFY)?.unwrap_or(true);
     // A password that the request supplies and the database accepts supersedes an unfinished
     // rotation.
-    if !(request.is_given(&PASSWORD) && is_verified) {
+    if !(request.is_given(&PASSWORD) && verify_connection) {
         connection.password_change = change;
     }
-    if old != database_target(&connection.url)
+    if old_target != database_target(&connection.url)
         && !request.boolean(&SAME_DATABASE)?.unwrap_or(false)
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
     {
-        return Err(in_use(
+        return Err(connection_in_use_error(
             "connection_url points to a different database, and users issued by this \
              connection still exist; revoke their leases first, or set same_database if only \
              the address has changed",
         ));
     }
-    if is_verified {
+    if verify_connection {
         let call = DatabaseCall {
             server: connection.server(request, name),
-            work: DatabaseOperation::TestConnection,
+            operation: DatabaseOperation::TestConnection,
         };
         if let DatabaseOutcome::Refused(problem) | DatabaseOutcome::Unreachable(problem) =
             request.call_database(call)?
@@ -123,14 +123,14 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let mut warnings = settings::update(&mut connection.settings, request)?;
     // A changed URL may also change the admin, because the URL can contain a user name.
-    let may_change_admin = user != connection.username || old_url != connection.url;
+    let may_change_admin = old_user != connection.username || old_url != connection.url;
     if may_change_admin
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
     {
         warnings.extend(check_admin(
             request,
             connection.server(request, name),
-            is_verified,
+            verify_connection,
         )?);
     }
     request.put(name, &connection)?;
@@ -149,18 +149,18 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn check_admin(
     request: &Request<'_>,
     server: DatabaseServer,
-    is_verified: bool,
+    verify_connection: bool,
 ) -> Result<Option<String>, RequestError> {
-    let work = DatabaseOperation::CheckAdmin;
-    match request.call_database(DatabaseCall { server, work })? {
+    let operation = DatabaseOperation::CheckAdmin;
+    match request.call_database(DatabaseCall { server, operation })? {
         DatabaseOutcome::Done => Ok(None),
-        DatabaseOutcome::Refused(problem) => Err(in_use(format!(
+        DatabaseOutcome::Refused(problem) => Err(connection_in_use_error(format!(
             "{problem}; grant these privileges, or revoke the leases first"
         ))),
         DatabaseOutcome::Unreachable(problem) => {
             let problem =
                 format!("failed to check that the admin can revoke the existing users: {problem}");
-            match is_verified {
+            match verify_connection {
                 true => Err(RequestError::argument(URL.name, problem)),
                 false => Ok(Some(problem)),
             }
@@ -172,21 +172,21 @@ fn check_admin(
 pub(crate) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     if credential::connection_has_credentials(request.context.view, request.mount.id, name)? {
-        return Err(in_use(
+        return Err(connection_in_use_error(
             "users issued by this connection still exist; revoke their leases first",
         ));
     }
     let connection = request.get::<Connection>(name)?;
     let change = connection.and_then(|connection| connection.password_change);
     // Deleting the connection now would lose a new password that may still take effect.
-    if change.is_some_and(|change| change.is_unsettled(request.context.now)) {
-        return Err(pending());
+    if change.is_some_and(|change| change.is_in_flight(request.context.now)) {
+        return Err(rotation_pending_error());
     }
     request.delete::<Connection>(name);
     Ok(Reply::default())
 }
 
-fn in_use(message: impl Into<Cow<'static, str>>) -> RequestError {
+fn connection_in_use_error(message: impl Into<Cow<'static, str>>) -> RequestError {
     RequestError::new(ErrorKind::FailedPrecondition, "CONNECTION_IN_USE", "").with_message(message)
 }
 
@@ -219,7 +219,7 @@ impl Connection {
             self.allowed_roles = roles;
         }
         if let Some(authentication) = request.text(&AUTHENTICATION)? {
-            self.is_plain = authentication == PLAIN;
+            self.sends_plaintext_password = authentication == PLAIN;
         }
         if let Some(connections) = request.number(&CONNECTIONS)? {
             let number = u32::try_from(connections).ok();

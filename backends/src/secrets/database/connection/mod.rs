@@ -39,7 +39,7 @@ pub(super) struct Connection {
     #[prost(string, tag = "5")]
     username_template: String,
     #[prost(bool, tag = "6")]
-    pub is_plain: bool,
+    pub sends_plaintext_password: bool,
     #[prost(string, tag = "8")]
     ca_certificates: String,
     #[prost(string, tag = "9")]
@@ -105,7 +105,7 @@ impl Connection {
             next_password: self
                 .password_change
                 .as_ref()
-                .map(|change| Secret::new(change.next.clone())),
+                .map(|change| Secret::new(change.new_password.clone())),
             ca_certificates: self.ca_certificates.clone(),
             certificate: Secret::new(self.certificate.clone()),
             connections_max: match self.connections_max {
@@ -157,13 +157,13 @@ impl Connection {
 }
 
 /// Checks that the database accepts a login, so that a request fails before it commits any state.
-pub(super) fn check_server(
+pub(super) fn check_database_login(
     request: &Request<'_>,
     server: &DatabaseServer,
 ) -> Result<(), RequestError> {
     let call = DatabaseCall {
         server: server.clone(),
-        work: DatabaseOperation::LogIn,
+        operation: DatabaseOperation::LogIn,
     };
     request.call_database(call)?.check()
 }

@@ -51,7 +51,7 @@ fn invalid_data_is_rejected() {
         "[".repeat(JSON_DEPTH_MAX),
         "]".repeat(JSON_DEPTH_MAX)
     );
-    let bomb = format!(r#"{{"k":{}"#, "[".repeat(500_000));
+    let unclosed_brackets = format!(r#"{{"k":{}"#, "[".repeat(500_000));
     let cases: [&[u8]; 10] = [
         b"null",
         b"[]",
@@ -62,7 +62,7 @@ fn invalid_data_is_rejected() {
         b"{\"k\":\"\xff\"}",
         br#"{"k":1} x"#,
         deep.as_bytes(),
-        bomb.as_bytes(),
+        unclosed_brackets.as_bytes(),
     ];
     for data in cases {
         let written = cluster.request("kv/a", TestRequest::Write(data));
@@ -219,9 +219,9 @@ fn policies_see_what_is_stored() {
         let result = cluster.request_as(&token, "kv/a", TestRequest::Write(text.as_bytes()));
         assert_eq!(reason(result), expected, "{text}");
     }
-    let admitted = br#"{"$serde_json::private::RawValue":"no JSON"}"#;
+    let marker_key_body = br#"{"$serde_json::private::RawValue":"no JSON"}"#;
     assert_eq!(
-        reason(cluster.request("kv/a", TestRequest::Write(admitted))),
+        reason(cluster.request("kv/a", TestRequest::Write(marker_key_body))),
         "OK"
     );
 }
@@ -291,29 +291,29 @@ fn json_inside_strings_is_not_parsed() {
         Value::from(inner).to_string(),
         Value::from(nested).to_string(),
     ] {
-        let trick = format!(r#"{{"$serde_json::private::RawValue":{text}}}"#);
-        let stored = format!(r#"{{"data":{{"k":{trick}}}}}"#);
+        let raw_value_marker = format!(r#"{{"$serde_json::private::RawValue":{text}}}"#);
+        let stored = format!(r#"{{"data":{{"k":{raw_value_marker}}}}}"#);
         let result = cluster.request("kv/data/a", TestRequest::Write(stored.as_bytes()));
         assert_eq!(reason(result), "OK");
         for field in ["max_versions", "cas_required", "delete_version_after"] {
-            let set = format!(r#"{{"{field}":{trick}}}"#);
+            let body = format!(r#"{{"{field}":{raw_value_marker}}}"#);
             for path in ["kv/config", "kv/metadata/a"] {
-                let result = cluster.request(path, TestRequest::Write(set.as_bytes()));
+                let result = cluster.request(path, TestRequest::Write(body.as_bytes()));
                 assert_eq!(reason(result), "INVALID_ARGUMENT", "{field}");
             }
         }
-        for value in [&trick, &format!(r#"{{"k":{trick}}}"#)] {
-            let set = format!(r#"{{"custom_metadata":{value}}}"#);
+        for value in [&raw_value_marker, &format!(r#"{{"k":{raw_value_marker}}}"#)] {
+            let body = format!(r#"{{"custom_metadata":{value}}}"#);
             for request in [
-                TestRequest::Write(set.as_bytes()),
-                TestRequest::Patch(set.as_bytes()),
+                TestRequest::Write(body.as_bytes()),
+                TestRequest::Patch(body.as_bytes()),
             ] {
                 let result = reason(cluster.request("kv/metadata/a", request));
                 assert_eq!(result, "INVALID_ARGUMENT");
             }
         }
-        let named = format!(r#"{{"versions":{trick}}}"#);
-        let result = cluster.request("kv/destroy/a", TestRequest::Write(named.as_bytes()));
+        let versions_body = format!(r#"{{"versions":{raw_value_marker}}}"#);
+        let result = cluster.request("kv/destroy/a", TestRequest::Write(versions_body.as_bytes()));
         assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
 }
@@ -396,35 +396,35 @@ fn longest_name_stays_reachable_after_upgrade_and_remount() {
 #[test]
 fn null_resets_metadata_field() {
     let mut cluster = TestCluster::with_kv(12, 2);
-    let set = json!({
+    let body = json!({
         "max_versions": 5, "cas_required": true, "delete_version_after": "1h",
         "custom_metadata": {"a": "1"},
     });
-    cluster.write("kv/metadata/a", set.clone()).unwrap();
+    cluster.write("kv/metadata/a", body.clone()).unwrap();
     let fields = [
         "max_versions",
         "cas_required",
         "delete_version_after",
         "custom_metadata",
     ];
-    let fresh = [json!(0), json!(false), json!("0s"), Value::Null];
-    for (field, fresh) in fields.into_iter().zip(fresh) {
-        cluster.write("kv/metadata/a", set.clone()).unwrap();
+    let default_value = [json!(0), json!(false), json!("0s"), Value::Null];
+    for (field, default_value) in fields.into_iter().zip(default_value) {
+        cluster.write("kv/metadata/a", body.clone()).unwrap();
         cluster
             .write("kv/metadata/a", json!({field: null}))
             .unwrap();
-        let stays = field == "delete_version_after";
+        let is_unchanged = field == "delete_version_after";
         assert_eq!(
-            cluster.read("kv/metadata/a").unwrap()[field] != fresh,
-            stays
+            cluster.read("kv/metadata/a").unwrap()[field] != default_value,
+            is_unchanged
         );
-        cluster.write("kv/metadata/a", set.clone()).unwrap();
+        cluster.write("kv/metadata/a", body.clone()).unwrap();
         cluster
             .patch("kv/metadata/a", json!({field: null}))
             .unwrap();
         assert_eq!(
             cluster.read("kv/metadata/a").unwrap()[field],
-            fresh,
+            default_value,
             "{field}"
         );
     }

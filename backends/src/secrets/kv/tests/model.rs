@@ -45,7 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 const NAMES: [&str; 3] = ["a", "a/b", "c/d"];
 
-fn add(secret: &mut Secret, data: u64) {
+fn add_version(secret: &mut Secret, data: u64) {
     secret.current += 1;
     secret.versions.insert(secret.current, (Some(data), false));
     let max = if secret.max == 0 { 10 } else { secret.max };
@@ -69,7 +69,7 @@ fn apply(cluster: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &
                 if cas_matches { "OK" } else { "CAS_MISMATCH" }
             );
             if cas_matches {
-                add(model.entry(name).or_default(), count);
+                add_version(model.entry(name).or_default(), count);
             }
         }
         Step::Patch(name) => {
@@ -84,7 +84,7 @@ fn apply(cluster: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &
             match secret {
                 Some(secret) => {
                     patched.unwrap();
-                    add(secret, count);
+                    add_version(secret, count);
                 }
                 None => assert_eq!(reason(patched), "SECRET_NOT_FOUND"),
             }
@@ -98,17 +98,17 @@ fn apply(cluster: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &
                 version.1 |= version.0.is_some();
             }
         }
-        Step::Versions(name, what, version) => {
+        Step::Versions(name, action_index, version) => {
             let name = usize::from(name);
-            let part = ["delete", "undelete", "destroy"][usize::from(what)];
-            let path = format!("kv/{part}/{}", NAMES[name]);
+            let action = ["delete", "undelete", "destroy"][usize::from(action_index)];
+            let path = format!("kv/{action}/{}", NAMES[name]);
             cluster
                 .write(&path, json!({"versions": [version]}))
                 .unwrap();
             let secret = model.get_mut(&name);
             let version = secret.and_then(|secret| secret.versions.get_mut(&version.into()));
             if let Some(version) = version.filter(|version| version.0.is_some()) {
-                match part {
+                match action {
                     "delete" => version.1 = true,
                     "undelete" => version.1 = false,
                     _ => version.0 = None,

@@ -27,14 +27,14 @@ use crate::{
 const CAS: Field = Field::new("cas", FieldKind::Number, "");
 
 /// The `cas` option does not match the current version.
-const MISMATCH: RequestError = RequestError::new(
+const CAS_MISMATCH_ERROR: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "CAS_MISMATCH",
     "check-and-set parameter did not match the current version",
 );
 
 /// The `cas` option is required but missing.
-const REQUIRED: RequestError = RequestError::new(
+const CAS_REQUIRED_ERROR: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "CAS_REQUIRED",
     "check-and-set parameter required for this call",
@@ -114,8 +114,10 @@ fn add_version(
     let (view, now) = (request.context.view, request.context.now);
     let config = stored_config(request)?;
     match cas(request)? {
-        Some(cas) if cas != secret.record.current => return Err(MISMATCH),
-        None if config.cas_required || secret.record.cas_required => return Err(REQUIRED),
+        Some(cas) if cas != secret.record.current => return Err(CAS_MISMATCH_ERROR),
+        None if config.cas_required || secret.record.cas_required => {
+            return Err(CAS_REQUIRED_ERROR);
+        }
         _ => {}
     }
     if secret.is_new() {
@@ -172,7 +174,7 @@ fn cas(request: &Request<'_>) -> Result<Option<u64>, RequestError> {
     let cas = options.and_then(|options| options.get(CAS.name).copied());
     if cas.is_some_and(is_negative) {
         // No version has a negative number.
-        return Err(MISMATCH);
+        return Err(CAS_MISMATCH_ERROR);
     }
     cas.map(|cas| CAS.number(cas)).transpose()
 }
@@ -193,15 +195,19 @@ fn prune(secret: &mut VersionedSecret, config: &KvConfigRecord) -> Vec<u64> {
     let record = &mut secret.record;
     let limit = record.max_versions.max(config.max_versions);
     let limit = u64::from(limit.unwrap_or(KV_VERSIONS_DEFAULT));
-    let Some(last) = record.current.checked_sub(limit).filter(|last| *last > 0) else {
+    let Some(newest_pruned) = record
+        .current
+        .checked_sub(limit)
+        .filter(|newest_pruned| *newest_pruned > 0)
+    else {
         return Vec::new();
     };
     let (pruned, retained): (Vec<_>, Vec<_>) = std::mem::take(&mut record.versions)
         .into_iter()
-        .partition(|info| info.version <= last);
+        .partition(|info| info.version <= newest_pruned);
     record.versions = retained;
     if !pruned.is_empty() {
-        record.oldest = last + 1;
+        record.oldest = newest_pruned + 1;
     }
     pruned.into_iter().map(|info| info.version).collect()
 }

@@ -10,7 +10,7 @@ use crate::{secrets::transit::BACKEND, testing::*};
 const HELLO: &str = "aGVsbG8=";
 
 /// Returns a cluster with transit mounted at `t`.
-fn cluster(seed: u64) -> TestCluster {
+fn transit_cluster(seed: u64) -> TestCluster {
     let mut cluster = TestCluster::new(seed);
     cluster.mount("t", &BACKEND);
     cluster

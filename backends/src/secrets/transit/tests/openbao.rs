@@ -9,11 +9,11 @@ use super::*;
 fn openbao_backups_and_outputs_are_compatible() {
     let fixture: Vec<Value> = serde_json::from_str(include_str!("openbao.json")).unwrap();
     assert_eq!(fixture.len(), 13);
-    let mut world = cluster(1);
+    let mut cluster = transit_cluster(1);
     for fixture in fixture {
         let name = text(&fixture, "key");
         let backup = json!({ "backup": fixture["backup"] });
-        world.write(&format!("t/restore/{name}"), backup).unwrap();
+        cluster.write(&format!("t/restore/{name}"), backup).unwrap();
         for check in fixture["checks"].as_array().unwrap() {
             // The operation, optionally followed by `|` and a path suffix after the key name.
             let operation = check[0].as_str().unwrap();
@@ -22,7 +22,7 @@ fn openbao_backups_and_outputs_are_compatible() {
                 None if operation == "config" => format!("t/keys/{name}/config"),
                 None => format!("t/{operation}/{name}"),
             };
-            let response = world.write(&path, check[1].clone());
+            let response = cluster.write(&path, check[1].clone());
             let response =
                 response.unwrap_or_else(|error| panic!("the request to {path} failed: {error}"));
             if !check[2].is_null() {
@@ -34,23 +34,25 @@ fn openbao_backups_and_outputs_are_compatible() {
 
 #[test]
 fn backup_restores_all_versions() {
-    let mut world = cluster(2);
+    let mut cluster = transit_cluster(2);
     for key_type in ["aes256-gcm96", "ecdsa-p521", "ed25519", "rsa-2048", "hmac"] {
         let mut options =
             json!({"type": key_type, "exportable": true, "allow_plaintext_backup": true});
         if key_type == "hmac" {
             options["key_size"] = 32.into();
         }
-        world.write(&format!("t/keys/{key_type}"), options).unwrap();
+        cluster
+            .write(&format!("t/keys/{key_type}"), options)
+            .unwrap();
         if key_type != "rsa-2048" {
-            let rotated = world.write(&format!("t/keys/{key_type}/rotate"), json!({}));
+            let rotated = cluster.write(&format!("t/keys/{key_type}/rotate"), json!({}));
             rotated.unwrap();
         }
-        let mut backup = world.read(&format!("t/backup/{key_type}")).unwrap();
-        let again = world.write("t/restore", backup.clone());
+        let mut backup = cluster.read(&format!("t/backup/{key_type}")).unwrap();
+        let again = cluster.write("t/restore", backup.clone());
         assert!(again.unwrap_err().to_string().contains("already exists"));
         backup["force"] = true.into();
-        world.write("t/restore/copy", backup).unwrap();
+        cluster.write("t/restore/copy", backup).unwrap();
         let part = match key_type {
             "aes256-gcm96" => "encryption-key",
             "hmac" => "hmac-key",
@@ -58,7 +60,7 @@ fn backup_restores_all_versions() {
         };
         let mut keys = |name: &str| {
             let paths = [format!("t/export/{part}/{name}"), format!("t/keys/{name}")];
-            paths.map(|path| world.read(&path).unwrap()["keys"].clone())
+            paths.map(|path| cluster.read(&path).unwrap()["keys"].clone())
         };
         assert_eq!(keys(key_type), keys("copy"), "{key_type}");
     }
@@ -66,10 +68,10 @@ fn backup_restores_all_versions() {
 
 #[test]
 fn invalid_backup_is_rejected() {
-    let mut world = cluster(3);
+    let mut cluster = transit_cluster(3);
     let options = json!({"type": "ecdsa-p256", "exportable": true, "allow_plaintext_backup": true});
-    world.write("t/keys/a", options).unwrap();
-    let backup = text(&world.read("t/backup/a").unwrap(), "backup");
+    cluster.write("t/keys/a", options).unwrap();
+    let backup = text(&cluster.read("t/backup/a").unwrap(), "backup");
     let backup_json = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
     let digits = "9".repeat(500_000);
     for (from, to) in [
@@ -86,14 +88,14 @@ fn invalid_backup_is_rejected() {
         ("\"ec_d\"", "\"ec_e\""),
         ("\"vault:", "\"vault:"),
     ] {
-        let other = backup_json.replacen(from, to, 1);
-        let changed = other != backup_json;
-        let other = STANDARD.encode(&other);
-        let restored = world.write("t/restore/b", json!({ "backup": other }));
+        let modified = backup_json.replacen(from, to, 1);
+        let changed = modified != backup_json;
+        let modified = STANDARD.encode(&modified);
+        let restored = cluster.write("t/restore/b", json!({ "backup": modified }));
         assert_eq!(reason(restored) == "OK", !changed, "{from} {to:.40}");
     }
     for backup in ["", "%", "e30=", "AAAA"] {
-        let restored = world.write("t/restore/c", json!({ "backup": backup }));
+        let restored = cluster.write("t/restore/c", json!({ "backup": backup }));
         assert_eq!(reason(restored), "INVALID_ARGUMENT", "{backup}");
     }
 }
@@ -101,30 +103,31 @@ fn invalid_backup_is_rejected() {
 /// OpenBao expects the archive to exclude trimmed versions.
 #[test]
 fn backup_of_trimmed_key_records_archive_start() {
-    let mut world = cluster(4);
+    let mut cluster = transit_cluster(4);
     let options = json!({"exportable": true, "allow_plaintext_backup": true});
-    world.write("t/keys/a", options).unwrap();
+    cluster.write("t/keys/a", options).unwrap();
     for _ in 0..3 {
-        world.write("t/keys/a/rotate", json!({})).unwrap();
+        cluster.write("t/keys/a/rotate", json!({})).unwrap();
     }
     let versions = json!({"min_decryption_version": 3, "min_encryption_version": 3});
-    world.write("t/keys/a/config", versions).unwrap();
+    cluster.write("t/keys/a/config", versions).unwrap();
     let trim = json!({"min_available_version": 3});
-    world.write("t/keys/a/trim", trim).unwrap();
-    let encrypted = encrypt(&mut world, "a");
-    let backup = text(&world.read("t/backup/a").unwrap(), "backup");
+    cluster.write("t/keys/a/trim", trim).unwrap();
+    let encrypted = encrypt(&mut cluster, "a");
+    let backup = text(&cluster.read("t/backup/a").unwrap(), "backup");
     let backup_json = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
     assert!(
         backup_json.contains(r#""archive_version":2,"archive_min_version":3,"#),
         "{backup_json}"
     );
-    let restored = world.write("t/restore/b", json!({ "backup": backup }));
+    let restored = cluster.write("t/restore/b", json!({ "backup": backup }));
     restored.unwrap();
-    assert_eq!(decrypt(&mut world, "b", &encrypted), HELLO);
+    assert_eq!(decrypt(&mut cluster, "b", &encrypted), HELLO);
     // A key with an invalid name could never be deleted.
-    let named = STANDARD.encode(backup_json.replace(r#""name":"a""#, r#""name":"..""#));
+    let invalid_name_backup =
+        STANDARD.encode(backup_json.replace(r#""name":"a""#, r#""name":"..""#));
     assert_eq!(
-        reason(world.write("t/restore", json!({ "backup": named }))),
+        reason(cluster.write("t/restore", json!({ "backup": invalid_name_backup }))),
         "INVALID_ARGUMENT"
     );
 }
@@ -133,19 +136,19 @@ fn backup_of_trimmed_key_records_archive_start() {
 /// HMACs.
 #[test]
 fn version_without_hmac_key_rejects_hmac() {
-    let mut world = cluster(5);
+    let mut cluster = transit_cluster(5);
     let options = json!({"exportable": true, "allow_plaintext_backup": true});
-    world.write("t/keys/a", options).unwrap();
-    let backup = text(&world.read("t/backup/a").unwrap(), "backup");
+    cluster.write("t/keys/a", options).unwrap();
+    let backup = text(&cluster.read("t/backup/a").unwrap(), "backup");
     let backup_json = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
     let (before, rest) = backup_json.split_once(r#""hmac_key":""#).unwrap();
     let (_, after) = rest.split_once('"').unwrap();
     let old = STANDARD.encode(format!(r#"{before}"hmac_key":null{after}"#));
-    world
+    cluster
         .write("t/restore/b", json!({ "backup": old }))
         .unwrap();
     assert_eq!(
-        reason(world.write("t/hmac/b", json!({"input": HELLO}))),
+        reason(cluster.write("t/hmac/b", json!({"input": HELLO}))),
         "INVALID_ARGUMENT"
     );
 }

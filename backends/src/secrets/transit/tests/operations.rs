@@ -4,36 +4,36 @@ use super::*;
 
 #[test]
 fn encrypt_creates_missing_key() {
-    let mut world = cluster(1);
-    assert!(!world.exists("t/encrypt/a"));
-    let encrypted = encrypt(&mut world, "a");
-    assert!(world.exists("t/encrypt/a"));
-    assert_eq!(decrypt(&mut world, "a", &encrypted), HELLO);
-    assert!(decrypt(&mut world, "b", &encrypted).contains("not found"));
+    let mut cluster = transit_cluster(1);
+    assert!(!cluster.exists("t/encrypt/a"));
+    let encrypted = encrypt(&mut cluster, "a");
+    assert!(cluster.exists("t/encrypt/a"));
+    assert_eq!(decrypt(&mut cluster, "a", &encrypted), HELLO);
+    assert!(decrypt(&mut cluster, "b", &encrypted).contains("not found"));
     // A request with invalid options creates no key.
-    let with = json!({"plaintext": HELLO, "context": "AAAA"});
+    let with_context = json!({"plaintext": HELLO, "context": "AAAA"});
     for request in [
         json!({"plaintext": HELLO, "convergent_encryption": true}),
-        json!({"batch_input": [with, {"plaintext": HELLO}]}),
+        json!({"batch_input": [with_context, {"plaintext": HELLO}]}),
     ] {
         assert_eq!(
-            reason(world.write("t/encrypt/b", request)),
+            reason(cluster.write("t/encrypt/b", request)),
             "INVALID_ARGUMENT"
         );
     }
-    assert!(!world.exists("t/encrypt/b"));
-    world
+    assert!(!cluster.exists("t/encrypt/b"));
+    cluster
         .write("t/config/keys", json!({"disable_upsert": true}))
         .unwrap();
-    let result = world.write("t/encrypt/b", json!({"plaintext": HELLO}));
+    let result = cluster.write("t/encrypt/b", json!({"plaintext": HELLO}));
     assert_eq!(reason(result), "INVALID_ARGUMENT");
 }
 
 #[test]
 fn invalid_ciphertexts_and_hmacs_are_rejected() {
-    let mut world = cluster(2);
-    let encrypted = encrypt(&mut world, "k");
-    let (cut, longer) = (
+    let mut cluster = transit_cluster(2);
+    let encrypted = encrypt(&mut cluster, "k");
+    let (truncated, longer) = (
         &encrypted[..encrypted.len() - 4],
         format!("{encrypted}AAAA"),
     );
@@ -49,13 +49,13 @@ fn invalid_ciphertexts_and_hmacs_are_rejected() {
         "vault:v-1:AAAA",
         "vault:v99999999999:AAAA",
         "vault:vä:AAAA",
-        cut,
+        truncated,
         &longer,
     ] {
-        let decrypted = world.write("t/decrypt/k", json!({ "ciphertext": ciphertext }));
+        let decrypted = cluster.write("t/decrypt/k", json!({ "ciphertext": ciphertext }));
         assert_eq!(reason(decrypted), "INVALID_ARGUMENT", "{ciphertext}");
         let request = json!({ "input": HELLO, "hmac": ciphertext });
-        let verified = world.write("t/verify/k", request);
+        let verified = cluster.write("t/verify/k", request);
         assert!(
             verified.is_err() || verified.unwrap() == json!({"valid": false}),
             "{ciphertext}"
@@ -65,13 +65,13 @@ fn invalid_ciphertexts_and_hmacs_are_rejected() {
 
 #[test]
 fn each_context_derives_its_own_key() {
-    let mut world = cluster(3);
+    let mut cluster = transit_cluster(3);
     let options = json!({"derived": true, "convergent_encryption": true});
-    world.write("t/keys/k", options).unwrap();
+    cluster.write("t/keys/k", options).unwrap();
     let mut encrypted = |context: &str, associated_data: &str| {
         let request =
             json!({"plaintext": HELLO, "context": context, "associated_data": associated_data});
-        let encrypted = world.write("t/encrypt/k", request);
+        let encrypted = cluster.write("t/encrypt/k", request);
         encrypted.map(|encrypted| text(&encrypted, "ciphertext"))
     };
     assert_eq!(reason(encrypted("", "")), "INVALID_ARGUMENT");
@@ -84,50 +84,53 @@ fn each_context_derives_its_own_key() {
     let nonces = ["", "AAAA", "BBBB"]
         .map(|associated_data| nonce(encrypted("AAAA", associated_data).unwrap()));
     assert!(nonces[0] != nonces[1] && nonces[1] != nonces[2] && nonces[0] != nonces[2]);
-    let open = json!({"ciphertext": one, "context": "BBBB"});
-    assert_eq!(reason(world.write("t/decrypt/k", open)), "INVALID_ARGUMENT");
+    let wrong_context = json!({"ciphertext": one, "context": "BBBB"});
+    assert_eq!(
+        reason(cluster.write("t/decrypt/k", wrong_context)),
+        "INVALID_ARGUMENT"
+    );
 }
 
 #[test]
 fn each_batch_item_has_its_own_result() {
-    let mut world = cluster(4);
-    let many = |status: u32| {
+    let mut cluster = transit_cluster(4);
+    let mixed_batch = |status: u32| {
         let items = json!([
             {"plaintext": HELLO, "reference": "one"}, {"plaintext": "%"}, {}, {"plaintext": "", "key_version": 1},
         ]);
-        let many = json!({"batch_input": items, "partial_failure_response_code": status});
-        many.to_string()
+        let mixed_batch = json!({"batch_input": items, "partial_failure_response_code": status});
+        mixed_batch.to_string()
     };
-    let send = |world: &mut TestCluster, path: &str, body: String| {
-        world.request(path, TestRequest::Write(body.as_bytes()))
+    let send = |cluster: &mut TestCluster, path: &str, body: String| {
+        cluster.request(path, TestRequest::Write(body.as_bytes()))
     };
-    let reply = send(&mut world, "t/encrypt/k", many(0)).unwrap();
+    let reply = send(&mut cluster, "t/encrypt/k", mixed_batch(0)).unwrap();
     assert_eq!(reply.partial_status, Some(400));
     let results = reply_json(reply)["batch_results"].clone();
-    let kinds: Vec<_> = results
+    let succeeded: Vec<_> = results
         .as_array()
         .unwrap()
         .iter()
         .map(|result| result["error"].is_null())
         .collect();
-    assert_eq!(kinds, [true, false, false, true]);
+    assert_eq!(succeeded, [true, false, false, true]);
     assert_eq!(
         (&results[0]["reference"], &results[1]["reference"]),
         (&json!("one"), &json!(""))
     );
     assert_eq!(
-        send(&mut world, "t/encrypt/k", many(207))
+        send(&mut cluster, "t/encrypt/k", mixed_batch(207))
             .unwrap()
             .partial_status,
         Some(207)
     );
     assert_eq!(
-        reason(send(&mut world, "t/encrypt/k", many(204))),
+        reason(send(&mut cluster, "t/encrypt/k", mixed_batch(204))),
         "INVALID_ARGUMENT"
     );
 
-    let whole = json!({"batch_input": [{"ciphertext": results[3]["ciphertext"]}]});
-    let reply = send(&mut world, "t/decrypt/k", whole.to_string()).unwrap();
+    let valid_batch = json!({"batch_input": [{"ciphertext": results[3]["ciphertext"]}]});
+    let reply = send(&mut cluster, "t/decrypt/k", valid_batch.to_string()).unwrap();
     assert_eq!(reply.partial_status, None);
     assert_eq!(
         reply_json(reply),
@@ -135,7 +138,7 @@ fn each_batch_item_has_its_own_result() {
     );
     let none = json!({"batch_input": []}).to_string();
     assert_eq!(
-        reason(send(&mut world, "t/decrypt/k", none)),
+        reason(send(&mut cluster, "t/decrypt/k", none)),
         "INVALID_ARGUMENT"
     );
 }
@@ -143,8 +146,8 @@ fn each_batch_item_has_its_own_result() {
 /// A large batch runs in the compute pool, and its results keep their order.
 #[test]
 fn batch_signatures_match_their_inputs() {
-    let mut world = cluster(5);
-    world
+    let mut cluster = transit_cluster(5);
+    cluster
         .write("t/keys/k", json!({"type": "ecdsa-p384"}))
         .unwrap();
     let inputs: Vec<_> = (0..20)
@@ -155,7 +158,7 @@ fn batch_signatures_match_their_inputs() {
         .map(|input| json!({ "input": input }))
         .collect();
     items.insert(7, json!({"input": "%"}));
-    let signed = world
+    let signed = cluster
         .write("t/sign/k", json!({ "batch_input": items }))
         .unwrap();
     let signed = signed["batch_results"].as_array().unwrap();
@@ -167,19 +170,19 @@ fn batch_signatures_match_their_inputs() {
     {
         let request = json!({"input": item["input"], "signature": signed["signature"]});
         assert_eq!(
-            world.write("t/verify/k", request).unwrap(),
+            cluster.write("t/verify/k", request).unwrap(),
             json!({"valid": true})
         );
     }
     let many = vec![json!({"input": HELLO}); 4_001];
-    let result = world.write("t/sign/k", json!({ "batch_input": many }));
+    let result = cluster.write("t/sign/k", json!({ "batch_input": many }));
     assert!(result.unwrap_err().to_string().contains("too much work"));
 }
 
 /// Checks digests of FIPS 180 and FIPS 202 algorithms.
 #[test]
 fn hashes_match_known_digests() {
-    let mut world = cluster(6);
+    let mut cluster = transit_cluster(6);
     for (path, body, sum) in [
         (
             "hash",
@@ -200,7 +203,7 @@ fn hashes_match_known_digests() {
         let mut body = body;
         body["input"] = HELLO.into();
         assert_eq!(
-            world.write(&format!("t/{path}"), body).unwrap(),
+            cluster.write(&format!("t/{path}"), body).unwrap(),
             json!({ "sum": sum })
         );
     }
@@ -211,7 +214,7 @@ fn hashes_match_known_digests() {
         "t/random/131073",
         "t/random/x/1",
     ] {
-        let result = world.write(path, json!({"input": HELLO}));
+        let result = cluster.write(path, json!({"input": HELLO}));
         assert_eq!(reason(result), "INVALID_ARGUMENT", "{path}");
     }
     for (path, length) in [
@@ -219,28 +222,28 @@ fn hashes_match_known_digests() {
         ("t/random/3", 4),
         ("t/random/platform/6", 8),
     ] {
-        let random = world.write(path, json!({})).unwrap();
+        let random = cluster.write(path, json!({})).unwrap();
         assert_eq!(text(&random, "random_bytes").len(), length, "{path}");
     }
 }
 
 #[test]
 fn data_key_is_returned_with_its_ciphertext() {
-    let mut world = cluster(7);
-    world.write("t/keys/k", json!({})).unwrap();
-    let response = world
+    let mut cluster = transit_cluster(7);
+    cluster.write("t/keys/k", json!({})).unwrap();
+    let response = cluster
         .write("t/datakey/plaintext/k", json!({"bits": 128}))
         .unwrap();
     let encrypted = text(&response, "ciphertext");
     assert_eq!(
-        decrypt(&mut world, "k", &encrypted),
+        decrypt(&mut cluster, "k", &encrypted),
         text(&response, "plaintext")
     );
-    let wrapped = world.write("t/datakey/wrapped/k", json!({})).unwrap();
+    let wrapped = cluster.write("t/datakey/wrapped/k", json!({})).unwrap();
     assert!(wrapped["plaintext"].is_null());
     for (path, bits) in [("t/datakey/x/k", 256), ("t/datakey/wrapped/k", 100)] {
         assert_eq!(
-            reason(world.write(path, json!({ "bits": bits }))),
+            reason(cluster.write(path, json!({ "bits": bits }))),
             "INVALID_ARGUMENT"
         );
     }
@@ -249,16 +252,16 @@ fn data_key_is_returned_with_its_ciphertext() {
 /// Verification rejects input that is easily forged or ambiguous.
 #[test]
 fn incomplete_or_ambiguous_verification_is_rejected() {
-    let mut world = cluster(8);
-    world
+    let mut cluster = transit_cluster(8);
+    cluster
         .write("t/keys/k", json!({"type": "ecdsa-p256"}))
         .unwrap();
     let input = json!({ "input": HELLO });
     let signature = text(
-        &world.write("t/sign/k", input.clone()).unwrap(),
+        &cluster.write("t/sign/k", input.clone()).unwrap(),
         "signature",
     );
-    let hmac = text(&world.write("t/hmac/k", input).unwrap(), "hmac");
+    let hmac = text(&cluster.write("t/hmac/k", input).unwrap(), "hmac");
     for request in [
         json!({"signature": signature}),
         json!({"signature": signature, "input": "", "prehashed": true}),
@@ -266,32 +269,32 @@ fn incomplete_or_ambiguous_verification_is_rejected() {
         json!({"hmac": hmac, "signature": signature, "input": HELLO}),
         json!({"batch_input": [{"hmac": hmac, "input": HELLO}, {"signature": signature, "input": HELLO}]}),
     ] {
-        let verified = world.write("t/verify/k", request.clone());
+        let verified = cluster.write("t/verify/k", request.clone());
         assert_eq!(reason(verified), "INVALID_ARGUMENT", "{request}");
     }
 }
 
 #[test]
 fn largest_plaintext_can_be_decrypted() {
-    let mut world = cluster(9);
+    let mut cluster = transit_cluster(9);
     let plaintext_with_len = |length: usize| "A".repeat(length.div_ceil(3) * 4);
     let longest = crate::limits::KEY_USE_BYTES_MAX / 3 * 3;
     let plaintext = plaintext_with_len(longest);
-    let encrypted = world.write("t/encrypt/k", json!({ "plaintext": plaintext }));
+    let encrypted = cluster.write("t/encrypt/k", json!({ "plaintext": plaintext }));
     let encrypted = text(&encrypted.unwrap(), "ciphertext");
-    assert_eq!(decrypt(&mut world, "k", &encrypted), plaintext);
-    let longer = world.write(
+    assert_eq!(decrypt(&mut cluster, "k", &encrypted), plaintext);
+    let longer = cluster.write(
         "t/encrypt/k",
         json!({"plaintext": plaintext_with_len(longest + 6)}),
     );
     assert_eq!(reason(longer), "INVALID_ARGUMENT");
     // A request without a valid plaintext creates no key.
-    let none = world.write(
+    let none = cluster.write(
         "t/encrypt/none",
         json!({"batch_input": [{}, {"plaintext": "%"}]}),
     );
     assert_eq!(result_count(none.unwrap()), 2);
-    assert!(!world.exists("t/encrypt/none"));
+    assert!(!cluster.exists("t/encrypt/none"));
 }
 
 fn result_count(response: Value) -> usize {

@@ -89,10 +89,10 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
 /// Returns how an endpoint treats a field: "implemented", "ignored" or "rejected".
 fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
     let (method, path) = endpoint.split_once(' ').unwrap();
-    let mounted = MOUNTS.iter().find_map(|(at, kind, name, version)| {
+    let mounted = MOUNTS.iter().find_map(|(mount_path, kind, name, version)| {
         let is_match =
             |one: &&&Backend| (one.kind, one.name, one.version) == (*kind, *name, *version);
-        Some((ALL.iter().find(is_match)?, path.strip_prefix(at)?))
+        Some((ALL.iter().find(is_match)?, path.strip_prefix(mount_path)?))
     });
     let outcome = match mounted {
         Some((backend, pattern)) => send_to_backend(backend, method, pattern, field),

@@ -22,7 +22,7 @@ impl Bucket {
         self.0.lock().unwrap()
     }
 
-    fn deny(&self, read: bool, delete: bool) {
+    fn deny_rule(&self, read: bool, delete: bool) {
         let mut state = self.state();
         (state.denies_read, state.denies_delete) = (read, delete);
     }
@@ -90,19 +90,19 @@ async fn only_a_verified_file_is_resumed_from() {
     let (history, bucket) = history_of(&[(10, false), (20, false), (30, true), (99, true)]);
     assert_eq!(history.resume(50).await.unwrap().unwrap().time, 30);
     assert_eq!(history.resume(25).await, Ok(None));
-    bucket.deny(true, true);
+    bucket.deny_rule(true, true);
     assert_eq!(history.resume(50).await, Ok(None));
 }
 
 #[tokio::test]
 async fn failed_attempts_leave_one_file_and_displace_no_snapshot() {
     let (history, bucket) = history_of(&[(10, true), (20, true)]);
-    bucket.deny(true, true);
+    bucket.deny_rule(true, true);
     for time in 30..35 {
         attempt(&history, time).await.unwrap_err();
         assert_eq!(bucket.times().await, [10, 20, 30]);
     }
-    bucket.deny(false, false);
+    bucket.deny_rule(false, false);
     let snapshot = attempt(&history, 40).await.unwrap();
     history.apply_retention(&snapshot, 3).await.unwrap();
     assert_eq!(bucket.times().await, [10, 20, 40]);
@@ -113,11 +113,11 @@ async fn failed_attempts_leave_one_file_and_displace_no_snapshot() {
 #[tokio::test]
 async fn a_leftover_that_cannot_be_deleted_counts_once_it_is_verified() {
     let (history, bucket) = history_of(&[]);
-    bucket.deny(true, true);
+    bucket.deny_rule(true, true);
     attempt(&history, 10).await.unwrap_err();
-    bucket.deny(false, true);
+    bucket.deny_rule(false, true);
     assert_eq!(attempt(&history, 20).await.unwrap().time, 10);
-    bucket.deny(false, false);
+    bucket.deny_rule(false, false);
     attempt(&history, 30).await.unwrap();
     assert_eq!(bucket.times().await, [10, 30]);
 }
@@ -126,9 +126,9 @@ async fn a_leftover_that_cannot_be_deleted_counts_once_it_is_verified() {
 async fn a_suspect_file_is_retained_only_if_it_proves_intact() {
     for (is_intact, expected) in [(false, [10, 30]), (true, [20, 30])] {
         let (history, bucket) = history_of(&[(10, true), (20, is_intact)]);
-        bucket.deny(true, false);
+        bucket.deny_rule(true, false);
         assert_eq!(history.resume(30).await, Ok(None));
-        bucket.deny(false, false);
+        bucket.deny_rule(false, false);
         let snapshot = attempt(&history, 30).await.unwrap();
         history.apply_retention(&snapshot, 2).await.unwrap();
         assert_eq!(bucket.times().await, expected);

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{CredentialChain, ResolvedKeys};
 use crate::{
-    aws::query::{AwsError, FORM, form, read},
+    aws::query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
     https::{EgressPolicy, request},
     limits::{AWS_METADATA_MS_MAX, OUTBOUND_REQUEST_MS_MAX},
 };
@@ -103,7 +103,7 @@ impl CredentialChain {
             &region,
             &self.env("AWS_ENDPOINT_URL_STS").unwrap_or_default(),
         );
-        let body = form(
+        let body = encode_form(
             [
                 ("Action", "AssumeRoleWithWebIdentity"),
                 ("Version", "2011-06-15"),
@@ -116,18 +116,21 @@ impl CredentialChain {
         let outgoing = HttpsRequest {
             method: "POST",
             url: sts.url,
-            headers: vec![("content-type".to_owned(), Zeroizing::new(FORM.to_owned()))],
+            headers: vec![(
+                "content-type".to_owned(),
+                Zeroizing::new(FORM_CONTENT_TYPE.to_owned()),
+            )],
             body: Zeroizing::new(body.as_bytes().to_vec()),
             ca_certs: String::new(),
         };
         let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
         let result = request(&outgoing, EgressPolicy::ALLOW_HTTP, time_limit).await;
         let (status, body) = result.map_err(|unanswered| unanswered.problem)?;
-        let values = read(status, &body).map_err(|failed| match failed {
+        let values = parse_response(status, &body).map_err(|failed| match failed {
             AwsError::Rejected { code, message, .. } => format!("{code}: {message}"),
             AwsError::NotSent(problem) | AwsError::OutcomeUnknown(problem) => problem,
         })?;
-        let text = |name| {
+        let required_value = |name| {
             values
                 .get(name)
                 .map(str::to_owned)
@@ -136,9 +139,9 @@ impl CredentialChain {
         Ok(Some(ResolvedKeys {
             expires: values.get("Expiration").and_then(parse_expiration),
             keys: AwsKeys {
-                id: text("AccessKeyId")?,
-                secret: Secret::new(text("SecretAccessKey")?),
-                session_token: Some(Secret::new(text("SessionToken")?)),
+                id: required_value("AccessKeyId")?,
+                secret: Secret::new(required_value("SecretAccessKey")?),
+                session_token: Some(Secret::new(required_value("SessionToken")?)),
             },
         }))
     }

@@ -12,7 +12,7 @@ use crate::types::{LeaderId, LogId, NodeId, Vote};
 
 /// An error from transferring leadership.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HandOverError {
+pub enum TransferLeadershipError {
     /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
@@ -28,53 +28,61 @@ pub enum HandOverError {
 }
 
 /// Timeout for in-flight entries to commit.
-const DRAIN_WAIT: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a target to catch up after proposals have stopped.
-const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Transfers leadership to `target`, or to the best candidate. No acknowledged write is lost.
     /// Queued transactions are rejected as not applied, so they can be forwarded to the new leader.
     ///
     /// # Errors
-    /// See [`HandOverError`].
-    pub async fn hand_over(&self, target: Option<NodeId>) -> Result<NodeId, HandOverError> {
+    /// See [`TransferLeadershipError`].
+    pub async fn transfer_leadership(
+        &self,
+        target: Option<NodeId>,
+    ) -> Result<NodeId, TransferLeadershipError> {
         // Spawn a task, so that a cancelled caller does not leave the transfer half done.
         let node = self.clone();
-        let task = tokio::spawn(async move { node.hand_over_now(target).await });
-        task.await.unwrap_or(Err(HandOverError::Failed))
+        let task = tokio::spawn(async move { node.run_transfer(target).await });
+        task.await.unwrap_or(Err(TransferLeadershipError::Failed))
     }
 
-    async fn hand_over_now(&self, target: Option<NodeId>) -> Result<NodeId, HandOverError> {
-        let core = self.core().ok_or(HandOverError::NotLeader)?;
-        let leadership = core.leadership().ok_or(HandOverError::NotLeader)?;
-        if self.candidates(core, target).is_empty() {
+    async fn run_transfer(
+        &self,
+        target: Option<NodeId>,
+    ) -> Result<NodeId, TransferLeadershipError> {
+        let core = self.core().ok_or(TransferLeadershipError::NotLeader)?;
+        let leadership = core
+            .leadership()
+            .ok_or(TransferLeadershipError::NotLeader)?;
+        if self.transfer_candidates(core, target).is_empty() {
             // A new member may not have been polled yet.
             self.refresh_peer_samples(core).await;
-            if self.candidates(core, target).is_empty() {
-                return Err(HandOverError::NoTarget);
+            if self.transfer_candidates(core, target).is_empty() {
+                return Err(TransferLeadershipError::NoTarget);
             }
         }
         if self.shared.transferring.swap(true, Ordering::AcqRel) {
-            return Err(HandOverError::Busy);
+            return Err(TransferLeadershipError::Busy);
         }
-        let result = self.transfer(core, leadership, target).await;
+        let result = self.try_candidates(core, leadership, target).await;
         self.shared.transferring.store(false, Ordering::Release);
         result
     }
 
-    async fn transfer(
+    async fn try_candidates(
         &self,
         core: &Core,
         leadership: LeaderId,
         target: Option<NodeId>,
-    ) -> Result<NodeId, HandOverError> {
+    ) -> Result<NodeId, TransferLeadershipError> {
         if let Some(active) = self.shared.active.swap(None) {
-            let _ = timeout(DRAIN_WAIT, active.sequencer.stop()).await;
+            let _ = timeout(DRAIN_TIMEOUT, active.sequencer.stop()).await;
         }
-        let mut outcome = HandOverError::NoTarget;
-        for candidate in self.candidates(core, target) {
-            if !self.catch_up(core, candidate).await {
+        let mut outcome = TransferLeadershipError::NoTarget;
+        for candidate in self.transfer_candidates(core, target) {
+            if !self.wait_for_catch_up(core, candidate).await {
                 continue;
             }
             tracing::info!(to = candidate, "transferring leadership");
@@ -85,7 +93,7 @@ impl Node {
                 .await
                 .is_err()
             {
-                return Err(HandOverError::NotLeader);
+                return Err(TransferLeadershipError::NotLeader);
             }
             if self.wait_for_next_term(core, leadership).await {
                 self.wait_for_successor(core).await;
@@ -95,9 +103,9 @@ impl Node {
                 to = candidate,
                 "the leadership transfer's target did not take over"
             );
-            outcome = HandOverError::Failed;
+            outcome = TransferLeadershipError::Failed;
         }
-        if outcome == HandOverError::Failed {
+        if outcome == TransferLeadershipError::Failed {
             self.step_down(core, leadership).await;
         }
         Err(outcome)
@@ -121,10 +129,10 @@ impl Node {
     }
 
     /// Returns the unsealed voters that responded recently, most up to date first.
-    pub(super) fn candidates(&self, core: &Core, target: Option<NodeId>) -> Vec<NodeId> {
+    pub(super) fn transfer_candidates(&self, core: &Core, target: Option<NodeId>) -> Vec<NodeId> {
         let metrics = core.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
-        let mut candidates: Vec<_> = membership
+        let mut transfer_candidates: Vec<_> = membership
             .membership()
             .voter_ids()
             .filter(|id| *id != core.identity.node_id)
@@ -132,20 +140,20 @@ impl Node {
             .filter_map(|id| Some((id, self.recent_sample(core, id)?)))
             .filter(|(_, sample)| sample.unsealed && !sample.disk_stalled)
             .collect();
-        candidates.sort_by_key(|(id, sample)| (Reverse(sample.last_log_index), *id));
-        candidates.into_iter().map(|(id, _)| id).collect()
+        transfer_candidates.sort_by_key(|(id, sample)| (Reverse(sample.last_log_index), *id));
+        transfer_candidates.into_iter().map(|(id, _)| id).collect()
     }
 
     /// Waits until `candidate` has replicated this leader's whole log.
-    async fn catch_up(&self, core: &Core, candidate: NodeId) -> bool {
-        let wait = core.raft.wait(Some(CATCH_UP_WAIT));
+    async fn wait_for_catch_up(&self, core: &Core, candidate: NodeId) -> bool {
+        let wait = core.raft.wait(Some(CATCH_UP_TIMEOUT));
         let caught_up = wait.metrics(
-            |now| {
-                let matched = now
+            |metrics| {
+                let matched = metrics
                     .replication
                     .as_ref()
                     .and_then(|all| all.get(&candidate).cloned().flatten());
-                matched.map(|id| id.index()) >= now.last_log_index
+                matched.map(|id| id.index()) >= metrics.last_log_index
             },
             "the transfer target catches up",
         );
@@ -156,16 +164,19 @@ impl Node {
     /// candidate may need its vote, and the other nodes forward calls here until then.
     async fn wait_for_successor(&self, core: &Core) {
         let wait = core.raft.wait(Some(self.shared.config.timing.lease()));
-        let elected = wait.metrics(|now| now.current_leader.is_some(), "a successor is elected");
+        let elected = wait.metrics(
+            |metrics| metrics.current_leader.is_some(),
+            "a successor is elected",
+        );
         let _ = elected.await;
     }
 
     async fn wait_for_next_term(&self, core: &Core, leadership: LeaderId) -> bool {
         let wait = core.raft.wait(Some(self.shared.config.timing.lease() * 2));
-        let left = wait.metrics(
-            |now| now.current_term > leadership.term,
+        let term_changed = wait.metrics(
+            |metrics| metrics.current_term > leadership.term,
             "a new term begins",
         );
-        left.await.is_ok()
+        term_changed.await.is_ok()
     }
 }

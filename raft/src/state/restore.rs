@@ -32,9 +32,9 @@ const CLUSTER_RECORDS: (&[u8], &[u8]) = (b"\x01", b"\x02");
 
 /// Replaces the state with the staged backup. `batch` holds the entry's writes, and `after` the
 /// resulting applied record. Blocks.
-pub(super) fn swap(
+pub(super) fn replace_state(
     inner: &Arc<Inner>,
-    swap: &internal::SwapIn,
+    activation: &internal::SwapIn,
     batch: WriteBatch,
     after: &AppliedRecord,
 ) -> Result<(), StateError> {
@@ -43,16 +43,17 @@ pub(super) fn swap(
     let number = before.generation().number() + 1;
     let dir = inner.dirs.state.join(open::generation_name(number));
     let tables = inner.dirs.incoming.join(TABLES_DIR);
-    let prepared = prepare(inner, &before, swap, batch, &dir, &tables, number).and_then(|view| {
-        if view.applied_record() != after {
-            return Err(StateError::SnapshotMismatch);
-        }
-        fail::fail_point!("swap::before_current");
-        open::set_current(&inner.dirs.state, number)?;
-        Ok(view)
-    });
+    let prepared =
+        prepare(inner, &before, activation, batch, &dir, &tables, number).and_then(|view| {
+            if view.applied_record() != after {
+                return Err(StateError::SnapshotMismatch);
+            }
+            fail::fail_point!("swap::before_current");
+            open::set_current(&inner.dirs.state, number)?;
+            Ok(view)
+        });
     // The SST files have been ingested, or the restore failed.
-    if let Err(error) = files::remove_dir_if_there(&tables) {
+    if let Err(error) = files::remove_dir_if_exists(&tables) {
         tracing::warn!(%error, "failed to remove temporary restore files; they will be removed at the next start");
     }
     let view = match prepared {
@@ -60,7 +61,7 @@ pub(super) fn swap(
         Err(error) => {
             // Keep the generation if `CURRENT` already names it, because the next start opens it.
             let is_current = open::current_generation(&inner.dirs.state).ok() == Some(number);
-            if !is_current && let Err(error) = files::remove_dir_if_there(&dir) {
+            if !is_current && let Err(error) = files::remove_dir_if_exists(&dir) {
                 tracing::warn!(%error, "failed to remove the files of a failed restore");
             }
             return Err(error);
@@ -71,7 +72,7 @@ pub(super) fn swap(
     before.generation().retire();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),
-        preview: Some(view.clone()),
+        unpublished_view: Some(view.clone()),
     });
     let applied = view.applied();
     inner.current.store(Arc::new(view));
@@ -84,17 +85,17 @@ pub(super) fn swap(
 fn prepare(
     inner: &Arc<Inner>,
     before: &View,
-    swap: &internal::SwapIn,
+    activation: &internal::SwapIn,
     mut batch: WriteBatch,
     dir: &Path,
     tables: &Path,
     number: u64,
 ) -> Result<View, StateError> {
     for fresh in [dir, tables] {
-        files::remove_dir_if_there(fresh)?;
+        files::remove_dir_if_exists(fresh)?;
         files::create_private_dir(fresh)?;
     }
-    let tables = write_tables(inner, before, swap, tables)?;
+    let tables = write_tables(inner, before, activation, tables)?;
     fail::fail_point!("swap::tables");
     let new = Generation::open(
         dir.to_path_buf(),
@@ -137,20 +138,20 @@ fn prepare(
 fn write_tables(
     inner: &Inner,
     before: &View,
-    swap: &internal::SwapIn,
+    activation: &internal::SwapIn,
     dir: &Path,
 ) -> Result<Vec<PathBuf>, StateError> {
-    let id = swap.restore_id.as_ref().try_into();
+    let id = activation.restore_id.as_ref().try_into();
     let id = id.map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
     let options = rocks::state_options(&inner.cache)?;
     let mut tables = TableWriter {
         options: &options,
         dir,
-        open: None,
+        writer: None,
         paths: Vec::new(),
-        stored: Vec::new(),
+        buffer: Vec::new(),
     };
-    let summary = staging::read::<StateError>(before, &id, swap.pieces, |frame| {
+    let summary = staging::read::<StateError>(before, &id, activation.pieces, |frame| {
         if let BackupFrame::Records(records) = frame {
             for record in &records {
                 tables.put(record)?;
@@ -158,7 +159,7 @@ fn write_tables(
         }
         Ok(())
     })?;
-    if summary.sha256.as_slice() != swap.sha256.as_ref() {
+    if summary.sha256.as_slice() != activation.sha256.as_ref() {
         return Err(StateError::Staged(
             "its digest does not match the log entry".to_owned(),
         ));
@@ -170,9 +171,9 @@ fn write_tables(
 struct TableWriter<'a> {
     options: &'a rocksdb::Options,
     dir: &'a Path,
-    open: Option<SstFileWriter<'a>>,
+    writer: Option<SstFileWriter<'a>>,
     paths: Vec<PathBuf>,
-    stored: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl TableWriter<'_> {
@@ -182,10 +183,10 @@ impl TableWriter<'_> {
             "the decoder rejects all other keys"
         );
         let full = |open: &SstFileWriter<'_>| open.file_size() >= RESTORE_TABLE_BYTES;
-        if self.open.as_ref().is_some_and(full) {
+        if self.writer.as_ref().is_some_and(full) {
             self.close()?;
         }
-        let writer = match &mut self.open {
+        let writer = match &mut self.writer {
             Some(writer) => writer,
             none => {
                 let path = self.dir.join(format!("{:06}.sst", self.paths.len()));
@@ -196,16 +197,16 @@ impl TableWriter<'_> {
             }
         };
         view::encode_record(
-            &mut self.stored,
+            &mut self.buffer,
             record.create_revision,
             record.mod_revision,
             &record.value,
         );
-        Ok(writer.put(&record.key, &self.stored)?)
+        Ok(writer.put(&record.key, &self.buffer)?)
     }
 
     fn close(&mut self) -> Result<(), StateError> {
-        if let Some(mut writer) = self.open.take() {
+        if let Some(mut writer) = self.writer.take() {
             writer.finish()?;
         }
         Ok(())
