@@ -49,9 +49,9 @@ pub const AWS_RETRIES_MAX: u32 = 10;
 pub const AWS_POLICY_BYTES_MAX: usize = 64 << 10;
 /// Default TTL of STS credentials.
 pub const AWS_STS_TTL_S_DEFAULT: u64 = 3_600;
-/// How long after its lease was created a missing IAM user may still appear. A signed request is
-/// valid for five minutes.
-pub const AWS_MISSING_USER_MS_MAX: u64 = 5 * 60_000 + 20_000;
+/// Until this long after its lease was created, a missing IAM user does not count as deleted,
+/// because a signed `CreateUser` request stays valid for five minutes.
+pub const AWS_USER_CREATION_GRACE_MS: u64 = 5 * 60_000 + 20_000;
 /// Time after which an unfinished access key rotation is considered interrupted.
 pub const AWS_ROTATION_MS_MAX: u64 = 5 * 60_000;
 /// Maximum clock skew between the cluster and AWS at which a key left by an interrupted rotation is
@@ -77,24 +77,24 @@ pub const ROTATION_RETRY_MS_MAX: u64 = 600_000;
 /// Maximum configurable number of open connections to a database.
 pub const DATABASE_CONNECTIONS_MAX: u64 = 64;
 /// Maximum number of versions of a transit key. All are deleted in one transaction.
-pub const KEY_VERSIONS_MAX: u32 = 10_000;
+pub const TRANSIT_VERSION_COUNT_MAX: u32 = 10_000;
 /// Highest version number accepted in a backup, which leaves room for later versions.
-pub const KEY_VERSION_MAX: u32 = 1 << 30;
+pub const TRANSIT_VERSION_NUMBER_MAX: u32 = 1 << 30;
 /// Maximum number of versions returned when a key is read. The latest are returned.
 pub const KEY_VERSIONS_SHOWN_MAX: u32 = 1_000;
 /// Maximum number of versions exported in one response.
 pub const KEY_VERSIONS_EXPORTED_MAX: usize = 500;
 /// Maximum size of a plaintext and its accompanying inputs. The ciphertext is longer, and must fit
 /// in a request.
-pub const KEY_USE_BYTES_MAX: usize = SECRET_DATA_BYTES_MAX / 4 * 3 - 1_024;
+pub const TRANSIT_INPUT_BYTES_MAX: usize = SECRET_DATA_BYTES_MAX / 4 * 3 - 1_024;
 /// Maximum number of items in a batch request. Even an empty item produces a result.
 pub const BATCH_ITEMS_MAX: usize = 5_000;
 /// Maximum estimated CPU time of the key operations in one request.
-pub const KEY_USE_US_MAX: u64 = 2_000_000;
+pub const TRANSIT_REQUEST_CPU_US_MAX: u64 = 2_000_000;
 /// Maximum CPU time of one chunk of a batch. Other requests can run between chunks.
-pub const KEY_USE_CHUNK_US_MAX: u64 = 50_000;
+pub const TRANSIT_CHUNK_CPU_US_MAX: u64 = 50_000;
 /// Work up to this CPU time runs inline, because using the compute pool would cost more.
-pub const KEY_USE_INLINE_US_MAX: u64 = 500;
+pub const TRANSIT_INLINE_CPU_US_MAX: u64 = 500;
 /// Maximum number of random bytes in a response. Matches OpenBao.
 pub const RANDOM_BYTES_MAX: u64 = 128 << 10;
 /// Allowed sizes of an HMAC key. Matches OpenBao.
@@ -104,7 +104,7 @@ pub const HMAC_KEY_BYTES: std::ops::RangeInclusive<u64> = 32..=512;
 pub const KUBERNETES_KEYS_MAX: usize = 16;
 /// Maximum size of a Kubernetes cluster's PEM-encoded public key or certificate. RSA-4096 takes
 /// about 2 KiB.
-pub const CLUSTER_KEY_BYTES_MAX: usize = 4 * 1_024;
+pub const KUBERNETES_KEY_BYTES_MAX: usize = 4 * 1_024;
 /// Maximum clock skew between a token's issuer and this cluster.
 pub const CLOCK_SKEW_SECONDS_MAX: u64 = 60;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.

@@ -1,6 +1,6 @@
 //! Paces the revocation of credentials that expire in bulk, so that it does not delay clients of
 //! the cluster or of the external system. An explicit revocation waits for at most one pause, and
-//! overdue work is not paced.
+//! work that is far overdue is not throttled.
 
 use std::time::Duration;
 

@@ -162,7 +162,7 @@ impl Endpoint {
     /// Returns the names of the request fields, given as name and JSON text, that the endpoint ignores.
     ///
     /// # Errors
-    /// As for [`review`].
+    /// As for [`check_unused_fields`].
     pub fn ignored_fields<'a>(
         &self,
         fields: impl IntoIterator<Item = (&'a str, &'a str)>,

@@ -1,5 +1,5 @@
-//! Read-only access to lease payloads for tokens other than the owner, which requires `read` on
-//! `sys/leases/payload/<id>`. Such a token can also request these leases in lists and watches.
+//! A token with `read` on `sys/leases/payload/<id>` can read the payload of a lease that it does not
+//! own, and can include that lease in list and watch results.
 
 use super::{LeaseError, LeaseInfo, ReadPayload, action::payload_path, entry::find};
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
 pub(crate) fn is_readable(acl: &Acl, id: &LeaseId) -> bool {
     let path = payload_path(id);
     let permit = acl.decide(&path, Operation::Read, None).into_permit();
+    // The policy must not require response wrapping.
     permit.is_ok_and(|permit| permit.wrapping().allows(None))
 }
 

@@ -44,8 +44,8 @@ pub(super) struct VerifiedRootKey {
     root: RootKey,
     /// Whether the state that it was verified against was known to be current.
     is_current: bool,
-    /// The key that the shares reconstruct. It is the recovery key when migrating from a provider.
-    shared: RootKey,
+    /// The key that the shares reconstruct. When migrating from auto-unseal, it is the recovery key.
+    combined_key: RootKey,
     approval: Option<MigrationApproval>,
 }
 
@@ -57,8 +57,8 @@ impl Sealer {
         shares: &[Share],
         migrate: bool,
     ) -> Result<VerifiedRootKey, Error> {
-        let combined = shamir::combine(shares).map_err(|_| wrong_shares())?;
-        let shared = RootKey::from_slice(combined.expose()).ok_or_else(wrong_shares)?;
+        let secret = shamir::combine(shares).map_err(|_| wrong_shares())?;
+        let combined_key = RootKey::from_slice(secret.expose()).ok_or_else(wrong_shares)?;
         let mut is_current = true;
         if self.node.is_initialized() {
             // Verify against the current keyring, if a leader is reachable.
@@ -67,14 +67,14 @@ impl Sealer {
             // A node that is still catching up may hold the keyring from before a rekey.
             if !is_current
                 && self.node.quorum() == Quorum::Held
-                && self.decrypt_keyring(&shared).is_err()
+                && self.decrypt_keyring(&combined_key).is_err()
             {
                 self.catch_up_after_join().await?;
                 is_current = true;
             }
         } else {
             let join_target = self.join_target().ok_or_else(Error::not_initialized)?;
-            let solver = SharesSolver::new(&shared).map_err(|_| wrong_shares())?;
+            let solver = SharesSolver::new(&combined_key).map_err(|_| wrong_shares())?;
             self.join_with(&join_target.addresses, Arc::new(solver))
                 .await?;
             self.catch_up_after_join().await?;
@@ -82,14 +82,15 @@ impl Sealer {
         // Catching up may have applied a seal migration.
         self.check_migrate_flag(migrate)?;
         let (root, approval) = match migrate {
-            true => self.approve_migration(shared.clone(), shares).await?,
-            false => (shared.clone(), None),
+            true => self.approve_migration(combined_key.clone(), shares).await?,
+            false => (combined_key.clone(), None),
         };
-        self.offer_keys(&root, |_, _| true).await?;
+        self.decrypt_keyring_until_accepted(&root, |_, _| true)
+            .await?;
         Ok(VerifiedRootKey {
             root,
             is_current,
-            shared,
+            combined_key,
             approval,
         })
     }
@@ -120,16 +121,16 @@ impl Sealer {
         if verified.is_current {
             return Ok(());
         }
-        self.reverify(verified.shared).await
+        self.reverify(verified.combined_key).await
     }
 
     /// Verifies the shares' key again once the state is known to be current, because the unapplied
     /// end of the log may contain a rekey. Waits briefly for the result. If no leader appears in
     /// that time, verification continues in the background.
-    async fn reverify(&self, shared: RootKey) -> Result<(), Error> {
+    async fn reverify(&self, combined_key: RootKey) -> Result<(), Error> {
         let (node, keys) = (self.node.clone(), self.keys.clone());
         let task =
-            tokio::spawn(async move { verify_on_current_state(&node, &keys, &shared).await });
+            tokio::spawn(async move { verify_on_current_state(&node, &keys, &combined_key).await });
         *self.reverify_task() = Some(task.abort_handle());
         match timeout(REVERIFY_WAIT, task).await {
             Ok(Ok(false)) => Err(wrong_shares()),
@@ -176,7 +177,7 @@ impl Sealer {
     /// the keyring to be replicated.
     pub(super) async fn unseal_with_root_key(&self, root: &RootKey) -> Result<(), Error> {
         let open = |keys, revision| self.keys.open(keys, revision);
-        self.offer_keys(root, open).await?;
+        self.decrypt_keyring_until_accepted(root, open).await?;
         self.node.set_unsealed(true).await;
         tracing::info!("this node is unsealed");
         Ok(())
@@ -184,7 +185,7 @@ impl Sealer {
 
     /// Decrypts the keyring and passes the keys and the state's revision to `accept`, retrying
     /// until it returns true. A new node first waits for the keyring to be replicated.
-    async fn offer_keys(
+    async fn decrypt_keyring_until_accepted(
         &self,
         root: &RootKey,
         accept: impl Fn(Unsealed, u64) -> bool,
@@ -209,22 +210,22 @@ impl Sealer {
     pub(super) fn decrypt_keyring(&self, root: &RootKey) -> Result<Option<(Unsealed, u64)>, Error> {
         let state = StateView(self.node.view()?);
         let sealed = read_plain::<Keyrings>(&state, &())?;
-        let (Some(sealed), Some(guard)) = (sealed, SealInfo::from_state(&state)?) else {
+        let (Some(sealed), Some(seal_info)) = (sealed, SealInfo::from_state(&state)?) else {
             return Ok(None);
         };
         let keyring = Keyring::open(root, &sealed).map_err(|error| match error {
             KeyringError::WrongKey => wrong_shares(),
             other => Error::new(Code::FailedPrecondition, "KEYRING", other.to_string()),
         })?;
-        let keys = Unsealed::new(root, &keyring, guard)
+        let keys = Unsealed::new(root, &keyring, seal_info)
             .map_err(|error| Error::internal(error.to_string()))?;
         Ok(Some((keys, state.0.revision())))
     }
 }
 
-/// Waits for a state that is known to be current. If `shared` is not the key of its shares,
-/// seals the node and returns `false`. Stops waiting if the node is sealed.
-async fn verify_on_current_state(node: &Node, keys: &Keys, shared: &RootKey) -> bool {
+/// Waits for a state that is known to be current. If `combined_key` is not the current unseal or
+/// recovery key, seals the node and returns `false`. Stops waiting if the node is sealed.
+async fn verify_on_current_state(node: &Node, keys: &Keys, combined_key: &RootKey) -> bool {
     while !keys.is_sealed() {
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let read = node.read(Consistency::Quorum, deadline).await;
@@ -232,7 +233,7 @@ async fn verify_on_current_state(node: &Node, keys: &Keys, shared: &RootKey) -> 
             sleep(LEADER_POLL_INTERVAL).await;
             continue;
         };
-        match has_shared_key(&StateView(view), keys, shared) {
+        match matches_current_key(&StateView(view), keys, combined_key) {
             Some(true) => return true,
             Some(false) => {
                 tracing::warn!(
@@ -248,12 +249,12 @@ async fn verify_on_current_state(node: &Node, keys: &Keys, shared: &RootKey) -> 
     true
 }
 
-/// Returns whether the shares of `state` reconstruct `shared`, or `None` if it cannot be read.
-fn has_shared_key(state: &StateView, keys: &Keys, shared: &RootKey) -> Option<bool> {
-    // The node has sealed itself if it could not follow the state.
+/// Returns whether `combined_key` is the key stored in `state`, or `None` if that cannot be read.
+fn matches_current_key(state: &StateView, keys: &Keys, combined_key: &RootKey) -> Option<bool> {
+    // The node has sealed itself if it failed to load a newer keyring.
     let Some(keys) = keys.get() else {
         return Some(false);
     };
     let current = shared_key(&View::new(state, &keys.barrier)).ok()?;
-    Some(current == *shared)
+    Some(current == *combined_key)
 }

@@ -1,7 +1,7 @@
 #![no_main]
 
 #[path = "../targets.rs"]
-#[authorize_watch(dead_code)]
+#[allow(dead_code)]
 mod targets;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::command(bytes));

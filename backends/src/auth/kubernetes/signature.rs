@@ -4,7 +4,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode};
 use serde_json::Value;
 
 use super::claims::Claims;
-use crate::limits::CLUSTER_KEY_BYTES_MAX;
+use crate::limits::KUBERNETES_KEY_BYTES_MAX;
 
 /// The accepted PEM labels.
 const PUBLIC_PEM_LABELS: [&str; 3] = ["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"];
@@ -19,7 +19,7 @@ pub fn parse_public_key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])
             .starts_with(&format!("-----BEGIN {kind}-----"))
     };
     PUBLIC_PEM_LABELS.into_iter().find(|kind| has_label(kind))?;
-    let pem = (pem.len() <= CLUSTER_KEY_BYTES_MAX).then_some(pem.as_bytes())?;
+    let pem = (pem.len() <= KUBERNETES_KEY_BYTES_MAX).then_some(pem.as_bytes())?;
     if let Ok(key) = DecodingKey::from_rsa_pem(pem) {
         return Some((key, &[Algorithm::RS256]));
     }

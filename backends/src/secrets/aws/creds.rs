@@ -20,7 +20,7 @@ use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
     hooks::CredentialRevocation,
-    limits::{AWS_MISSING_USER_MS_MAX, AWS_STS_TTL_S_DEFAULT},
+    limits::{AWS_STS_TTL_S_DEFAULT, AWS_USER_CREATION_GRACE_MS},
     name_template,
     refusals::external_unreachable,
     request::{Request, Scope},
@@ -348,7 +348,7 @@ pub(super) fn revocation(
     record: &CredentialRecord,
 ) -> Result<CredentialRevocation, RequestError> {
     let user = decode_user(record)?;
-    let propagated_at = record.created.saturating_add_ms(AWS_MISSING_USER_MS_MAX);
+    let propagated_at = record.created.saturating_add_ms(AWS_USER_CREATION_GRACE_MS);
     Ok(CredentialRevocation::Aws(AwsUserRevocation {
         account: RootConfig::load(scope)?.account(),
         name: user.name,

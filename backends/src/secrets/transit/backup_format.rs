@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     json::{self, DATA_BOUNDS, Object, Reader, base64, inner_object, items},
-    limits::{HMAC_KEY_BYTES, KEY_VERSION_MAX, KEY_VERSIONS_MAX},
+    limits::{HMAC_KEY_BYTES, TRANSIT_VERSION_COUNT_MAX, TRANSIT_VERSION_NUMBER_MAX},
 };
 
 /// A lower bound on the size of one version in a backup.
@@ -188,8 +188,8 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
     let is_supported = (1..=key.latest).contains(&key.oldest())
         && (key.oldest()..=key.latest).contains(&key.min_decryption)
         && key.min_encryption <= key.latest
-        && key.latest - key.oldest() < KEY_VERSIONS_MAX
-        && key.latest <= KEY_VERSION_MAX
+        && key.latest - key.oldest() < TRANSIT_VERSION_COUNT_MAX
+        && key.latest <= TRANSIT_VERSION_NUMBER_MAX
         && (!key.derived || key_type.derives() && policy.get("kdf") == Some(&HKDF_SHA256))
         && (!key.convergent || key.derived && key_type.aead().is_some());
     let is_default_template =

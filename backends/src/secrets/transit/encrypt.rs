@@ -17,7 +17,7 @@ use super::{
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
-    limits::KEY_USE_BYTES_MAX,
+    limits::TRANSIT_INPUT_BYTES_MAX,
     request::{Request, Scope},
 };
 
@@ -184,9 +184,9 @@ fn encrypt_each(
         };
         let version = loaded.key.version_to_use(requested)?;
         let job = build_job(request, loaded, item, Task::Encrypt, version, text?)?;
-        if job.bytes() > KEY_USE_BYTES_MAX {
+        if job.bytes() > TRANSIT_INPUT_BYTES_MAX {
             let problem = format!(
-                "must be at most {KEY_USE_BYTES_MAX} bytes including context and associated \
+                "must be at most {TRANSIT_INPUT_BYTES_MAX} bytes including context and associated \
                  data, so that the ciphertext fits in a decrypt request"
             );
             return Err(RequestError::argument(PLAINTEXT.name, problem));

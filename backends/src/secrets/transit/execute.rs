@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     external_call::Computation,
-    limits::{KEY_USE_CHUNK_US_MAX, KEY_USE_INLINE_US_MAX, KEY_USE_US_MAX},
+    limits::{TRANSIT_CHUNK_CPU_US_MAX, TRANSIT_INLINE_CPU_US_MAX, TRANSIT_REQUEST_CPU_US_MAX},
     request::Request,
 };
 
@@ -156,17 +156,17 @@ pub(super) fn run(
     jobs: Vec<Result<Job, RequestError>>,
 ) -> Result<Vec<Result<Output, RequestError>>, RequestError> {
     let cpu_us: u64 = jobs.iter().flatten().map(Job::cpu_us).sum();
-    if cpu_us > KEY_USE_US_MAX {
+    if cpu_us > TRANSIT_REQUEST_CPU_US_MAX {
         let message = "too much work for one request; send fewer batch items";
         return Err(RequestError::invalid(message));
     }
-    if cpu_us <= KEY_USE_INLINE_US_MAX {
+    if cpu_us <= TRANSIT_INLINE_CPU_US_MAX {
         return Ok(jobs.into_iter().map(|job| job?.result()).collect());
     }
     let mut parts = vec![Jobs::default()];
     let mut part_us = 0;
     for job in jobs.iter().flatten() {
-        if part_us > 0 && part_us + job.cpu_us() > KEY_USE_CHUNK_US_MAX {
+        if part_us > 0 && part_us + job.cpu_us() > TRANSIT_CHUNK_CPU_US_MAX {
             parts.push(Jobs::default());
             part_us = 0;
         }

@@ -12,7 +12,7 @@ use tenure_core::{
 
 use super::{key_type::KeyType, material::Material};
 use crate::{
-    limits::KEY_VERSIONS_MAX,
+    limits::TRANSIT_VERSION_COUNT_MAX,
     records::Record,
     request::{Request, Scope},
 };
@@ -163,7 +163,7 @@ impl Key {
 
     /// Returns whether the key has the maximum number of versions.
     pub fn is_full(&self) -> bool {
-        self.latest.saturating_sub(self.oldest()) >= KEY_VERSIONS_MAX - 1
+        self.latest.saturating_sub(self.oldest()) >= TRANSIT_VERSION_COUNT_MAX - 1
     }
 }
 
@@ -210,8 +210,9 @@ impl LoadedKey {
     /// Adds a version with the given material.
     fn add(&mut self, request: &mut Request<'_>, material: Material) -> Result<(), RequestError> {
         if self.key.is_full() {
-            let message =
-                format!("the key has the maximum of {KEY_VERSIONS_MAX} versions; trim it first");
+            let message = format!(
+                "the key has the maximum of {TRANSIT_VERSION_COUNT_MAX} versions; trim it first"
+            );
             return Err(RequestError::invalid(message));
         }
         let created_ms = request.context.now.get();

@@ -1,4 +1,5 @@
-//! Collects the key shares of one attempt, and decides when it expires and who may cancel it.
+//! Collects the key shares of one rekey, rekey verification or generate-root attempt, and decides
+//! when the attempt expires and who may cancel it.
 
 use std::time::{Duration, Instant};
 

@@ -278,7 +278,7 @@ fn incomplete_or_ambiguous_verification_is_rejected() {
 fn largest_plaintext_can_be_decrypted() {
     let mut cluster = transit_cluster(9);
     let plaintext_with_len = |length: usize| "A".repeat(length.div_ceil(3) * 4);
-    let longest = crate::limits::KEY_USE_BYTES_MAX / 3 * 3;
+    let longest = crate::limits::TRANSIT_INPUT_BYTES_MAX / 3 * 3;
     let plaintext = plaintext_with_len(longest);
     let encrypted = cluster.write("t/encrypt/k", json!({ "plaintext": plaintext }));
     let encrypted = text(&encrypted.unwrap(), "ciphertext");
