@@ -1,5 +1,7 @@
 //! Raw gRPC calls that bypass the SDK, with arbitrary methods, bytes and metadata.
 
+use std::time::{Duration, Instant};
+
 use prost::bytes::Bytes;
 use tenure_proto::BytesCodec;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
@@ -40,13 +42,16 @@ pub async fn call_with(
     metadata: MetadataMap,
 ) -> Result<Response<Bytes>, Status> {
     let message = message.into();
-    match call_once(channel, path, message.clone(), token, metadata.clone()).await {
-        // A sealed node closes its connections with GOAWAY. Like other gRPC libraries, resend a
-        // call that failed because of that.
-        Err(status) if is_go_away_error(&status) => {
-            call_once(channel, path, message, token, metadata).await
+    let deadline = Instant::now() + Duration::from_secs(10);
+    loop {
+        match call_once(channel, path, message.clone(), token, metadata.clone()).await {
+            // A sealed node closes its connections with GOAWAY. Like other gRPC libraries, resend a
+            // call that failed because of that. The channel can pick the closing connection again.
+            Err(status) if is_go_away_error(&status) && Instant::now() < deadline => {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            result => return result,
         }
-        result => result,
     }
 }
 
@@ -64,7 +69,7 @@ async fn call_once(
 ) -> Result<Response<Bytes>, Status> {
     let mut client = tonic::client::Grpc::new(channel.clone());
     let mut request = Request::from_parts(metadata, Extensions::new(), message);
-    request.set_timeout(std::time::Duration::from_secs(10));
+    request.set_timeout(Duration::from_secs(10));
     if let Some(token) = token {
         let value = format!("Bearer {token}").parse();
         let value = value.map_err(|_| Status::internal("the token is not a valid header value"))?;

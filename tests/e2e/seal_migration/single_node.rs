@@ -2,7 +2,9 @@
 
 use serde_json::json;
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, tenure_binary};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
+};
 
 use super::{
     disabled, expect_reason, expect_seal, expect_unseals_with, migrate, restart_with, submit_shares,
@@ -115,7 +117,11 @@ fn mistakes_change_nothing() {
             restart_with(&mut cluster, 0, &missing_file("new")).await?;
             client.seal_status().await.map_err(text)?;
             expect_reason(client.unseal(&share).await, "SEAL_MIGRATION_PENDING")?;
-            expect_reason(client.unseal_for_migration(&[7; 33]).await, "INVALID_SHARE")?;
+            // Until the restarted node has a leader, it cannot rule out that the share is from a rekey.
+            wait_until("the foreign share is rejected", WAIT_TIMEOUT, async || {
+                expect_reason(client.unseal_for_migration(&[7; 33]).await, "INVALID_SHARE")
+            })
+            .await?;
             let error = expect_reason(submit_shares(&cluster, 0).await, "SEAL_PROVIDER")?;
             ensure(error.contains("the new seal failed"), || error)?;
             expect_unseals_with(&mut cluster, 0, "").await?;
