@@ -6,7 +6,7 @@ pub const FORMAT: u32 = 1;
 /// The cluster version of every release from before cluster versions were introduced.
 pub const BASELINE_CLUSTER_VERSION: u32 = 1;
 /// The highest cluster version that this build supports.
-pub const CLUSTER_VERSION: u32 = 2;
+pub const CLUSTER_VERSION: u32 = 3;
 /// How long raising the cluster version waits for the members' status, before and after the commit.
 pub const RAISE_MEMBER_WAIT_MS: u64 = 3_000;
 /// Maximum transactions in one log entry.

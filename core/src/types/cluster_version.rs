@@ -11,8 +11,10 @@ impl ClusterVersion {
     pub const V1: Self = Self(1);
     /// The first version that an operator has to enable.
     pub const V2: Self = Self(2);
+    /// Adds the records of MySQL connections and secret change events, among others.
+    pub const V3: Self = Self(3);
     /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V2;
+    pub const CURRENT: Self = Self::V3;
 
     /// Returns the version as a number.
     pub const fn get(self) -> u32 {
