@@ -6,7 +6,7 @@ DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
 	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -60,6 +60,9 @@ test-upgrade: build ## a rolling upgrade from the previous release, which it bui
 
 test-dist: dist ## the quick start from the tarball, the Debian package and `cargo install`
 	tests/dist/run $(DIST)
+
+test-clients: build ## third-party clients, such as OpenTofu with the Vault provider; needs micromamba
+	tests/clients/run $(TENURE) $(CLIENTS)
 
 test-helm: build ## lint the Helm chart, and check what it renders; needs Helm 3 or micromamba
 	tests/helm/run $(TENURE)
