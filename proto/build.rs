@@ -169,7 +169,7 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
     }
     format!(
         "{impls}
-        /// Hands the requests of all methods that aren't streams to the macro `$with`.
+        /// Invokes the macro `$with` with the request types of all unary methods.
         #[macro_export]
         macro_rules! unary_requests {{
             ($with:ident) => {{ $with! {{ {list} }} }};

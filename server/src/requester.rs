@@ -9,7 +9,7 @@ pub struct Requester<'a> {
     pub remote: &'a str,
     /// True if a token's policies allowed the request, false if the listener allows it without a
     /// token.
-    pub permitted: bool,
+    pub is_authorized: bool,
     /// The request's deadline.
     pub deadline: Instant,
     /// Whether the state used for authorization was confirmed by a quorum.

@@ -192,7 +192,10 @@ async fn run_server(
         config.storage.retry_join.clone(),
         Arc::clone(&seals),
     ));
-    sealer.check_stanza().await.map_err(RunError::Seal)?;
+    sealer
+        .validate_seal_config()
+        .await
+        .map_err(RunError::Seal)?;
     let share_rate = Arc::new(ShareRateLimiter::default());
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;
@@ -300,7 +303,7 @@ async fn run_server(
     let stopped = stop.clone();
     tasks.spawn(async move {
         stopped
-            .run_until_cancelled(unsealer.maintain(&seal_problems, &seal_health))
+            .run_until_cancelled(unsealer.run_background_tasks(&seal_problems, &seal_health))
             .await;
     });
     let joiner = Arc::clone(&sealer);

@@ -147,7 +147,7 @@ pub(crate) fn lease_count_report(
         };
         let rows: Vec<_> = groups.iter().map(row).collect();
         table.push('\n');
-        table.push_str(&columns(&["Leases", "Of", "Name"], &rows));
+        table.push_str(&columns(&["Leases", "Group", "Name"], &rows));
         let groups = groups.iter().map(
             |group| json!({ "key": group.key, "name": group.name, "lease_count": group.count }),
         );

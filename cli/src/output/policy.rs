@@ -82,7 +82,7 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
             parameters.collect::<Vec<_>>().join("; "),
         ]
     });
-    let header = ["Path", "Capabilities", "Rule", "Of Policies", "Parameters"];
+    let header = ["Path", "Capabilities", "Rule", "Policies", "Parameters"];
     let document = paths.iter().map(|entry| {
         let rule = entry.rule.clone().unwrap_or_default();
         let details = json!({

@@ -24,7 +24,7 @@ pub struct RevokeLease(pub LeaseId);
 /// Revoke all leases under a prefix.
 pub enum RevokePrefix {
     /// Revoke the leases that the caller is allowed to revoke.
-    Allowed(Path),
+    Normal(Path),
     /// Revoke all leases, even if the external system fails to revoke their credentials. For
     /// operators.
     Forced(Path),

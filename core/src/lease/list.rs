@@ -242,7 +242,9 @@ fn walk_all(
     let (mut found, extra_end) = match extra {
         ExtraEntries::None => Default::default(),
         ExtraEntries::Tokens => token_lease::page(permit, prefix, after, limit)?,
-        ExtraEntries::PendingRevocation => pending_revocation::page(permit, prefix, after, limit)?,
+        ExtraEntries::PendingRevocation => {
+            pending_revocation::list_page(permit, prefix, after, limit)?
+        }
     };
     let (mut start, end) = range_of::<Leases>(prefix.as_bytes());
     if let Some(after) = after {

@@ -34,7 +34,7 @@ pub use list::{CountBy, LeaseCountGroup, LeaseCountPage, LeasePage, count, list,
 pub use lookup::lookup;
 pub use payload::payload;
 pub(crate) use payload::{find_payload, is_readable};
-pub use pending_revocation::{Irrevocable, IrrevocablePage, irrevocable};
+pub use pending_revocation::{Irrevocable, IrrevocablePage, list_irrevocable};
 pub use renew::{RenewedLease, renew};
 pub(crate) use revoke::write_prefix_tombstone;
 pub use revoke::{revoke, revoke_prefix};

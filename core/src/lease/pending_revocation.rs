@@ -1,5 +1,6 @@
-//! Read-only access to terminated leases whose credentials still exist in an external system. Until
-//! the credential is revoked, such a lease stays visible with a TTL of zero.
+//! Looks up and lists leases that have terminated (expired or been revoked) while their credentials
+//! still exist in an external system. Such a lease stays visible, with a TTL of zero, until the
+//! credential is revoked there.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,7 @@ pub(super) fn find<A>(
         row.value.token == *caller.hash() && caller.created_revision() < row.create_revision;
     let is_visible =
         (permit.has_sudo() || is_own) && has_terminated(context, &row.key, &mut BTreeMap::new())?;
-    Ok(is_visible.then(|| info(row.value)))
+    Ok(is_visible.then(|| lease_info(row.value)))
 }
 
 /// Returns whether a credential's lease is deleted or no longer valid. The row of an invalid lease
@@ -67,7 +68,7 @@ fn has_terminated(
     }
 }
 
-fn info(record: CredentialRecord) -> LeaseInfo {
+fn lease_info(record: CredentialRecord) -> LeaseInfo {
     LeaseInfo {
         id: record.lease,
         payload: None,
@@ -85,7 +86,7 @@ fn info(record: CredentialRecord) -> LeaseInfo {
 
 /// Returns the terminated leases under a prefix, by key, from at most `limit` rows after `after`.
 /// Also returns the last key visited if more rows may follow.
-pub(super) fn page(
+pub(super) fn list_page(
     permit: &Permit<'_, ListLeases>,
     prefix: &NameChain,
     after: Option<&NameChain>,
@@ -103,7 +104,7 @@ pub(super) fn page(
     let (mut found, mut owners) = (BTreeMap::new(), BTreeMap::new());
     for row in rows {
         if has_terminated(context, &row.key, &mut owners)? {
-            found.insert(row.key, info(row.value));
+            found.insert(row.key, lease_info(row.value));
         }
     }
     Ok((found, last))
@@ -113,7 +114,7 @@ pub(super) fn page(
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn irrevocable(
+pub fn list_irrevocable(
     permit: &Permit<'_, ListLeases>,
     after: Option<&QueuedCredential>,
     limit: usize,
@@ -126,6 +127,7 @@ pub fn irrevocable(
         start = successor(&key_of::<CredentialQueue>(after));
     }
     let mut page = IrrevocablePage::default();
+    // The queue is ordered by connection and then by stage, so other stages can be skipped.
     while page.leases.len() < limit {
         let first = view.peek_keys::<CredentialQueue>((start, end.clone()), 1)?;
         let Some((queued, _)) = first.into_iter().next() else {
@@ -137,6 +139,7 @@ pub fn irrevocable(
         start = match queued.stage {
             // Skip ahead to this connection's irrevocable rows, if it has any.
             RevocationStage::Revoked | RevocationStage::Expired => irrevocable_start,
+            // The last stage: skip to the next connection.
             RevocationStage::Live => CredentialQueue::connection_range(&queued.connection).1,
             RevocationStage::Irrevocable => {
                 if let Some(Row { value, .. }) = view.peek_row::<Credentials>(&queued.lease)? {
@@ -146,7 +149,7 @@ pub fn irrevocable(
                     page.leases.push(Irrevocable {
                         mount: mount.map_or_else(String::new, |mount| mount.accessor.clone()),
                         problem: problem.map_or_else(String::new, |(problem, _)| problem.clone()),
-                        info: info(value),
+                        info: lease_info(value),
                     });
                 }
                 let after_row = successor(&key_of::<CredentialQueue>(&queued));

@@ -88,7 +88,7 @@ impl TestCluster {
     fn revoke_leases(&mut self, caller: &TokenId, prefix: &str) -> Result<(), LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
-            let action = RevokePrefix::Allowed(path(prefix));
+            let action = RevokePrefix::Normal(path(prefix));
             revoke_prefix(&authorize(context, &caller, action)?, random)
         })
     }

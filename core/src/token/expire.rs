@@ -53,7 +53,11 @@ pub fn next_due(view: &View<'_>, cursor: &DueCursor) -> Result<Option<UnixMillis
 /// by one, so that later scans skip their RocksDB tombstones quickly. The range runs from `from` to
 /// the first remaining row, or at most to the time `end`. A concurrent write into the range causes
 /// a conflict.
-pub fn trim(view: &View<'_>, from: &DueCursor, end: UnixMillis) -> Result<Txn, ReadError> {
+pub fn trim_time_index(
+    view: &View<'_>,
+    from: &DueCursor,
+    end: UnixMillis,
+) -> Result<Txn, ReadError> {
     let (start, end) = TimeIndex::range_before(from, end);
     let first = view.scan::<TimeIndex>((start.clone(), end.clone()), 1)?;
     let end = first

@@ -51,7 +51,7 @@ pub use denial::Denial;
 pub use entry::{CallerToken, TokenEntry, TokenType, identify, top_ancestor};
 pub(crate) use entry::{TokenHandle, find, find_by_hash};
 pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};
-pub use expire::{ExpiredCounts, due, expire, next_due, trim};
+pub use expire::{ExpiredCounts, due, expire, next_due, trim_time_index};
 pub use list::{TokenFilter, TokenPage, list};
 pub use login::{TokenParams, login, login_to_renew};
 pub(crate) use lookup::lookup_target;

@@ -177,7 +177,7 @@ impl TestCluster {
     pub(crate) fn revoke_path(&mut self, caller: &TokenId, path: &str) -> Result<(), LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
-            let action = RevokePrefix::Allowed(Path::parse(path).unwrap());
+            let action = RevokePrefix::Normal(Path::parse(path).unwrap());
             revoke_prefix(&authorize(context, &caller, action)?, random)
         })
     }

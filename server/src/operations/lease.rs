@@ -165,7 +165,7 @@ impl Call for v1::RevokePrefixRequest {
         let prefix = parse_path("prefix", &self.prefix)?;
         Ok(match self.force {
             true => RevokePrefix::Forced(prefix),
-            false => RevokePrefix::Allowed(prefix),
+            false => RevokePrefix::Normal(prefix),
         })
     }
 

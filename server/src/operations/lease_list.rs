@@ -209,7 +209,7 @@ fn list_irrevocable(
     request: &v1::ListLeasesRequest,
 ) -> Result<Planned<v1::ListLeasesResponse>, Error> {
     let after = page_start(&request.page_token, CredentialQueue::read_key)?;
-    let page = lease::irrevocable(permit, after.as_ref(), page_rows(request.page_size))?;
+    let page = lease::list_irrevocable(permit, after.as_ref(), page_rows(request.page_size))?;
     let leases = page.leases.into_iter().map(|lease| v1::LeaseSummary {
         problem: lease.problem,
         ..summary(lease.info)
@@ -227,7 +227,7 @@ fn count_irrevocable(
     page_token: &str,
 ) -> Result<Planned<v1::CountLeasesResponse>, Error> {
     let after = page_start(page_token, CredentialQueue::read_key)?;
-    let page = lease::irrevocable(permit, after.as_ref(), PAGE_ROWS_MAX)?;
+    let page = lease::list_irrevocable(permit, after.as_ref(), PAGE_ROWS_MAX)?;
     let mut groups = BTreeMap::<String, u64>::new();
     for lease in &page.leases {
         *groups.entry(lease.mount.clone()).or_default() += 1;

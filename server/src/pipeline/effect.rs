@@ -31,10 +31,10 @@ impl Pipeline {
             // ones.
             let is_known_share = |share| self.instance.attempts.knows_share(share);
             let is_holder = matches!(charge, ShareCharge::Share(share) if is_known_share(share));
-            let permitted = effect_context.requester.permitted;
+            let is_authorized = effect_context.requester.is_authorized;
             self.instance
                 .share_rate
-                .spend(&context.remote, permitted || is_holder)?;
+                .spend(&context.remote, is_authorized || is_holder)?;
         }
         match call.effect(&effect_context) {
             Some(effect) => {
@@ -63,7 +63,7 @@ impl Pipeline {
             instance: &self.instance,
             requester: Requester {
                 remote: &context.remote,
-                permitted: matches!(authorized_by, AuthorizedBy::Token { .. }),
+                is_authorized: matches!(authorized_by, AuthorizedBy::Token { .. }),
                 deadline: context.deadline,
                 is_quorum_confirmed: match authorized_by {
                     AuthorizedBy::Token {

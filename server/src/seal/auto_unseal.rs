@@ -24,8 +24,9 @@ use crate::{
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which an uninitialized node checks whether it has joined a cluster.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a node whose stanza does not match its state tries to catch up before it exits.
-const STANZA_CATCH_UP_WAIT: Duration = Duration::from_secs(10);
+/// How long a node waits for newer state from the leader if its configured seal differs from the
+/// stored one. If they still differ, the server exits.
+const SEAL_MISMATCH_WAIT: Duration = Duration::from_secs(10);
 
 /// Exponential backoff with jitter, so that nodes that start together do not retry together.
 pub(super) struct Backoff(u64);
@@ -47,12 +48,13 @@ impl Backoff {
 }
 
 impl Sealer {
-    /// Checks that the `seal` stanzas match the seal of this node's cluster, or migrate from it.
+    /// Checks that the configured seal is the one that the cluster uses, or that the configuration
+    /// describes a migration away from it.
     ///
     /// # Errors
-    /// A message for the operator, if they do not or the state cannot be read.
-    pub async fn check_stanza(&self) -> Result<(), String> {
-        let deadline = Instant::now() + STANZA_CATCH_UP_WAIT;
+    /// Returns a message for the operator if the seals differ or the state cannot be read.
+    pub async fn validate_seal_config(&self) -> Result<(), String> {
+        let deadline = Instant::now() + SEAL_MISMATCH_WAIT;
         let mut is_current = false;
         loop {
             match self.seal_match().map_err(|error| error.message) {
@@ -80,7 +82,7 @@ impl Sealer {
 
     /// Runs the seal's background work for the life of the process: seal migration and, with a
     /// provider, auto-unseal, credential renewal and rewrapping.
-    pub async fn maintain(&self, problems: &Problems, health: &ProviderHealth) {
+    pub async fn run_background_tasks(&self, problems: &Problems, health: &ProviderHealth) {
         tokio::join!(
             self.auto_unseal(problems, health),
             self.watch_migration(problems),
@@ -150,13 +152,14 @@ impl Sealer {
     /// Unseals the node. Returns `false` if it does not belong to a cluster yet, or waits for a
     /// seal migration.
     async fn unseal_with_provider(&self, provider: &dyn SealProvider) -> Result<bool, Error> {
-        // If the old seal has the same type, only decrypting shows which of the two is in effect.
+        // A pending migration needs an operator. But if the old and the new seal have the same
+        // type, the stored type cannot show whether it is still pending, so try to decrypt.
         let old_kind = self.seals.disabled.as_ref().map(|old| old.kind());
         if old_kind != Some(provider.kind()) && self.seal_match()? == SealMatch::Migration {
             return Ok(false);
         }
-        // Do not run during init, which briefly marks the store as unsealed.
-        let mut attempt = self.attempt.lock().await;
+        // The lock excludes a concurrent init, which briefly marks the store as unsealed.
+        let mut shares = self.submitted_shares.lock().await;
         if !self.node.is_initialized() || !self.keys.is_sealed() {
             return Ok(false);
         }
@@ -172,8 +175,8 @@ impl Sealer {
         self.seals.set_confirmed(&info);
         *self.approval() = None;
         self.unseal_with_root_key(&root).await?;
-        attempt.clear();
-        self.publish_progress(&attempt);
+        shares.clear();
+        self.publish_progress(&shares);
         Ok(true)
     }
 }

@@ -168,7 +168,7 @@ impl Sealer {
         root_token: Option<TokenId>,
     ) -> Result<InitKeys, Error> {
         let (shares, threshold) = plan.validate(self.seals.provider.is_some())?;
-        let _guard = self.attempt.lock().await;
+        let _guard = self.submitted_shares.lock().await;
         if self.share_config()?.is_some() {
             return Err(already_initialized());
         }

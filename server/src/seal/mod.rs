@@ -77,8 +77,8 @@ pub struct Sealer {
     approval: Mutex<Option<MigrationApproval>>,
     /// The submitted shares. The lock also serializes init, unseal and reset. It is not held while
     /// unverified shares are tried.
-    attempt: tokio::sync::Mutex<UnsealAttempt>,
-    /// A copy of the unseal progress, so that status requests do not wait for `attempt`.
+    submitted_shares: tokio::sync::Mutex<UnsealAttempt>,
+    /// A copy of the unseal progress, so that status requests do not wait for that lock.
     progress_snapshot: Mutex<UnsealProgress>,
     /// The cluster that this node will join, once it has returned a challenge.
     join_target: Mutex<Option<JoinTarget>>,
@@ -175,7 +175,7 @@ impl Sealer {
             retry_join,
             seals,
             approval: Mutex::default(),
-            attempt: tokio::sync::Mutex::default(),
+            submitted_shares: tokio::sync::Mutex::default(),
             progress_snapshot: Mutex::default(),
             join_target: Mutex::default(),
             early_shares: FairLimiter::new(SlotLimits::with_total(EARLY_SHARES_MAX)),

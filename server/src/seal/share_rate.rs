@@ -21,7 +21,7 @@ use crate::{
 #[derive(Default)]
 pub struct ShareRateLimiter {
     unauthenticated: BucketSet,
-    permitted: BucketSet,
+    authorized: BucketSet,
 }
 
 struct BucketSet(Mutex<Buckets>);
@@ -101,13 +101,13 @@ fn network_of(address: IpAddr) -> IpAddr {
 }
 
 impl ShareRateLimiter {
-    /// Counts one share from `remote`. `permitted` is true for an authorized caller.
+    /// Counts one share from `remote`. `is_authorized` is true for an authorized caller.
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED, with a retry delay, if the limit is exceeded.
-    pub fn spend(&self, remote: &str, permitted: bool) -> Result<(), Error> {
-        let buckets = match permitted {
-            true => &self.permitted,
+    pub fn spend(&self, remote: &str, is_authorized: bool) -> Result<(), Error> {
+        let buckets = match is_authorized {
+            true => &self.authorized,
             false => &self.unauthenticated,
         };
         buckets
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn unauthenticated_clients_do_not_use_up_the_authorized_limit() {
         let rate = ShareRateLimiter::default();
-        let spend = |permitted| rate.spend("10.0.0.1:1", permitted);
+        let spend = |is_authorized| rate.spend("10.0.0.1:1", is_authorized);
         while spend(false).is_ok() {}
         assert!(spend(true).is_ok());
     }

@@ -101,7 +101,7 @@ impl Sealer {
     /// # Errors
     /// The state cannot be read.
     pub async fn reset(&self, source: Option<IpAddr>) -> Result<SealStatus, Error> {
-        let mut attempt = self.attempt.lock().await;
+        let mut attempt = self.submitted_shares.lock().await;
         attempt.reset_from(source);
         self.publish_progress(&attempt);
         drop(attempt);
@@ -133,7 +133,7 @@ impl Sealer {
         let threshold = self.threshold()?;
         attempts::check_length(&share, threshold)?;
         let validity = self.check_share(&share).await?;
-        let mut attempt = self.attempt.lock().await;
+        let mut attempt = self.submitted_shares.lock().await;
         if !self.keys.is_sealed() {
             return self.status();
         }
@@ -158,7 +158,7 @@ impl Sealer {
         // These shares may be fake, so do not hold the lock: other clients must be able to submit
         // theirs.
         let verified = self.verify_shares(shares, migrate).await;
-        let mut attempt = self.attempt.lock().await;
+        let mut attempt = self.submitted_shares.lock().await;
         if !self.keys.is_sealed() {
             return Ok(());
         }

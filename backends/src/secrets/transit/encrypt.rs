@@ -159,8 +159,8 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let text = STANDARD.encode(key.expose());
     let item = Item::from_request(request);
     let job = build_job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
-    // Encrypt inline. The input is small, and a call to the compute pool would need the same random
-    // key each time the request is planned.
+    // Encrypt here instead of on the compute pool. This handler runs again once the pool returns a
+    // result, and would then generate a different key. The input is small, so this is cheap.
     let mut response = ciphertext_fields(&job.result()?);
     if include_plaintext {
         response.insert(PLAINTEXT.name.to_owned(), text.into());

@@ -19,7 +19,7 @@ use crate::{
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RecoverArgs {
     /// Data directory of the server (`path` in its storage "raft" stanza)
-    #[arg(value_name = "DATA_FOLDER")]
+    #[arg(value_name = "DATA_DIR")]
     data_dir: PathBuf,
 
     /// Skip the confirmation prompt

@@ -212,7 +212,7 @@ fn credential_stays_visible_while_revocation_fails() {
         assert_eq!(cluster.list_lease_ids(&root, "db", 10), [id.text()]);
     }
     assert_eq!(waits[..4], [10_000, 20_000, 40_000, 80_000]);
-    let page = cluster.with_list_permit(&root, &None, |permit| irrevocable(permit, None, 10));
+    let page = cluster.with_list_permit(&root, &None, |permit| list_irrevocable(permit, None, 10));
     assert_eq!((page.leases.len(), page.next), (1, None));
     assert_eq!(page.leases[0].problem, "it has tables");
     // A waiting caller moves the credential to the front of the queue.

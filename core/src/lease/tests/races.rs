@@ -25,7 +25,7 @@ fn plan_revoke_prefix(
 ) -> (ViewReadSet, Txn) {
     plan(cluster, |context, random| -> Result<_, LeaseError> {
         let caller = identify(context, caller)?;
-        let action = RevokePrefix::Allowed(path(prefix));
+        let action = RevokePrefix::Normal(path(prefix));
         revoke_prefix(&authorize(context, &caller, action)?, random)
     })
 }
@@ -87,8 +87,8 @@ fn grant_and_renewal_conflict_with_prefix_revocation() {
         let (grant_reads, grant) = plan_grant(&mut cluster, &owner, "a/b/c");
         let (renew_reads, _) = plan_renew(&mut cluster, &owner, &id);
         let (prefix_reads, _) = plan_revoke_prefix(&mut cluster, caller, "a");
-        // Root's tombstone also revokes the new lease. The owner deletes only the leases it has
-        // read.
+        // A root token revokes the whole prefix with a tombstone, which also covers a concurrent
+        // grant. Any other token deletes the leases that it read, so a grant must conflict.
         assert!(caller == &root || conflict(&prefix_reads, grant));
         let (_, revoke) = plan_revoke_prefix(&mut cluster, caller, "a");
         assert!(conflict(&renew_reads, revoke));
@@ -123,7 +123,8 @@ fn cleanup_never_deletes_a_newer_tombstone() {
     let id = cluster.grant_default(&root, "a");
     cluster.revoke_leases(&root, "a").unwrap();
     let prefix = cluster.barrier.name_chain(path("a").segments());
-    // Only the tombstone is left to delete when the prefix is used and revoked again.
+    // Delete the lease but not yet the tombstone. Then plan the tombstone's deletion while the
+    // prefix is used and revoked a second time: the two transactions must conflict.
     cluster.clean_up_prefix(&prefix, 2);
     assert_eq!(reason(cluster.lookup_lease(&root, &id)), "LEASE_NOT_FOUND");
     assert_eq!(
@@ -140,12 +141,12 @@ fn cleanup_never_deletes_a_newer_tombstone() {
 }
 
 #[test]
-fn trim_conflicts_with_a_concurrently_written_row() {
+fn time_index_trim_conflicts_with_a_concurrently_written_row() {
     let (mut cluster, root) = TestCluster::with_root(5);
     let end = cluster.now.saturating_add("10000h".parse().unwrap());
     let plan_trim = |cluster: &mut TestCluster| {
         plan(cluster, |context, _| {
-            let txn = token::trim(context.view, &Default::default(), end)?;
+            let txn = token::trim_time_index(context.view, &Default::default(), end)?;
             Ok::<_, TokenError>(Plan { txn, response: () })
         })
     };
@@ -153,8 +154,8 @@ fn trim_conflicts_with_a_concurrently_written_row() {
     assert!(!trim.is_empty());
     let (_, grant) = plan_grant(&mut cluster, &root, "a");
     assert!(conflict(&reads, grant));
-    // A trim range-deletes an empty stretch of the time index. It never deletes an existing row or
-    // any row after it.
+    // Trimming issues a range deletion only up to the first row of the time index, so both rows
+    // survive.
     cluster.grant_default(&root, "a");
     cluster.grant_default(&root, "b");
     let (_, trim) = plan_trim(&mut cluster);

@@ -274,7 +274,7 @@ impl Simulation {
                 let actor = self.tokens[actor].clone();
                 let _ = self.cluster.commit(|context, random| {
                     let caller = identify(context, &actor)?;
-                    let action = RevokePrefix::Allowed(path(LEASE_PATHS[prefix]));
+                    let action = RevokePrefix::Normal(path(LEASE_PATHS[prefix]));
                     lease::revoke_prefix(&authorize(context, &caller, action)?, random)
                 });
             }

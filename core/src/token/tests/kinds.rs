@@ -994,7 +994,7 @@ fn request_conflicts_with_revocation_of_its_source_path() {
     let reads = view.into_reads();
     let (_, txn) = races::plan(&mut cluster, |context, random| {
         let caller = identify(context, &root)?;
-        let action = RevokePrefix::Allowed(Path::parse("auth/token").unwrap());
+        let action = RevokePrefix::Normal(Path::parse("auth/token").unwrap());
         revoke_prefix(&authorize(context, &caller, action)?, random)
     });
     let touched = txn.into_ops().into_iter().any(|op| match op {

@@ -23,7 +23,7 @@ impl Job for Trim {
         let Some(end) = shared.time_index.trim_to() else {
             return Ok(None);
         };
-        let txn = token::trim(context.view, &shared.time_index.trimmed, end)?;
+        let txn = token::trim_time_index(context.view, &shared.time_index.trimmed, end)?;
         Ok(Some(Step::new(txn, move |shared| {
             shared.time_index.record_trimmed(end);
         })))

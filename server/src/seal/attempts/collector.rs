@@ -39,7 +39,7 @@ impl Default for ShareCollector {
 impl ShareCollector {
     pub(super) fn started_by(requester: &Requester<'_>) -> Self {
         Self {
-            unauthenticated_since: (!requester.permitted).then(Instant::now),
+            unauthenticated_since: (!requester.is_authorized).then(Instant::now),
             ..Self::default()
         }
     }
@@ -56,7 +56,7 @@ impl ShareCollector {
     /// Returns whether this requester may replace the attempt. An authorized caller can replace one
     /// that was started without a token.
     pub(super) fn can_be_replaced_by(&self, requester: &Requester<'_>) -> bool {
-        requester.permitted && self.unauthenticated_since.is_some() && !self.is_processing
+        requester.is_authorized && self.unauthenticated_since.is_some() && !self.is_processing
     }
 
     pub(super) fn progress(&self) -> u8 {
@@ -115,7 +115,7 @@ impl ShareCollector {
     /// Checks that the caller may cancel the attempt. That needs an authorized token or the nonce,
     /// which status responses hide from unauthenticated clients.
     pub(super) fn check_cancel(&self, requester: &Requester<'_>, nonce: &str) -> Result<(), Error> {
-        if requester.permitted || nonce == self.nonce {
+        if requester.is_authorized || nonce == self.nonce {
             return self.check_not_processing();
         }
         let message = "cancelling an attempt requires an authorized token or the attempt's nonce";

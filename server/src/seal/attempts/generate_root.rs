@@ -183,7 +183,7 @@ impl Attempts {
     ) -> Result<GenerateRootStatus, Error> {
         let required = self.shares_needed(requester).await?;
         let mut status = attempt_status(self.lock_slots().token.as_ref(), required);
-        if !requester.permitted {
+        if !requester.is_authorized {
             // The nonce would allow cancelling the attempt.
             status.nonce.clear();
         }

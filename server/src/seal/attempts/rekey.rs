@@ -60,7 +60,7 @@ impl RekeyPlan {
 impl RekeyStatus {
     /// Hides the nonces from an unauthorized caller, who could use them to cancel the attempt.
     fn redacted_for(mut self, requester: &Requester<'_>) -> Self {
-        if !requester.permitted {
+        if !requester.is_authorized {
             self.nonce.clear();
             self.verification_nonce.clear();
         }
@@ -151,7 +151,7 @@ impl Attempts {
         pgp::check_count("pgp_keys", &plan.pgp_keys, plan.shares)?;
         for _ in &plan.pgp_keys {
             self.share_rate
-                .spend(requester.remote, requester.permitted)?;
+                .spend(requester.remote, requester.is_authorized)?;
         }
         Ok(ValidatedRekeyPlan {
             shares: if has_shares { plan.shares } else { 0 },

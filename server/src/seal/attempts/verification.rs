@@ -52,7 +52,7 @@ impl Attempts {
         let attempt = slots.rekey(kind).as_ref();
         let mut status =
             verification_status(attempt.and_then(|attempt| attempt.verification.as_ref()));
-        if !requester.permitted {
+        if !requester.is_authorized {
             status.nonce.clear();
         }
         status
