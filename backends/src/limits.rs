@@ -31,8 +31,6 @@ pub const TOTP_NAME_BYTES_MAX: usize = 512;
 /// Maximum width and height of a TOTP key's QR code.
 pub const TOTP_QR_PIXELS_MAX: u32 = 2_048;
 
-/// Maximum length of a database user name. PostgreSQL silently truncates longer names.
-pub const DATABASE_USER_BYTES_MAX: usize = 63;
 /// Maximum number of random characters that a username template can generate.
 pub const TEMPLATE_RANDOM_CHARS_MAX: usize = 512;
 /// Maximum number of UUIDs that a username template can generate.

@@ -24,7 +24,7 @@ pub struct DatabaseCall {
 /// The connection settings of a database server.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DatabaseServer {
-    /// The connection's `plugin_name`, which selects the driver.
+    /// The `plugin_name` that selects the driver.
     pub plugin: &'static str,
     /// Identifies the connection pool.
     pub connection: ConnectionKey,
@@ -55,7 +55,14 @@ pub enum DatabaseOperation {
     /// Like `TestConnection`, and also checks that the user can revoke the users that the
     /// connection has created.
     CheckAdmin,
-    /// Executes statements in one transaction.
+    /// Like `LogIn`, and also checks that no user has the name that a new user will get.
+    CheckNameIsFree {
+        /// The new user's name.
+        name: String,
+        /// The statements that will create the user, with placeholders.
+        creation: Vec<String>,
+    },
+    /// Executes statements.
     Run(Statements),
 }
 
@@ -64,7 +71,7 @@ impl DatabaseOperation {
     pub fn statements(&self) -> Option<&Statements> {
         match self {
             Self::Run(statements) => Some(statements),
-            Self::LogIn | Self::TestConnection | Self::CheckAdmin => None,
+            _ => None,
         }
     }
 }
@@ -72,7 +79,7 @@ impl DatabaseOperation {
 /// SQL statements for one user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Statements {
-    /// The statements, with placeholders.
+    /// The statements, with placeholders. If there are none, the driver's default applies.
     pub templates: Vec<String>,
     /// The user's name.
     pub name: String,
@@ -92,6 +99,8 @@ pub struct DatabaseUserRevocation {
     /// The user's revocation statements, with placeholders. If there are none, the user's objects
     /// are reassigned and the user is dropped.
     pub templates: Vec<String>,
+    /// The statements that created the user, if the database has no transactional DDL.
+    pub creation: Vec<String>,
     /// The path that issued the user. The objects of users from the same path are reassigned to the
     /// same owner.
     pub issuing_path: String,

@@ -185,6 +185,14 @@ impl ExternalCalls {
         }
     }
 
+    /// Returns the database calls that earlier plans of this request made.
+    pub(crate) fn completed_database_calls(&self) -> impl Iterator<Item = &DatabaseCall> {
+        self.completed.iter().filter_map(|(call, _)| match call {
+            ExternalCall::Database(call) => Some(&**call),
+            _ => None,
+        })
+    }
+
     /// Schedules external work for after this plan's transaction commits.
     pub fn follow_up(&self, follow_up: FollowUp) {
         *self.follow_up.borrow_mut() = Some(follow_up);

@@ -31,6 +31,24 @@ pub enum CreationResult {
     Unreachable(String),
 }
 
+/// The user whose password is rotated, and the statements that set it.
+#[derive(Clone, Copy)]
+pub enum PasswordUpdate<'a> {
+    /// The connection's admin user.
+    Admin(&'a Statements),
+    /// The user of a static role. The driver must reject the user that it is logged in as, whose
+    /// name may appear only in the URL.
+    StaticRole(&'a Statements),
+}
+
+impl<'a> PasswordUpdate<'a> {
+    /// Returns the statements.
+    pub fn statements(self) -> &'a Statements {
+        let (Self::Admin(statements) | Self::StaticRole(statements)) = self;
+        statements
+    }
+}
+
 /// Executes calls to one type of database, on the active node only. No error message may contain a
 /// password.
 #[tonic::async_trait]
@@ -49,9 +67,21 @@ pub trait DatabaseDriver: Send + Sync {
     /// users that were created through the connection.
     async fn check_admin(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome;
 
+    /// Like `log_in`, and also checks that no user has the name. `creation` holds the statements
+    /// that will create the user. This runs before the lease is committed.
+    async fn check_name_is_free(
+        &self,
+        server: &DatabaseServer,
+        _name: &str,
+        _creation: &[String],
+        deadline: Instant,
+    ) -> DatabaseOutcome {
+        self.log_in(server, deadline).await
+    }
+
     /// Creates the user for a lease, provided that `is_in_time` returns true when the statements
-    /// are sent. Stores a marker with the user that identifies the lease, the cluster and the
-    /// connection. Also returns whether the user may now exist.
+    /// are sent. If the database can, stores a marker with the user that identifies the lease, the
+    /// cluster and the connection. Also returns whether the user may now exist.
     async fn create_user(
         &self,
         server: &DatabaseServer,
@@ -82,12 +112,12 @@ pub trait DatabaseDriver: Send + Sync {
     ) -> Result<Vec<Option<String>>, String>;
 
     /// Sets a password, provided that `is_in_time` returns true when the statements are sent.
-    /// Without statements, only waits for any rotation in progress. Also returns whether this
+    /// Without an update, only waits for any rotation in progress. Also returns whether this
     /// attempt may have changed the password.
     async fn set_password(
         &self,
         server: &DatabaseServer,
-        user: Option<&Statements>,
+        update: Option<PasswordUpdate<'_>>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome);

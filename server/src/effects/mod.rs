@@ -10,5 +10,6 @@ pub mod passwords;
 pub mod postgres;
 pub mod registry;
 pub mod service_account;
+pub mod session_pool;
 
 pub use tenure_outbound::http_client;

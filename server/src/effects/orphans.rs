@@ -152,6 +152,7 @@ impl OrphanSearch {
                             is_retry: false,
                             name,
                             templates: Vec::new(),
+                            creation: Vec::new(),
                         });
                     }
                 }

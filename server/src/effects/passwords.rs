@@ -30,7 +30,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use super::credentials::{CredentialManager, TxnPlanner, commit};
+use super::{
+    credentials::{CredentialManager, TxnPlanner, commit},
+    driver::PasswordUpdate,
+};
 use crate::{
     error::Error,
     limits::{DATABASE_ISSUE_BEGIN_MS_MAX, DATABASE_STATEMENT_MS_MAX, PASSWORD_CONNECTIONS_MAX},
@@ -270,8 +273,12 @@ pub async fn rotate(
         + Duration::from_millis(attempt_deadline.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
     let statements = rotation.call.operation.statements();
+    let update = statements.map(match rotation.target.is_root {
+        true => PasswordUpdate::Admin,
+        false => PasswordUpdate::StaticRole,
+    });
     let (result, creation_outcome) = driver
-        .set_password(server, statements, &is_in_time, deadline)
+        .set_password(server, update, &is_in_time, deadline)
         .await;
     let outcome = match (&rotation.probes, creation_outcome) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::NotApplied,

@@ -46,7 +46,10 @@ impl Drivers {
         let mut drivers = self.databases.iter();
         match drivers.find(|driver| driver.plugin_name() == server.plugin) {
             Some(driver) => Ok(driver.as_ref()),
-            None => Err(format!("this build has no driver for {}", server.plugin)),
+            None => Err(format!(
+                "this build of Tenure has no driver for {}; use a build with the default Cargo features",
+                server.plugin
+            )),
         }
     }
 
@@ -61,6 +64,10 @@ impl Drivers {
             DatabaseOperation::LogIn => driver.log_in(server, deadline).await,
             DatabaseOperation::TestConnection => driver.test_connection(server, deadline).await,
             DatabaseOperation::CheckAdmin => driver.check_admin(server, deadline).await,
+            DatabaseOperation::CheckNameIsFree { name, creation } => {
+                let check = driver.check_name_is_free(server, name, creation, deadline);
+                check.await
+            }
             // Users are created and passwords are set only after a commit, so this is a renewal.
             DatabaseOperation::Run(user) => driver.renew_user(server, user, deadline).await,
         }

@@ -9,15 +9,12 @@ use tenure_core::{
     types::{Secret, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
-use super::{statement_list, username};
+use super::{connection::Connection, statement_list};
 use crate::{
     database::Statements,
     follow_up::RotationOutcome,
     limits::{ROTATION_RETRY_MS_MAX, ROTATION_RETRY_MS_MIN},
 };
-
-/// The default rotation statement.
-const DEFAULT_ROTATION_SQL: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
 
 /// An unfinished password rotation.
 #[derive(prost::Message)]
@@ -154,20 +151,17 @@ pub(super) fn rotation_pending_error() -> RequestError {
 /// # Errors
 /// Fails if the user name is not safe to substitute into SQL.
 pub(super) fn set_password(
+    connection: &Connection,
     (templates, name): (&[String], &str),
     password: Secret<String>,
-    sends_plaintext_password: bool,
 ) -> Result<Statements, RequestError> {
-    username::check_name(name).map_err(|problem| RequestError::argument("username", problem))?;
-    let mut templates = statement_list::decode(templates);
-    if templates.is_empty() {
-        templates.push(DEFAULT_ROTATION_SQL.to_owned());
-    }
+    let checked = connection.plugin().check_username(name);
+    checked.map_err(|problem| RequestError::argument("username", problem))?;
     Ok(Statements {
-        templates,
+        templates: statement_list::decode(templates),
         name: name.to_owned(),
         password: Some(password),
-        sends_plaintext_password,
+        sends_plaintext_password: connection.sends_plaintext_password,
         ttl: None,
     })
 }

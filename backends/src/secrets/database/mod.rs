@@ -1,14 +1,14 @@
-//! The database secrets engine: issues leased database users. Only PostgreSQL is supported.
+//! The database secrets engine: issues leased database users.
 
 mod change;
 mod connection;
+mod plugins;
 mod role;
 mod rotation;
 mod settings;
 mod statement_list;
 mod static_role;
 mod unsupported;
-mod url;
 mod username;
 
 #[cfg(test)]
@@ -25,10 +25,7 @@ use tenure_core::{
     types::{Path, Secret, Ttl, TtlRequest},
 };
 
-use self::{
-    connection::{Connection, check_database_login},
-    role::Role,
-};
+use self::{connection::Connection, role::Role};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     database::{
@@ -40,9 +37,6 @@ use crate::{
     refusals::NO_SUCH_PATH,
     request::{Request, Scope},
 };
-
-/// The default renewal statement.
-const DEFAULT_RENEWAL_SQL: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
@@ -192,6 +186,10 @@ struct IssuedUser {
     revocation: Vec<String>,
     #[prost(string, repeated, tag = "3")]
     renewal: Vec<String>,
+    /// The decoded creation statements. Empty for a database with transactional DDL, and so before
+    /// cluster version 3.
+    #[prost(string, repeated, tag = "4")]
+    creation: Vec<String>,
 }
 
 impl IssuedUser {
@@ -211,18 +209,19 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let connection = Connection::load(request, &role.connection)?;
     connection.check_role(name)?;
     let server = connection.server(request, &role.connection);
-    check_database_login(request, &server)?;
-    let display_name = request
-        .caller
-        .map_or("", |caller| caller.entry().record().display_name.as_str());
-    let params = username::UsernameParams {
-        display_name,
-        role: name,
-        now: request.context.now,
+    let templates = statement_list::decode(&role.creation);
+    let username = new_username(request, &connection, name)?;
+    // A name that is taken must never get a lease, because revoking that lease after a crash would
+    // drop someone else's user.
+    let operation = DatabaseOperation::CheckNameIsFree {
+        name: username.clone(),
+        creation: templates.clone(),
     };
-    let username = username::render(connection.template(), &params, request.random);
-    let username =
-        username.map_err(|problem| RequestError::argument("username_template", problem))?;
+    let check = DatabaseCall {
+        server: server.clone(),
+        operation,
+    };
+    request.call_database(check)?.check()?;
     let password =
         connection.new_password(&request.scope, &role.password_policy, request.random)?;
     let path = format!("{}/creds/{name}", request.mount.path.as_str());
@@ -231,6 +230,10 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         name: username.clone(),
         revocation: role.revocation.clone(),
         renewal: role.renewal.clone(),
+        creation: match connection.plugin().has_transactional_ddl {
+            true => Vec::new(),
+            false => templates.clone(),
+        },
     };
     let mount = request.mount;
     let new_credential = NewCredential {
@@ -243,7 +246,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         renewable: true,
     };
     let statements = Statements {
-        templates: statement_list::decode(&role.creation),
+        templates,
         name: username.clone(),
         password: Some(password.clone()),
         sends_plaintext_password: connection.sends_plaintext_password,
@@ -263,6 +266,34 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         lease: Some(granted.info),
         ..Reply::json(data.to_string())
     })
+}
+
+/// Generates the name of a new user. When the request is planned again, returns the name that the
+/// database has already checked.
+fn new_username(
+    request: &mut Request<'_>,
+    connection: &Connection,
+    role: &str,
+) -> Result<String, RequestError> {
+    let mut calls = request.calls.completed_database_calls();
+    let checked = calls.find_map(|call| match &call.operation {
+        DatabaseOperation::CheckNameIsFree { name, .. } => Some(name.clone()),
+        _ => None,
+    });
+    if let Some(name) = checked {
+        return Ok(name);
+    }
+    let display_name = request
+        .caller
+        .map_or("", |caller| caller.entry().record().display_name.as_str());
+    let params = username::UsernameParams {
+        plugin: connection.plugin(),
+        display_name,
+        role,
+        now: request.context.now,
+    };
+    let name = username::render(connection.template(), &params, request.random);
+    name.map_err(|problem| RequestError::argument("username_template", problem))
 }
 
 /// Returns the connections in one page of the mount's records, and the cursor for the next page.
@@ -288,14 +319,10 @@ fn renew(
 ) -> Result<(), RequestError> {
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
-    let mut templates = statement_list::decode(&user.renewal);
-    if templates.is_empty() {
-        templates.push(DEFAULT_RENEWAL_SQL.to_owned());
-    }
     let call = DatabaseCall {
         server: connection.server(scope, &record.connection),
         operation: DatabaseOperation::Run(Statements {
-            templates,
+            templates: statement_list::decode(&user.renewal),
             name: user.name,
             password: None,
             sends_plaintext_password: false,
@@ -321,6 +348,7 @@ fn revocation(
         is_retry: record.failures > 0,
         name: user.name,
         templates: statement_list::decode(&user.revocation),
+        creation: user.creation,
     };
     let server = connection.server(scope, &record.connection);
     Ok(CredentialRevocation::Database(server, revocation))

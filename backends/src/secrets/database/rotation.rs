@@ -37,11 +37,7 @@ pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestErr
     let new_password = PasswordChange::begin(&mut change, now, generate)?;
     connection.password_change = change;
     let templates_and_user = (&*connection.rotation_statements, &*connection.username);
-    let statements = set_password(
-        templates_and_user,
-        new_password,
-        connection.sends_plaintext_password,
-    )?;
+    let statements = set_password(&connection, templates_and_user, new_password)?;
     let operation = DatabaseOperation::Run(statements);
     let rotation = root_rotation(request, name, &connection, operation);
     request.put(name, &connection)?;

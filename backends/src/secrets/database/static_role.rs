@@ -54,11 +54,6 @@ pub(super) const FIELDS: &[Field] = &[
 ];
 pub(super) const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
-/// Prevents a static role from managing the connection's own user, even if that user is set only in
-/// the URL.
-const REJECT_CONNECTION_USER_SQL: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
-RAISE EXCEPTION 'this is the user of the connection: rotate-root changes its password'; END IF; END $tenure$";
-
 /// A stored static role.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
@@ -121,14 +116,7 @@ impl StaticRole {
         let generate = || connection.new_password(scope, &self.password_policy, random);
         let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
         let templates_and_user = (&*self.statements, &*self.username);
-        let mut statements = set_password(
-            templates_and_user,
-            new_password,
-            connection.sends_plaintext_password,
-        )?;
-        statements
-            .templates
-            .insert(0, REJECT_CONNECTION_USER_SQL.to_owned());
+        let statements = set_password(connection, templates_and_user, new_password)?;
         Ok(Rotation {
             target: RotationTarget {
                 mount: scope.mount.id,

@@ -2,14 +2,13 @@
 
 use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
 
-use crate::{limits::DATABASE_USER_BYTES_MAX, name_template};
-
-/// The default template. The display name and role identify the user's owner; the random part and
-/// the time make the name unique.
-pub(super) const DEFAULT: &str = r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"#;
+use super::plugins::Plugin;
+use crate::name_template;
 
 /// The inputs of a username template.
 pub(super) struct UsernameParams<'a> {
+    /// The plugin whose rules the name must follow.
+    pub plugin: &'a Plugin,
     /// Display name of the caller's token.
     pub display_name: &'a str,
     /// The role's name.
@@ -42,30 +41,19 @@ pub(super) fn render(
         ("RoleName", params.role),
     ];
     let name = name_template::render(template, entries, params.now, random)?;
-    check_name(&name)?;
+    params.plugin.check_username(&name)?;
     Ok(name)
-}
-
-/// Rejects a name that is not safe to substitute into SQL statements.
-pub(super) fn check_name(name: &str) -> Result<(), String> {
-    let is_unsafe = |c: char| c.is_control() || "'\"\\;$".contains(c);
-    if name.is_empty() || name.len() > DATABASE_USER_BYTES_MAX || name.contains(is_unsafe) {
-        return Err(format!(
-            "a name must be 1 to {DATABASE_USER_BYTES_MAX} bytes, without control \
-             characters or any of ' \" \\ ; $"
-        ));
-    }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use tenure_core::testing::TestRandom;
 
-    use super::*;
+    use super::{super::plugins::DEFAULT, *};
 
     fn name(template: &str) -> Result<String, String> {
         let params = UsernameParams {
+            plugin: DEFAULT,
             display_name: "token-orders-service",
             role: "readonly",
             now: UnixMillis::new(1_700_000_000_123),
@@ -75,7 +63,7 @@ mod tests {
 
     #[test]
     fn templates_render_as_in_vault() {
-        let default = name(DEFAULT).unwrap();
+        let default = name(DEFAULT.username_template).unwrap();
         let parts: Vec<_> = default.split('-').collect();
         assert_eq!(parts[..4], ["v", "token", "or", "readonly"], "{default}");
         assert_eq!((parts[4].len(), parts[5]), (20, "1700000000"), "{default}");

@@ -1,75 +1,38 @@
-//! Executes calls to PostgreSQL, on the active node only. Each configured connection has a small
-//! pool of sessions. While a database is unreachable, one caller at a time probes it, and the
-//! others fail immediately.
+//! Executes calls to PostgreSQL, on the active node only.
 
 mod address;
 mod connect;
 mod connection_string;
+mod defaults;
 mod revocation;
 mod script;
 mod session;
 mod statements;
 mod tls;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, POSTGRESQL_PLUGIN, Statements,
 };
 use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use self::{
-    connect::{HostCursor, LoginError},
+    connect::HostCursor,
     revocation::IncompleteRevocation,
     session::{Session, SessionError},
 };
-use super::driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser};
-use crate::limits::{
-    DATABASE_CONNECT_MS_MAX, DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN,
-    DATABASE_STATEMENT_MS_MAX,
+use super::{
+    driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser, PasswordUpdate},
+    session_pool::{Pool, Poolable, Pools, TIMED_OUT},
 };
+use crate::limits::{DATABASE_SESSION_DROPPED_USERS_MAX, DATABASE_STATEMENT_MS_MAX};
 
-const TIMED_OUT: &str = "timed out waiting for a response";
-
-/// The PostgreSQL driver. Holds this node's session pools, one per connection.
+/// The PostgreSQL driver.
 #[derive(Default)]
 pub struct PostgresDriver {
-    pools: Mutex<BTreeMap<ConnectionKey, Arc<Pool>>>,
-}
-
-/// The sessions of one connection.
-struct Pool {
-    server: DatabaseServer,
-    cursor: HostCursor,
-    permits: Semaphore,
-    idle: Mutex<Vec<Session>>,
-    outage: Mutex<Option<Outage>>,
-}
-
-/// The backoff state of an unreachable database.
-struct Outage {
-    problem: String,
-    /// The earliest time for the next attempt.
-    retry_at: Instant,
-    backoff: Duration,
-}
-
-/// A session that is checked out of its pool.
-struct PooledSession<'a> {
-    session: Session,
-    _permit: SemaphorePermit<'a>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    pools: Pools<Session>,
 }
 
 #[tonic::async_trait]
@@ -79,7 +42,7 @@ impl DatabaseDriver for PostgresDriver {
     }
 
     async fn log_in(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
-        let pool = self.pool(server);
+        let pool = self.pools.get(server);
         // Checking out a session verifies the login.
         let pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
@@ -111,7 +74,7 @@ impl DatabaseDriver for PostgresDriver {
     }
 
     async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool> {
-        let pool = lock(&self.pools).get(&server.connection).cloned();
+        let pool = self.pools.find(&server.connection);
         let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
         match timeout_at(deadline, connect::open(server, &cursor)).await {
             Ok(Ok(_)) => Some(true),
@@ -128,7 +91,7 @@ impl DatabaseDriver for PostgresDriver {
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome) {
-        let pool = self.pool(server);
+        let pool = self.pools.get(server);
         let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
@@ -172,12 +135,12 @@ impl DatabaseDriver for PostgresDriver {
         user: &Statements,
         deadline: Instant,
     ) -> DatabaseOutcome {
-        let pool = self.pool(server);
+        let pool = self.pools.get(server);
         let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
-        let sql = statements::alter_user_sql(user);
+        let sql = statements::alter_user_sql(&defaults::renewal(user));
         let result = pooled.session.run(&sql, deadline).await;
         pool.release(pooled.session);
         match result {
@@ -196,7 +159,7 @@ impl DatabaseDriver for PostgresDriver {
         after: &str,
         deadline: Instant,
     ) -> Result<Vec<MarkedUser>, String> {
-        let pool = self.pool(server);
+        let pool = self.pools.get(server);
         let mut pooled = pool.check_out_session(deadline).await?;
         let marker = statements::user_marker(cluster, &server.connection, None);
         let found = pooled
@@ -210,11 +173,13 @@ impl DatabaseDriver for PostgresDriver {
     async fn set_password(
         &self,
         server: &DatabaseServer,
-        user: Option<&Statements>,
+        update: Option<PasswordUpdate<'_>>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome) {
-        let pool = self.pool(server);
+        let user = update.map(defaults::rotation);
+        let user = user.as_ref();
+        let pool = self.pools.get(server);
         let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
@@ -243,7 +208,7 @@ impl DatabaseDriver for PostgresDriver {
     }
 
     fn reset(&self, connection: &ConnectionKey) {
-        lock(&self.pools).remove(connection);
+        self.pools.remove(connection);
     }
 
     async fn drop_users(
@@ -251,7 +216,7 @@ impl DatabaseDriver for PostgresDriver {
         server: &DatabaseServer,
         users: &[DatabaseUserRevocation],
     ) -> Result<Vec<Option<String>>, String> {
-        let pool = self.pool(server);
+        let pool = self.pools.get(server);
         let stop_at = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
         // One failure rolls back the whole batch, so the users are then revoked one by one.
         let mut error_after_commit = None;
@@ -290,27 +255,15 @@ impl DatabaseDriver for PostgresDriver {
     }
 
     fn sweep(&self) {
-        lock(&self.pools).retain(|_, pool| {
-            let mut idle = lock(&pool.idle);
-            idle.retain(Session::is_fresh);
-            let outage = lock(&pool.outage);
-            let is_in_backoff = outage
-                .as_ref()
-                .is_some_and(|outage| Instant::now() < outage.retry_at);
-            !idle.is_empty() || is_in_backoff || Arc::strong_count(pool) > 1
-        });
+        self.pools.sweep();
     }
 
     fn retry_now(&self, connection: &ConnectionKey) {
-        if let Some(pool) = lock(&self.pools).get(connection)
-            && let Some(outage) = &mut *lock(&pool.outage)
-        {
-            outage.retry_at = Instant::now();
-        }
+        self.pools.retry_now(connection);
     }
 
     fn close(&self) {
-        lock(&self.pools).clear();
+        self.pools.clear();
     }
 }
 
@@ -328,28 +281,9 @@ impl PostgresDriver {
         self.retry_now(&server.connection);
         Ok(session)
     }
-
-    fn pool(&self, server: &DatabaseServer) -> Arc<Pool> {
-        let mut pools = lock(&self.pools);
-        if let Some(pool) = pools.get(&server.connection)
-            && pool.server == *server
-        {
-            return Arc::clone(pool);
-        }
-        // The connection is new, or its configuration has changed.
-        let pool = Arc::new(Pool {
-            permits: Semaphore::new(usize::try_from(server.connections_max).unwrap_or(1).max(1)),
-            server: server.clone(),
-            cursor: HostCursor::default(),
-            idle: Mutex::default(),
-            outage: Mutex::default(),
-        });
-        pools.insert(server.connection, Arc::clone(&pool));
-        pool
-    }
 }
 
-impl Pool {
+impl Pool<Session> {
     /// Revokes users in one transaction. Returns `None` on success, or else why the revocation is
     /// incomplete. A working session that breaks during the revocation counts as a failure of these
     /// users, not as an outage.
@@ -365,77 +299,29 @@ impl Pool {
         self.release(pooled.session);
         result
     }
+}
 
-    async fn check_out_session(&self, deadline: Instant) -> Result<PooledSession<'_>, String> {
-        let permit = timeout_at(deadline, self.permits.acquire()).await;
-        let permit =
-            permit.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
-        let permit = permit.map_err(|_| "the connection pool is closed".to_owned())?;
-        let check_out = |session| PooledSession {
-            session,
-            _permit: permit,
+#[tonic::async_trait]
+impl Poolable for Session {
+    type Cursor = HostCursor;
+
+    async fn open(
+        server: &DatabaseServer,
+        cursor: &HostCursor,
+        deadline: Instant,
+    ) -> Result<Self, String> {
+        let Ok(opened) = timeout_at(deadline, connect::open(server, cursor)).await else {
+            cursor.advance();
+            return Err(TIMED_OUT.to_owned());
         };
-        while let Some(mut session) = self.take_idle() {
-            // The database may have disappeared or become read-only since the session was last
-            // used.
-            let check_deadline = Instant::now() + Duration::from_millis(DATABASE_CONNECT_MS_MAX);
-            if session.is_writable(deadline.min(check_deadline)).await == Ok(true) {
-                return Ok(check_out(session));
-            }
-            // The check timed out. Drop the other idle sessions, because each would take as long to
-            // fail.
-            if Instant::now() >= check_deadline {
-                lock(&self.idle).clear();
-            }
-        }
-        let backoff = self.check_backoff()?;
-        let opened = timeout_at(deadline, connect::open(&self.server, &self.cursor)).await;
-        if opened.is_err() {
-            self.cursor.advance();
-        }
-        match opened.unwrap_or_else(|_| Err(TIMED_OUT.to_owned().into())) {
-            Ok(session) => {
-                *lock(&self.outage) = None;
-                Ok(check_out(session))
-            }
-            Err(LoginError { problem, .. }) => {
-                tracing::warn!(problem, "failed to connect to the database");
-                *lock(&self.outage) = Some(Outage {
-                    problem: problem.clone(),
-                    retry_at: Instant::now() + backoff,
-                    backoff,
-                });
-                Err(problem)
-            }
-        }
+        opened.map_err(|error| error.problem)
     }
 
-    /// Fails if the database is in backoff. Otherwise returns the backoff to apply if this attempt
-    /// fails.
-    fn check_backoff(&self) -> Result<Duration, String> {
-        let mut outage = lock(&self.outage);
-        let Some(outage) = &mut *outage else {
-            return Ok(Duration::from_millis(DATABASE_RETRY_MS_MIN));
-        };
-        let now = Instant::now();
-        if now < outage.retry_at {
-            return Err(outage.problem.clone());
-        }
-        // Make other callers fail fast while this one probes the database.
-        outage.retry_at = now + outage.backoff;
-        Ok((outage.backoff * 2).min(Duration::from_millis(DATABASE_RETRY_MS_MAX)))
+    fn is_reusable(&self) -> bool {
+        self.is_open() && self.revocations_attempted < DATABASE_SESSION_DROPPED_USERS_MAX
     }
 
-    fn take_idle(&self) -> Option<Session> {
-        let mut idle = lock(&self.idle);
-        idle.retain(Session::is_fresh);
-        idle.pop()
-    }
-
-    fn release(&self, mut session: Session) {
-        if session.is_reusable() {
-            session.last_used = Instant::now();
-            lock(&self.idle).push(session);
-        }
+    async fn is_ready(&mut self, deadline: Instant) -> bool {
+        self.is_writable(deadline).await == Ok(true)
     }
 }

@@ -1,7 +1,7 @@
 //! A session with PostgreSQL. A session that is abandoned during a statement is closed, so that
 //! PostgreSQL rolls back the unfinished transaction.
 
-use std::{error::Error as _, time::Duration};
+use std::error::Error as _;
 
 use tenure_backends::database::Statements;
 use tenure_core::barrier::NameChain;
@@ -16,10 +16,7 @@ use tokio_postgres::{
 use zeroize::Zeroizing;
 
 use super::{TIMED_OUT, script, statements};
-use crate::{
-    effects::driver::MarkedUser,
-    limits::{DATABASE_IDLE_MS_MAX, DATABASE_SESSION_DROPPED_USERS_MAX, DATABASE_STATEMENT_MS_MAX},
-};
+use crate::{effects::driver::MarkedUser, limits::DATABASE_STATEMENT_MS_MAX};
 
 /// Why a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +51,6 @@ pub(super) struct Session {
     is_busy: bool,
     /// The number of users that this session has tried to revoke.
     pub revocations_attempted: usize,
-    /// When the session was last used.
-    pub last_used: Instant,
 }
 
 impl Drop for Session {
@@ -76,24 +71,12 @@ impl Session {
             task,
             is_busy: false,
             revocations_attempted: 0,
-            last_used: Instant::now(),
         }
     }
 
     /// Returns whether the session can run another statement.
     pub fn is_open(&self) -> bool {
         !self.is_busy && !self.client.is_closed()
-    }
-
-    /// Returns whether the session may return to the pool.
-    pub fn is_reusable(&self) -> bool {
-        self.is_open() && self.revocations_attempted < DATABASE_SESSION_DROPPED_USERS_MAX
-    }
-
-    /// Returns whether the session may stay in the pool.
-    pub fn is_fresh(&self) -> bool {
-        let idle_timeout = Duration::from_millis(DATABASE_IDLE_MS_MAX);
-        self.is_reusable() && self.last_used.elapsed() < idle_timeout
     }
 
     /// Runs statements as one transaction. No transaction depends on the session state of an earlier one, so a

@@ -4,7 +4,12 @@
 use std::borrow::Cow;
 
 use serde_json::json;
-use tenure_core::{lease::credential, request_error::RequestError, token::ErrorKind};
+use tenure_core::{
+    cluster_version::{self, ClusterVersion},
+    lease::credential,
+    request_error::RequestError,
+    token::ErrorKind,
+};
 
 use super::{
     Connection,
@@ -16,20 +21,13 @@ use super::{
 };
 use crate::{
     backend::Reply,
-    database::{
-        DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer, POSTGRESQL_PLUGIN,
-    },
+    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
     fields::Field,
     limits::DATABASE_CONNECTIONS_MAX,
     password_policy,
     refusals::NOT_FOUND,
     request::{Request, Scope},
-    secrets::database::{
-        change::rotation_pending_error,
-        settings, unsupported,
-        url::{database_target, redact},
-        username,
-    },
+    secrets::database::{change::rotation_pending_error, plugins, settings, unsupported, username},
 };
 
 pub(crate) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
@@ -47,13 +45,14 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         true => PLAIN,
         false => SCRAM,
     };
+    let plugin = connection.plugin();
     let mut data = json!({
-        PLUGIN.name: POSTGRESQL_PLUGIN,
+        PLUGIN.name: plugin.name,
         ALLOWED_ROLES.name: connection.allowed_roles,
         "root_credentials_rotate_statements": connection.rotation_statements,
         POLICY.name: connection.password_policy,
         "connection_details": {
-            URL.name: redact(&connection.url),
+            URL.name: (plugin.redact_url)(&connection.url),
             USERNAME.name: connection.username,
             TEMPLATE.name: connection.username_template,
             AUTHENTICATION.name: authentication,
@@ -61,13 +60,15 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             CONNECTIONS.name: connection.connections_max,
         },
     });
+    if let Some(details) = data["connection_details"].as_object_mut() {
+        details.retain(|field, _| plugin.supports(field));
+    }
     settings::add_to_response(&connection.settings, &mut data);
     Ok(Reply::json(data.to_string()))
 }
 
 pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
-    unsupported::reject(request, FIELDS)?;
     let found = request.get::<Connection>(name)?;
     if found.is_none() && request.text(&PLUGIN)?.is_none() {
         return Err(RequestError::argument(
@@ -77,12 +78,16 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let mut connection = found.unwrap_or_default();
     let old_url = connection.url.clone();
-    let (old_target, old_user) = (database_target(&old_url), connection.username.clone());
+    let (old_target, old_user) = (connection.target(), connection.username.clone());
+    connection.update_plugin(request)?;
+    let (fields, ignored_fields): (Vec<Field>, Vec<Field>) =
+        (FIELDS.iter()).partition(|field| connection.plugin().supports(field.name));
+    unsupported::reject(request, &fields)?;
     connection.update(request)?;
     let change = connection.password_change.take();
     let changes_login = request.is_given(&PASSWORD)
         || old_user != connection.username
-        || old_target != database_target(&connection.url);
+        || old_target != connection.target();
     if changes_login
         && (change.as_ref()).is_some_and(|change| change.is_in_flight(request.context.now))
     {
@@ -99,7 +104,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if !(request.is_given(&PASSWORD) && verify_connection) {
         connection.password_change = change;
     }
-    if old_target != database_target(&connection.url)
+    if old_target != connection.target()
         && !request.boolean(&SAME_DATABASE)?.unwrap_or(false)
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
     {
@@ -122,6 +127,15 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
     let mut warnings = settings::update(&mut connection.settings, request)?;
+    for field in ignored_fields
+        .iter()
+        .filter(|field| request.is_given(field))
+    {
+        let (field, plugin) = (field.name, connection.plugin().name);
+        warnings.push(format!(
+            "{field} was ignored: it does not apply to {plugin}"
+        ));
+    }
     // A changed URL may also change the admin, because the URL can contain a user name.
     let may_change_admin = old_user != connection.username || old_url != connection.url;
     if may_change_admin
@@ -191,10 +205,43 @@ fn connection_in_use_error(message: impl Into<Cow<'static, str>>) -> RequestErro
 }
 
 impl Connection {
-    /// Applies the fields of a write request. Omitted fields keep their values.
+    /// Applies `plugin_name`. The driver cannot change while it has work left.
+    fn update_plugin(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
+        let Some(name) = request.text(&PLUGIN)?.filter(|name| !name.is_empty()) else {
+            return Ok(());
+        };
+        let (view, old_driver) = (request.context.view, self.plugin().driver);
+        if name == plugins::DEFAULT.name {
+            self.plugin_name.clear();
+        } else {
+            // An older node would treat the connection as one of the default plugin.
+            cluster_version::require(view, ClusterVersion::V3, "this plugin_name")?;
+            self.plugin_name = name;
+        }
+        if self.plugin().driver == old_driver {
+            return Ok(());
+        }
+        if self.password_change.is_some() {
+            return Err(rotation_pending_error());
+        }
+        let connection = request.segment("name");
+        if credential::connection_has_credentials(view, request.mount.id, connection)? {
+            return Err(connection_in_use_error(
+                "plugin_name names another type of database, and users issued by this \
+                 connection still exist; revoke their leases first",
+            ));
+        }
+        // The old URL has another syntax, so a password in it could no longer be redacted.
+        self.url.clear();
+        Ok(())
+    }
+
+    /// Applies the other fields of a write request. Omitted fields keep their values.
     fn update(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
+        let plugin = self.plugin();
         let text = |field: &Field, old: &str| {
-            Ok::<_, RequestError>(request.text(field)?.unwrap_or(old.to_owned()))
+            let given = request.text(field)?.filter(|_| plugin.supports(field.name));
+            Ok::<_, RequestError>(given.unwrap_or(old.to_owned()))
         };
         self.url = text(&URL, &self.url)?;
         self.username = text(&USERNAME, &self.username)?;
@@ -233,6 +280,7 @@ impl Connection {
         }
         if !self.username_template.is_empty() {
             let params = username::UsernameParams {
+                plugin,
                 display_name: "token",
                 role: "role",
                 now: request.context.now,

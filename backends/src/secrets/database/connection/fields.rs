@@ -1,9 +1,8 @@
 //! The request fields of a connection.
 
 use crate::{
-    database::POSTGRESQL_PLUGIN,
     fields::{Field, FieldKind},
-    secrets::database::{settings, unsupported},
+    secrets::database::{plugins, settings, unsupported},
 };
 
 pub(super) const NO_POLICY: &str = "no such policy exists under sys/policies/password";
@@ -13,7 +12,7 @@ pub(super) const SCRAM: &str = "scram-sha-256";
 
 pub(super) const PLUGIN: Field = Field::new(
     "plugin_name",
-    FieldKind::Choice(&[POSTGRESQL_PLUGIN]),
+    FieldKind::Choice(&plugins::NAMES),
     "Database type. Required for a new connection.",
 );
 pub(super) const URL: Field = Field::new(

@@ -13,9 +13,9 @@ pub(super) use self::{
     endpoints::{delete, exists, list, read, write},
     fields::FIELDS,
 };
-use super::{change::PasswordChange, settings::Settings, url::has_literal_credentials, username};
+use super::{change::PasswordChange, plugins::Plugin, settings::Settings};
 use crate::{
-    database::{DatabaseCall, DatabaseOperation, DatabaseServer, POSTGRESQL_PLUGIN},
+    database::{DatabaseCall, DatabaseOperation, DatabaseServer},
     limits::DATABASE_CONNECTIONS_DEFAULT,
     name_template::functions::glob_matches,
     password_policy::{self, Policy},
@@ -58,6 +58,9 @@ pub(super) struct Connection {
     /// Empty before cluster version 2.
     #[prost(btree_map = "string, string", tag = "15")]
     settings: Settings,
+    /// Empty for the default plugin, and so before cluster version 3.
+    #[prost(string, tag = "16")]
+    plugin_name: String,
 }
 
 impl Record for Connection {
@@ -87,9 +90,19 @@ impl Connection {
         }
     }
 
+    pub fn plugin(&self) -> &'static Plugin {
+        Plugin::named(&self.plugin_name)
+    }
+
+    /// Returns the driver and the database in which the connection creates users.
+    fn target(&self) -> (&'static str, String) {
+        let plugin = self.plugin();
+        (plugin.driver, (plugin.database_target)(&self.url))
+    }
+
     pub fn template(&self) -> &str {
         match self.username_template.as_str() {
-            "" => username::DEFAULT,
+            "" => self.plugin().username_template,
             template => template,
         }
     }
@@ -97,7 +110,7 @@ impl Connection {
     /// Returns the settings for connecting to the database.
     pub fn server(&self, scope: &Scope<'_>, name: &str) -> DatabaseServer {
         DatabaseServer {
-            plugin: POSTGRESQL_PLUGIN,
+            plugin: self.plugin().driver,
             connection: connection_key(scope.context.view, scope.mount.id, name),
             url: self.url.clone(),
             username: self.username.clone(),
@@ -145,7 +158,7 @@ impl Connection {
                 return Err(RequestError::argument(field.name, problem));
             }
         }
-        match has_literal_credentials(&self.url) {
+        match (self.plugin().has_literal_credentials)(&self.url) {
             false => Ok(()),
             true => Err(RequestError::argument(
                 URL.name,

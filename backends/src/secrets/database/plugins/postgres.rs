@@ -1,7 +1,24 @@
-//! Inspects a `connection_url` without connecting: its password, its user and its target database.
+//! PostgreSQL: its rules for user names, and what its connection strings reveal.
+
+use super::Plugin;
+use crate::database::POSTGRESQL_PLUGIN;
+
+pub(super) const PLUGIN: Plugin = Plugin {
+    name: POSTGRESQL_PLUGIN,
+    driver: POSTGRESQL_PLUGIN,
+    specific_fields: &["password_authentication"],
+    username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"#,
+    // PostgreSQL silently truncates longer names.
+    username_bytes_max: 63,
+    unsafe_characters: "'\"\\;$",
+    has_transactional_ddl: true,
+    redact_url: redact,
+    has_literal_credentials,
+    database_target,
+};
 
 /// Returns the URL with any literal password redacted.
-pub(super) fn redact(url: &str) -> String {
+fn redact(url: &str) -> String {
     const HIDDEN: &str = "***";
     const PLACEHOLDER: &str = "{{password}}";
     let Some((scheme, rest)) = url.split_once("://") else {
@@ -36,7 +53,7 @@ pub(super) fn redact(url: &str) -> String {
 }
 
 /// Returns whether the URL contains a literal user or password instead of only placeholders.
-pub(super) fn has_literal_credentials(url: &str) -> bool {
+fn has_literal_credentials(url: &str) -> bool {
     let placeholders = ["{{username}}", "{{password}}"];
     if placeholders
         .iter()
@@ -60,7 +77,7 @@ pub(super) fn has_literal_credentials(url: &str) -> bool {
 
 /// Returns the parts of the URL that identify the database, without credentials and TLS or
 /// connection options.
-pub(super) fn database_target(url: &str) -> String {
+fn database_target(url: &str) -> String {
     const IGNORED: [&str; 6] = [
         "user=",
         "password=",

@@ -1,0 +1,82 @@
+//! The values of `plugin_name`, and what the engine must know about each type of database without
+//! connecting to it. All SQL belongs to the server's drivers.
+
+mod postgres;
+
+/// Register a new type of database here.
+const PLUGINS: &[Plugin] = &[postgres::PLUGIN];
+
+/// The valid values of `plugin_name`.
+pub(super) const NAMES: [&str; PLUGINS.len()] = {
+    let (mut names, mut index) = ([""; PLUGINS.len()], 0);
+    while index < names.len() {
+        names[index] = PLUGINS[index].name;
+        index += 1;
+    }
+    names
+};
+
+/// The plugin of connections that have no stored `plugin_name`.
+pub(super) const DEFAULT: &Plugin = &postgres::PLUGIN;
+
+/// Stands in for a stored name that this release does not know. No driver serves it.
+const UNKNOWN: &Plugin = &Plugin {
+    name: "unknown",
+    driver: "an unknown plugin_name",
+    redact_url: |_| "***".to_owned(),
+    ..postgres::PLUGIN
+};
+
+/// A type of database.
+pub(super) struct Plugin {
+    /// The `plugin_name`.
+    pub name: &'static str,
+    /// The name of the driver. Several plugins can share one.
+    pub driver: &'static str,
+    /// The connection fields that only some plugins support, and this one does.
+    pub specific_fields: &'static [&'static str],
+    /// The default `username_template`.
+    pub username_template: &'static str,
+    /// The maximum length of a user name.
+    pub username_bytes_max: usize,
+    /// The characters that could end a quoted name or a statement, and so are rejected in names.
+    pub unsafe_characters: &'static str,
+    /// Whether a failed statement undoes the earlier ones. If not, each lease stores its creation
+    /// statements, from which the driver learns what they may have left behind.
+    pub has_transactional_ddl: bool,
+    /// Returns the URL with any literal password redacted.
+    pub redact_url: fn(&str) -> String,
+    /// Returns whether the URL contains a literal user or password instead of only placeholders.
+    pub has_literal_credentials: fn(&str) -> bool,
+    /// Returns the parts of the URL that identify where the users are stored.
+    pub database_target: fn(&str) -> String,
+}
+
+impl Plugin {
+    /// Returns the plugin with this name, or the default if the name is empty.
+    pub fn named(name: &str) -> &'static Self {
+        match name {
+            "" => DEFAULT,
+            _ => (PLUGINS.iter().find(|plugin| plugin.name == name)).unwrap_or(UNKNOWN),
+        }
+    }
+
+    /// Returns whether a connection field applies to this plugin.
+    pub fn supports(&self, field: &str) -> bool {
+        let lists_field = |plugin: &Self| plugin.specific_fields.contains(&field);
+        lists_field(self) || !PLUGINS.iter().any(lists_field)
+    }
+
+    /// Rejects a user name that is not safe to substitute into SQL statements.
+    pub fn check_username(&self, name: &str) -> Result<(), String> {
+        let (bytes_max, characters) = (self.username_bytes_max, self.unsafe_characters);
+        let is_unsafe = |c: char| c.is_control() || characters.contains(c);
+        if name.is_empty() || name.len() > bytes_max || name.contains(is_unsafe) {
+            let characters: String = characters.chars().flat_map(|c| [' ', c]).collect();
+            return Err(format!(
+                "a name must be 1 to {bytes_max} bytes, without control characters or any of{characters}"
+            ));
+        }
+        Ok(())
+    }
+}
