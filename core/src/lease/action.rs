@@ -95,7 +95,7 @@ impl RevokePrefix {
     /// Returns the prefix to revoke.
     pub fn prefix(&self) -> &Path {
         match self {
-            Self::Allowed(prefix) | Self::Forced(prefix) => prefix,
+            Self::Normal(prefix) | Self::Forced(prefix) => prefix,
         }
     }
 }
@@ -104,7 +104,7 @@ impl Action for RevokePrefix {
     fn required_access(&self) -> RequiredAccess<'_> {
         let path = |endpoint, prefix: &Path| format!("sys/leases/{endpoint}/{}", prefix.as_str());
         match self {
-            Self::Allowed(prefix) => {
+            Self::Normal(prefix) => {
                 RequiredAccess::new(Operation::Update, path("revoke-prefix", prefix))
             }
             Self::Forced(prefix) => {
