@@ -13,6 +13,10 @@ const PUBLIC_FILES: &[&str] = &[
     "tenure/v1/policy.proto",
     "tenure/v1/quota.proto",
     "tenure/v1/secrets.proto",
+    "tenure/v1/kv.proto",
+    "tenure/v1/kv_watch.proto",
+    "tenure/v1/transit.proto",
+    "tenure/v1/credential.proto",
     "tenure/v1/wrapping.proto",
     "tenure/v1/mount.proto",
     "tenure/v1/seal.proto",
@@ -96,6 +100,34 @@ const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.UpdateGenerateRootResponse",
     ".tenure.v1.CreateJoinTokenResponse",
     ".tenure.v1.JoinRequest",
+    ".tenure.v1.KvSecret",
+    ".tenure.v1.PutSecretRequest",
+    ".tenure.v1.PatchSecretRequest",
+    ".tenure.v1.KvEvent",
+    ".tenure.v1.EncryptRequest",
+    ".tenure.v1.DecryptRequest",
+    ".tenure.v1.DecryptResponse",
+    ".tenure.v1.RewrapCiphertextRequest",
+    ".tenure.v1.SignRequest",
+    ".tenure.v1.VerifyRequest",
+    ".tenure.v1.GenerateHmacRequest",
+    ".tenure.v1.GenerateDataKeyRequest",
+    ".tenure.v1.GenerateDataKeyResponse",
+    ".tenure.v1.PlaintextItem",
+    ".tenure.v1.CiphertextItem",
+    ".tenure.v1.SignItem",
+    ".tenure.v1.VerifyItem",
+    ".tenure.v1.HmacItem",
+    ".tenure.v1.PlaintextResult",
+    ".tenure.v1.StaticCredential",
+    ".tenure.v1.IssueDatabaseCredentialResponse",
+    ".tenure.v1.IssueAwsCredentialRequest",
+    ".tenure.v1.IssueAwsCredentialResponse",
+    ".tenure.v1.LoginAppRoleRequest",
+    ".tenure.v1.LoginKubernetesRequest",
+    ".tenure.v1.LoginUserpassRequest",
+    ".tenure.v1.LoginGithubRequest",
+    ".tenure.v1.LoginAwsRequest",
 ];
 const INTERNAL_FILES: &[&str] = &[
     "tenure/internal/v1/backup.proto",
@@ -127,6 +159,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".tenure.v1.MountRequest")
         .btree_map(".tenure.v1.MountInfo")
         .btree_map(".tenure.v1.TuneMountRequest")
+        .btree_map(".tenure.v1.KvSecret")
+        .btree_map(".tenure.v1.PutSecretRequest")
+        .btree_map(".tenure.v1.PatchSecretRequest")
+        .btree_map(".tenure.v1.GetSecretMetadataResponse")
+        .btree_map(".tenure.v1.LoginAwsRequest")
         .skip_debug(
             SECRET_MESSAGES
                 .iter()
@@ -143,9 +180,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Generates an `impl Rpc` for each request, and a macro that lists all unary requests.
+/// Returns whether a method is a typed call, which the server translates into a generic one.
+fn is_typed(service: &str, method: &str) -> bool {
+    match service {
+        "KvService" | "TransitService" | "CredentialService" => true,
+        "AuthService" => method.starts_with("Login") && method != "Login",
+        _ => false,
+    }
+}
+
+/// Generates an `impl Rpc` for each request, and macros that list the unary requests.
 fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
-    let (mut impls, mut list) = (String::new(), String::new());
+    let (mut impls, mut list, mut typed) = (String::new(), String::new(), String::new());
     for file in &public.file {
         for service in &file.service {
             for method in &service.method {
@@ -162,17 +208,26 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
                     }}\n"
                 );
                 if !method.client_streaming() && !method.server_streaming() {
-                    list += &format!("$crate::v1::{request},\n");
+                    let list = match is_typed(service, method_name) {
+                        true => &mut typed,
+                        false => &mut list,
+                    };
+                    *list += &format!("$crate::v1::{request},\n");
                 }
             }
         }
     }
     format!(
         "{impls}
-        /// Invokes the macro `$with` with the request types of all unary methods.
+        /// Invokes the macro `$with` with the request types of all unary methods but typed calls.
         #[macro_export]
         macro_rules! unary_requests {{
             ($with:ident) => {{ $with! {{ {list} }} }};
+        }}
+        /// Invokes the macro `$with` with the request types of the unary typed calls.
+        #[macro_export]
+        macro_rules! typed_requests {{
+            ($with:ident) => {{ $with! {{ {typed} }} }};
         }}\n"
     )
 }

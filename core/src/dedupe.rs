@@ -5,8 +5,9 @@
 
 use crate::{
     barrier::{BarrierError, RequestHash, TokenHash},
+    cluster_version::{self, ClusterVersion},
     random::Random,
-    state::{DedupeRecord, Dedupes, Due, DueKind, ReadError, TimeIndex, Txn, View},
+    state::{DedupeRecord, Dedupes, Due, DueKind, IssueAttempt, ReadError, TimeIndex, Txn, View},
     types::{
         Secret, UnixMillis,
         limits::{DEDUPE_WINDOW_MS, REQUEST_ID_BYTES_MAX},
@@ -104,6 +105,18 @@ impl RequestKey {
         }
     }
 
+    /// Returns the attempt of a pending request if it started in a Raft term other than `term`. The
+    /// node that made it has lost its leadership, so nobody is expected to complete it.
+    pub fn interrupted_attempt(
+        &self,
+        view: &View<'_>,
+        term: u64,
+    ) -> Result<Option<IssueAttempt>, ReadError> {
+        let row = view.get::<Dedupes>(&self.hash)?;
+        let attempt = row.and_then(|row| row.value.attempt);
+        Ok(attempt.filter(|attempt| attempt.term != term))
+    }
+
     /// Adds the idempotency record for this request to `txn`.
     pub fn record(
         &self,
@@ -119,6 +132,7 @@ impl RequestKey {
             expires: now.saturating_add_ms(DEDUPE_WINDOW_MS),
             wrapped: response.wrapped,
             pending: false,
+            attempt: None,
         };
         self.write(view, txn, &row, random)
     }
@@ -161,11 +175,13 @@ impl PendingRequest {
         }
     }
 
-    /// Marks the request as in progress, in its first transaction.
+    /// Marks the request as in progress, in its first transaction. `attempt` is the credential that
+    /// it issues, if any.
     pub fn begin(
         &self,
         view: &View<'_>,
         txn: &mut Txn,
+        attempt: Option<IssueAttempt>,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
         let row = DedupeRecord {
@@ -174,6 +190,7 @@ impl PendingRequest {
             expires: self.until,
             wrapped: false,
             pending: true,
+            attempt: attempt.filter(|_| cluster_version::is_at_least(view, ClusterVersion::V3)),
         };
         self.key.write(view, txn, &row, random)
     }
@@ -212,6 +229,7 @@ mod tests {
     };
 
     const NOW: UnixMillis = UnixMillis::new(1_000);
+    const TERM: u64 = 4;
 
     struct Fixture {
         store: MemoryStore,
@@ -269,7 +287,14 @@ mod tests {
             };
             let request = PendingRequest::new(key, response, until);
             let mut txn = Txn::default();
-            request.begin(&view, &mut txn, &mut self.random).unwrap();
+            let attempt = IssueAttempt {
+                term: TERM,
+                lease: self.barrier.name_chain("db/creds/app/1".split('/')),
+                username: "v-app-1".into(),
+            };
+            request
+                .begin(&view, &mut txn, Some(attempt), &mut self.random)
+                .unwrap();
             self.store.commit(txn.into_ops());
             request
         }
@@ -329,6 +354,30 @@ mod tests {
         fixture.record(1, "id", b"body", b"answer");
         fixture.abandon(&first);
         assert_eq!(lookup(&fixture).unwrap(), Some(b"answer".to_vec()));
+    }
+
+    #[test]
+    fn attempt_is_interrupted_once_the_term_changes() {
+        let interrupted = |fixture: &Fixture, request: &PendingRequest, term| {
+            let view = View::new(&fixture.store, &fixture.barrier);
+            let attempt = request.key.interrupted_attempt(&view, term).unwrap();
+            attempt.map(|attempt| attempt.username)
+        };
+        let mut fixture = Fixture::new();
+        let request = fixture.begin(NOW.saturating_add_ms(5));
+        assert_eq!(interrupted(&fixture, &request, TERM), None);
+        assert_eq!(
+            interrupted(&fixture, &request, TERM + 1).unwrap(),
+            "v-app-1"
+        );
+        fixture.record(1, "id", b"body", b"answer");
+        assert_eq!(interrupted(&fixture, &request, TERM + 1), None);
+
+        // Nothing new is stored before the cluster version is raised.
+        let mut fixture = Fixture::new();
+        fixture.store.set_cluster_version(ClusterVersion::V2);
+        let request = fixture.begin(NOW.saturating_add_ms(5));
+        assert_eq!(interrupted(&fixture, &request, TERM + 1), None);
     }
 
     #[test]

@@ -43,7 +43,7 @@ redacted_debug! {
     RevokeOrphanRequest: (token) ();
     LeaseInfo: (payload) (
         lease_id, renewable, issue_time, expire_time, last_renewal_time, ttl, creation_ttl,
-        owner_accessor, owner_display_name
+        owner_accessor, owner_display_name, token_expire_time
     );
     LeaseEvent: (payload) (kind, revision, time, expire_time, owner_accessor, subject);
     TokenRenewal: (token) (leases_only, increment, renewals);
@@ -53,9 +53,13 @@ redacted_debug! {
     ReadPolicyResponse: (policy) (name);
     GetCapabilitiesRequest: (target, paths) (explain);
     ReadRequest: (data) (path, request_id);
-    ReadResponse: (data) (deleted, lease_id, lease_duration, renewable, warnings);
+    ReadResponse: (data) (
+        deleted, lease_id, lease_duration, renewable, warnings, token_expire_time
+    );
     WriteRequest: (data) (path, request_id);
-    WriteResponse: (data) (warnings, lease_id, lease_duration, renewable, auth, wrap_info);
+    WriteResponse: (data) (
+        warnings, lease_id, lease_duration, renewable, auth, wrap_info, token_expire_time
+    );
     PatchRequest: (data) (path, request_id);
     PatchResponse: (data) (warnings);
     WrapInfo: (token) (accessor, ttl, creation_time, creation_path, wrapped_accessor, warnings);
@@ -76,6 +80,38 @@ redacted_debug! {
     UpdateGenerateRootResponse: (encoded_token) (status, complete);
     CreateJoinTokenResponse: (join_token) (expire_time);
     JoinRequest: (join_token) (peer_addresses);
+    KvSecret: (data, json) (version, create_time, delete_time, custom_metadata);
+    PutSecretRequest: (data, json) (mount, path, cas, request_id);
+    PatchSecretRequest: (data, json) (mount, path, remove, cas, request_id);
+    KvEvent: (data) (operation, path, revision, version, latest, time, deleted);
+    EncryptRequest: (plaintext, context, associated_data) (mount, key, key_version);
+    DecryptRequest: (context, associated_data) (mount, key, ciphertext);
+    DecryptResponse: (plaintext) (warnings);
+    RewrapCiphertextRequest: (context, associated_data) (mount, key, ciphertext, key_version);
+    SignRequest: (input, context) (mount, key, key_version, options);
+    VerifyRequest: (input, context) (mount, key, signature, hmac, options);
+    GenerateHmacRequest: (input) (mount, key, key_version, hash_algorithm);
+    GenerateDataKeyRequest: (context, associated_data) (
+        mount, key, bits, ciphertext_only, key_version
+    );
+    GenerateDataKeyResponse: (plaintext) (ciphertext, key_version, warnings);
+    PlaintextItem: (plaintext, context, associated_data) ();
+    CiphertextItem: (context, associated_data) (ciphertext);
+    SignItem: (input, context) ();
+    VerifyItem: (input, context) (signature, hmac);
+    HmacItem: (input) ();
+    PlaintextResult: (plaintext) (error);
+    StaticCredential: (password) (username, last_rotation_time, rotation_period, ttl);
+    IssueDatabaseCredentialResponse: (password) (username, lease, warnings);
+    IssueAwsCredentialRequest: (mfa_code) (
+        mount, role, ttl, role_arn, role_session_name, sts, request_id
+    );
+    IssueAwsCredentialResponse: (secret_key, session_token) (access_key, arn, lease, warnings);
+    LoginAppRoleRequest: (role_id, secret_id) (mount);
+    LoginKubernetesRequest: (jwt) (mount, role);
+    LoginUserpassRequest: (password) (mount, username);
+    LoginGithubRequest: (token) (mount);
+    LoginAwsRequest: (headers) (mount, role, url, body);
 }
 
 redacted_debug! {

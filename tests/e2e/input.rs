@@ -59,6 +59,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "CancelGenerateRoot",
     "GetMetrics",
     "ListVersions",
+    "ListSecrets",
 ];
 
 /// Covers undecodable messages, which must not be reported as INTERNAL, and extreme join token

@@ -17,7 +17,18 @@ use crate::{create_token, ensure, raw, run, start, text, token_request};
 /// Methods that would change the node or the cluster itself.
 const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
 /// Methods that need no token.
-const UNAUTHENTICATED_METHODS: [&str; 5] = ["GetSealStatus", "Init", "Unseal", "Join", "Login"];
+const UNAUTHENTICATED_METHODS: [&str; 10] = [
+    "GetSealStatus",
+    "Init",
+    "Unseal",
+    "Join",
+    "Login",
+    "LoginAppRole",
+    "LoginKubernetes",
+    "LoginUserpass",
+    "LoginGithub",
+    "LoginAws",
+];
 
 /// Catches bugs such as a panic when slicing a path, or a missing authorization check.
 #[test]

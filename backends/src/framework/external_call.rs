@@ -7,8 +7,8 @@ use std::{cell::RefCell, sync::Arc};
 
 pub use tenure_core::outbound::HttpsRequest;
 use tenure_core::{
-    barrier::NameHash, dedupe::PendingRequest, request_error::RequestError, token::ErrorKind,
-    types::Secret,
+    barrier::NameHash, dedupe::PendingRequest, request_error::RequestError, state::IssueAttempt,
+    token::ErrorKind, types::Secret,
 };
 use zeroize::Zeroizing;
 
@@ -212,6 +212,19 @@ impl ExternalCalls {
     /// system generates the secret.
     pub fn is_completed_later(&self) -> bool {
         matches!(&*self.follow_up.borrow(), Some(FollowUp::Issue(issue)) if issue.create.generates_secret_externally())
+    }
+
+    /// Returns the credential that the last plan issues, as an attempt in this Raft term.
+    pub fn issue_attempt(&self, term: u64) -> Option<IssueAttempt> {
+        let follow_up = self.follow_up.borrow();
+        let Some(FollowUp::Issue(issue)) = &*follow_up else {
+            return None;
+        };
+        Some(IssueAttempt {
+            term,
+            lease: issue.lease.clone(),
+            username: issue.create.username()?.to_owned(),
+        })
     }
 
     /// Defers the idempotency record until the follow-up completes, so that a retry cannot see the

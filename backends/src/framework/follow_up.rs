@@ -55,6 +55,18 @@ impl CreateCredential {
     pub fn generates_secret_externally(&self) -> bool {
         matches!(self, Self::Aws(_))
     }
+
+    /// Returns the name of the user that the call creates.
+    pub fn username(&self) -> Option<&str> {
+        match self {
+            Self::Database(call) => Some(&call.operation.statements()?.name),
+            Self::Aws(steps) => {
+                let mut parameters = steps.actions.iter().flat_map(|action| &action.parameters);
+                let (_, username) = parameters.find(|(name, _)| name == "UserName")?;
+                Some(username)
+            }
+        }
+    }
 }
 
 impl From<DatabaseCall> for CreateCredential {

@@ -20,7 +20,7 @@ pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
 
 /// The raw JSON of each field of an object. For duplicate names, the last wins.
-pub(crate) type Object<'a> = BTreeMap<String, &'a str>;
+pub type Object<'a> = BTreeMap<String, &'a str>;
 
 /// The limits for request data. The body size limit bounds the strings and numbers.
 pub(crate) const DATA_BOUNDS: Bounds = Bounds {
@@ -52,12 +52,12 @@ pub(crate) fn object<'a>(
 }
 
 /// Returns the fields of already validated JSON, or `None` if it is not an object.
-pub(crate) fn inner_object(text: &str) -> Option<Object<'_>> {
+pub fn inner_object(text: &str) -> Option<Object<'_>> {
     object(text, Bounds::NONE, Reader::skip).ok().flatten()
 }
 
 /// Returns the items of already validated JSON, or `None` if it is not an array.
-pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
+pub fn items(text: &str) -> Option<Vec<&str>> {
     let mut items = Vec::new();
     let array = Reader::read(text, Bounds::NONE, |reader| {
         reader.array(|reader| {
@@ -69,7 +69,7 @@ pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
 }
 
 /// Returns the unescaped contents of a JSON string, or `None` for any other value.
-pub(crate) fn string(text: &str) -> Option<Cow<'_, str>> {
+pub fn string(text: &str) -> Option<Cow<'_, str>> {
     Reader::read(text, Bounds::NONE, Reader::string).ok()
 }
 

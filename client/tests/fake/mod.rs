@@ -634,6 +634,41 @@ impl v1::auth_service_server::AuthService for Fake {
         }))
     }
 
+    async fn login_app_role(
+        &self,
+        _request: Request<v1::LoginAppRoleRequest>,
+    ) -> Result<Response<v1::LoginAppRoleResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
+    async fn login_kubernetes(
+        &self,
+        _request: Request<v1::LoginKubernetesRequest>,
+    ) -> Result<Response<v1::LoginKubernetesResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
+    async fn login_userpass(
+        &self,
+        _request: Request<v1::LoginUserpassRequest>,
+    ) -> Result<Response<v1::LoginUserpassResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
+    async fn login_github(
+        &self,
+        _request: Request<v1::LoginGithubRequest>,
+    ) -> Result<Response<v1::LoginGithubResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
+    async fn login_aws(
+        &self,
+        _request: Request<v1::LoginAwsRequest>,
+    ) -> Result<Response<v1::LoginAwsResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
     async fn list_locked_users(
         &self,
         _request: Request<v1::ListLockedUsersRequest>,

@@ -7,7 +7,7 @@ use super::LeaseError;
 use crate::{
     barrier::{NameChain, TokenHash},
     state::{Event, EventKind, EventSubject, Leases, PrefixTombstones, Row},
-    token::{CallerToken, Context, Permit, TokenEntry, find_by_hash, is_batch_token_valid},
+    token::{CallerToken, Context, Permit, TokenEntry, batch_token_valid_until, find_by_hash},
     types::{Accessor, DisplayName, LeaseId, RoleName, UnixMillis},
 };
 
@@ -20,6 +20,8 @@ pub(super) struct ValidLease {
     pub(super) name: DisplayName,
     /// Role that the owning token was created with.
     pub(super) role: Option<RoleName>,
+    /// When the owning token or one of its ancestors expires.
+    pub(super) token_expires: Option<UnixMillis>,
 }
 
 impl ValidLease {
@@ -96,12 +98,13 @@ pub(super) fn validate_including_issuing(
         return Ok(None);
     }
     if let Some(batch) = row.value.batch.clone() {
-        let is_valid = is_batch_token_valid(context, &batch)?;
-        return Ok(is_valid.then_some(ValidLease {
+        let valid_until = batch_token_valid_until(context, &batch)?;
+        return Ok(valid_until.map(|expires| ValidLease {
             row,
             accessor: None,
             name: batch.display_name,
             role: batch.role,
+            token_expires: Some(expires),
         }));
     }
     let owner = match owners.get(&row.value.token) {
@@ -120,6 +123,7 @@ pub(super) fn validate_including_issuing(
             accessor: owner.record().accessor.clone(),
             name: owner.record().display_name.clone(),
             role: owner.record().role.clone(),
+            token_expires: owner.valid_until(),
         }))
 }
 

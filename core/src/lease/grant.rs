@@ -153,6 +153,7 @@ pub(super) fn create_lease(
         accessor: owner.accessor.clone(),
         name: owner.display_name.clone(),
         role: owner.role.clone(),
+        token_expires: caller.entry().valid_until(),
     };
     if !is_issuing {
         txn.emit(lease.event(EventKind::Granted, context.now));

@@ -16,6 +16,8 @@ pub struct LeaseInfo {
     pub issue_time: UnixMillis,
     /// When the lease expires. `None` for the lease of a non-expiring token.
     pub expire_time: Option<UnixMillis>,
+    /// When the owning token or one of its ancestors expires, if that is before `expire_time`.
+    pub token_expire_time: Option<UnixMillis>,
     /// When the lease was last renewed.
     pub last_renewal: Option<UnixMillis>,
     /// Remaining TTL in whole seconds. `None` if the lease never expires.
@@ -40,6 +42,7 @@ impl LeaseInfo {
             renewable: record.renewable,
             issue_time: record.created,
             expire_time: Some(record.expires),
+            token_expire_time: lease.token_expires.filter(|at| *at < record.expires),
             last_renewal: record.last_renewal,
             ttl: Some(record.expires.remaining(now)),
             creation_ttl: Some(record.creation_ttl),

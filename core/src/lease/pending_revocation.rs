@@ -75,6 +75,7 @@ fn lease_info(record: CredentialRecord) -> LeaseInfo {
         renewable: false,
         issue_time: record.created,
         expire_time: None,
+        token_expire_time: None,
         last_renewal: None,
         ttl: Some(Ttl::ZERO),
         creation_ttl: None,

@@ -47,6 +47,9 @@ pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &TokenEntry) -
         renewable: record.renewable,
         issue_time: record.created,
         expire_time: record.expiry.at(),
+        token_expire_time: token
+            .valid_until()
+            .filter(|at| Some(*at) != record.expiry.at()),
         last_renewal: record.last_renewal,
         ttl: record.expiry.remaining(permit.context.now),
         creation_ttl: record.creation_ttl,

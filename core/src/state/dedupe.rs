@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 use crate::{
-    barrier::RequestHash,
+    barrier::{NameChain, RequestHash},
     types::{Secret, UnixMillis},
 };
 
@@ -32,6 +32,19 @@ pub struct DedupeRecord {
     pub expires: UnixMillis,
     /// Whether the request is still executing and has no response yet.
     pub pending: bool,
+    /// The credential that a pending request is issuing. Stored from cluster version 3 on.
+    pub attempt: Option<IssueAttempt>,
+}
+
+/// One attempt to issue a credential.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IssueAttempt {
+    /// The Raft term of the active node that started the attempt.
+    pub term: u64,
+    /// The key of the credential's lease.
+    pub lease: NameChain,
+    /// The name of the user in the external system.
+    pub username: String,
 }
 
 impl Table for Dedupes {
@@ -50,6 +63,7 @@ impl Table for Dedupes {
     }
 
     fn encode(value: &DedupeRecord) -> Zeroizing<Vec<u8>> {
+        let attempt = value.attempt.as_ref();
         let plain = proto::Dedupe {
             format: FORMAT,
             fingerprint: value.fingerprint.to_vec(),
@@ -57,6 +71,9 @@ impl Table for Dedupes {
             expires_ms: value.expires.get(),
             wrapped: value.wrapped,
             pending: value.pending,
+            attempt_lease: attempt.map_or_else(Vec::new, |one| one.lease.as_bytes().to_vec()),
+            attempt_term: attempt.map_or(0, |one| one.term),
+            attempt_username: attempt.map_or_else(String::new, |one| one.username.clone()),
         };
         Zeroizing::new(plain.encode_to_vec())
     }
@@ -65,12 +82,21 @@ impl Table for Dedupes {
         let mut plain = proto::Dedupe::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+        let attempt = match plain.attempt_lease.is_empty() {
+            true => None,
+            false => Some(IssueAttempt {
+                term: plain.attempt_term,
+                lease: NameChain::from_slice(&plain.attempt_lease)?,
+                username: std::mem::take(&mut plain.attempt_username),
+            }),
+        };
         Some(DedupeRecord {
             fingerprint: plain.fingerprint.as_slice().try_into().ok()?,
             response: Secret::new(std::mem::take(&mut plain.answer)),
             expires: UnixMillis::new(plain.expires_ms),
             wrapped: plain.wrapped,
             pending: plain.pending,
+            attempt,
         })
     }
 }

@@ -123,7 +123,7 @@ pub use credential::{CredentialRecord, Credentials, LeasedCredential};
 pub use credential_queue::{ConnectionKey, CredentialQueue, QueuedCredential, RevocationStage};
 pub use cubbyhole::{CubbyholeRecord, Cubbyholes};
 pub use cubbyhole_secret::{CubbyholeSecretKey, CubbyholeSecretRecord, CubbyholeSecrets};
-pub use dedupe::{DedupeRecord, Dedupes};
+pub use dedupe::{DedupeRecord, Dedupes, IssueAttempt};
 pub use entity::{AliasRecord, Entities, EntityRecord};
 pub use entity_key::EntityKeys;
 pub use event::{Event, EventKind, EventSubject, Events};

@@ -306,7 +306,9 @@ proptest! {
     ) {
         let key = RequestHash::from_slice(&bytes).unwrap();
         let response = Secret::new(response);
-        assert_round_trip::<Dedupes>(&key, &DedupeRecord { pending: wrapped, fingerprint, response, wrapped, expires });
+        let lease = NameChain::from_slice(&[7; 32]).unwrap();
+        let attempt = wrapped.then(|| IssueAttempt { term: 3, lease, username: "v-app".into() });
+        assert_round_trip::<Dedupes>(&key, &DedupeRecord { pending: wrapped, fingerprint, response, wrapped, expires, attempt });
     }
 
     #[test]

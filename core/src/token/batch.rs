@@ -72,9 +72,14 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
         record,
         created: created_revision,
         parent: None,
+        ancestors_expire: None,
     };
     let ancestry = validate(context, &to_owner(&entry))?;
-    Ok(ancestry.map(|ValidAncestry { parent }| TokenEntry { parent, ..entry }))
+    Ok(ancestry.map(|ancestry| TokenEntry {
+        parent: ancestry.parent,
+        ancestors_expire: ancestry.expires,
+        ..entry
+    }))
 }
 
 /// Returns the details needed to validate a batch token without the token itself.
@@ -92,8 +97,21 @@ pub(crate) fn to_owner(entry: &TokenEntry) -> BatchOwner {
 
 /// Returns whether a batch token is valid. Everything that the result depends on enters the read
 /// set.
-pub(crate) fn is_valid(context: Context<'_>, batch: &BatchOwner) -> Result<bool, TokenError> {
+pub(super) fn is_valid(context: Context<'_>, batch: &BatchOwner) -> Result<bool, TokenError> {
     Ok(validate(context, batch)?.is_some())
+}
+
+/// Returns when a batch token or one of its ancestors expires, or `None` if it is not valid now.
+pub(crate) fn valid_until(
+    context: Context<'_>,
+    batch: &BatchOwner,
+) -> Result<Option<UnixMillis>, TokenError> {
+    let ancestry = validate(context, batch)?;
+    Ok(ancestry.map(|ancestry| {
+        ancestry
+            .expires
+            .map_or(batch.expires, |at| at.min(batch.expires))
+    }))
 }
 
 fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAncestry>, TokenError> {
@@ -103,12 +121,16 @@ fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAnce
         return Ok(None);
     }
     let Some(hash) = &batch.parent else {
-        return Ok(Some(ValidAncestry { parent: None }));
+        return Ok(Some(ValidAncestry {
+            parent: None,
+            expires: None,
+        }));
     };
     // A parent newer than its child is a different token that reuses the same custom ID.
     let parent = find_by_hash(context, hash)?;
     let parent = parent.filter(|parent| parent.created < batch.created_revision);
     Ok(parent.map(|parent| ValidAncestry {
+        expires: parent.valid_until(),
         parent: parent.record.accessor,
     }))
 }

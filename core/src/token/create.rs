@@ -319,6 +319,7 @@ fn plan_batch(
         ancestors: record.ancestors.clone(),
         record,
         parent: None,
+        ancestors_expire: None,
         entity,
     };
     let info = TokenInfo::new(&entry, Some(id.clone()), context.now);
@@ -383,6 +384,7 @@ pub(crate) fn plan_token(
         ancestors: record.ancestors.clone(),
         record,
         parent: None,
+        ancestors_expire: None,
         entity,
     };
     let info = TokenInfo::new(&entry, Some(id.clone()), context.now);

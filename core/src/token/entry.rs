@@ -38,6 +38,8 @@ pub struct TokenEntry {
     pub(super) ancestors: Vec<TokenHash>,
     /// Accessor of the last of those ancestors.
     pub(super) parent: Option<Accessor>,
+    /// The earliest expiry time among those ancestors, if any of them expires.
+    pub(super) ancestors_expire: Option<UnixMillis>,
     /// The token's entity, unless it has none or the entity was deleted.
     pub(super) entity: Option<Arc<EntityRecord>>,
 }
@@ -46,6 +48,8 @@ pub struct TokenEntry {
 pub(super) struct ValidAncestry {
     /// Accessor of the token's parent, if it has one.
     pub parent: Option<Accessor>,
+    /// The earliest expiry time among the ancestors, if any of them expires.
+    pub expires: Option<UnixMillis>,
 }
 
 impl TokenEntry {
@@ -62,6 +66,12 @@ impl TokenEntry {
     /// Returns the revision that created the token's record.
     pub fn created_revision(&self) -> u64 {
         self.created
+    }
+
+    /// Returns when the token or one of its ancestors expires, unless it is renewed before then.
+    pub fn valid_until(&self) -> Option<UnixMillis> {
+        let own = self.record.expiry.at();
+        own.into_iter().chain(self.ancestors_expire).min()
     }
 
     /// Returns the token's type.
@@ -310,7 +320,7 @@ pub(crate) fn find_by_hash(
     {
         return Ok(None);
     }
-    let Some(ValidAncestry { parent }) = validate_ancestors(context, &ancestors, created)? else {
+    let Some(ancestry) = validate_ancestors(context, &ancestors, created)? else {
         return Ok(None);
     };
     Ok(Some(TokenEntry {
@@ -319,7 +329,8 @@ pub(crate) fn find_by_hash(
         record: row.value,
         created,
         ancestors,
-        parent,
+        parent: ancestry.parent,
+        ancestors_expire: ancestry.expires,
     }))
 }
 
@@ -329,7 +340,7 @@ fn validate_ancestors(
     ancestors: &[TokenHash],
     created: u64,
 ) -> Result<Option<ValidAncestry>, TokenError> {
-    let mut parent = None;
+    let (mut parent, mut expires) = (None, None);
     for ancestor in ancestors {
         let Some(row) = context.view.get::<Tokens>(ancestor)? else {
             return Ok(None);
@@ -342,9 +353,10 @@ fn validate_ancestors(
         if !is_valid {
             return Ok(None);
         }
+        expires = row.value.expiry.at().into_iter().chain(expires).min();
         parent = row.value.accessor;
     }
-    Ok(Some(ValidAncestry { parent }))
+    Ok(Some(ValidAncestry { parent, expires }))
 }
 
 /// Returns whether a path tombstone revokes a token issued at `path` at revision `created`. The

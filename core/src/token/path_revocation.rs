@@ -239,6 +239,7 @@ impl CleanupStep<'_> {
                     record: token.value,
                     created,
                     parent: None,
+                    ancestors_expire: None,
                     entity: None,
                 };
                 emit_termination(context, txn, EventKind::Revoked, &entry);

@@ -124,6 +124,7 @@ pub(super) fn expire_tree(
             created,
             ancestors,
             parent: None,
+            ancestors_expire: None,
             entity: None,
         };
         emit_termination(context, txn, EventKind::Expired, &entry);

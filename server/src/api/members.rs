@@ -166,6 +166,7 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
         hashed: header.hashed,
     });
     context.audit = AuditCollector::forwarded(headers.collect());
+    context.expected_mount = request.expected_mount.take().map(Into::into);
     if let Some(wrap) = request.wrap.take() {
         let ttl = Ttl::from_seconds(wrap.ttl_seconds);
         context.wrap = Some(WrapSettings {

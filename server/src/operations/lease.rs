@@ -50,6 +50,7 @@ impl Call for v1::GrantLeaseRequest {
                 lease_duration: granted.info.ttl.map(duration),
                 renewable: granted.info.renewable,
                 expire_time: granted.info.expire_time.map(timestamp),
+                token_expire_time: granted.info.token_expire_time.map(timestamp),
                 warnings: granted.warnings,
             },
         })
@@ -127,6 +128,7 @@ impl Call for v1::RenewLeaseRequest {
                 lease_duration: renewed.info.ttl.map(duration),
                 renewable: renewed.info.renewable,
                 expire_time: renewed.info.expire_time.map(timestamp),
+                token_expire_time: renewed.info.token_expire_time.map(timestamp),
                 warnings: renewed.warnings,
             },
         })
@@ -250,6 +252,7 @@ fn lease_to_proto(info: LeaseInfo) -> v1::LeaseInfo {
         renewable: info.renewable,
         issue_time: Some(timestamp(info.issue_time)),
         expire_time: info.expire_time.map(timestamp),
+        token_expire_time: info.token_expire_time.map(timestamp),
         last_renewal_time: info.last_renewal.map(timestamp),
         ttl: info.ttl.map(duration),
         creation_ttl: info.creation_ttl.map(duration),

@@ -10,7 +10,7 @@ use tenure_core::{
 use tenure_proto::v1;
 
 use super::{
-    convert::{duration, page_rows},
+    convert::{duration, page_rows, timestamp},
     token_info::auth,
 };
 use crate::{
@@ -120,7 +120,7 @@ path_calls! {
         data: reply.data.to_vec(),
         warnings: reply.warnings,
     };
-    DeleteRequest, Write, Delete, |_call| &[], |_| "", |reply| v1::DeleteResponse {
+    DeleteRequest, Write, Delete, |_call| &[], |call| &call.request_id, |reply| v1::DeleteResponse {
         warnings: reply.warnings,
     };
 }
@@ -134,6 +134,9 @@ fn read(reply: Reply) -> v1::ReadResponse {
         lease_id: lease.map_or_else(String::new, |lease| lease.id.text()),
         lease_duration: lease_ttl.or(reply.lease_duration).map(duration),
         renewable: lease.is_some_and(|lease| lease.renewable),
+        token_expire_time: lease
+            .and_then(|lease| lease.token_expire_time)
+            .map(timestamp),
         warnings: reply.warnings,
     }
 }
@@ -217,6 +220,9 @@ fn write_response(reply: Reply) -> v1::WriteResponse {
         lease_id: lease.map_or_else(String::new, |lease| lease.id.text()),
         lease_duration: lease.and_then(|lease| lease.ttl).map(duration),
         renewable: lease.is_some_and(|lease| lease.renewable),
+        token_expire_time: lease
+            .and_then(|lease| lease.token_expire_time)
+            .map(timestamp),
         data: reply.data.to_vec(),
         warnings: reply.warnings,
         partial_status: reply.partial_status.unwrap_or_default().into(),

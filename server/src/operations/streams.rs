@@ -243,6 +243,7 @@ fn renew(
             lease_id: renewed.response.lease_id,
             lease_duration: renewed.response.lease_duration,
             expire_time: renewed.response.expire_time,
+            token_expire_time: renewed.response.token_expire_time,
             warnings: renewed.response.warnings,
             ..v1::LeaseRenewed::default()
         },

@@ -10,7 +10,7 @@ use tenure_raft::node::{Node, Quorum};
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
 
-use super::{ListOptions, RawParameters, UnauthenticatedEndpoint, WrapSettings};
+use super::{ExpectedMount, ListOptions, RawParameters, UnauthenticatedEndpoint, WrapSettings};
 use crate::{
     audit::AuditCollector, config::UnauthenticatedAccess, error::Error, seal::parse_client_ip,
 };
@@ -42,6 +42,8 @@ pub struct Context {
     pub waits_for_active: WaitForActive,
     /// The response wrapping settings, if requested.
     pub wrap: Option<WrapSettings>,
+    /// The mount that the call was translated for, if it came from a typed call.
+    pub expected_mount: Option<ExpectedMount>,
     /// Collects the details for the request's audit records.
     pub audit: AuditCollector,
 }
@@ -82,11 +84,13 @@ impl Context {
             wrap: WrapSettings::from_request(request.metadata(), extensions)?,
             unauthenticated_access: extensions.get().copied().unwrap_or_default(),
             raw_parameters: extensions.get().cloned(),
+            expected_mount: extensions.get().cloned(),
             audit: AuditCollector::new(extensions.get().cloned()),
         })
     }
 
-    /// Builds the context of a request that a standby forwarded. The caller sets `wrap` afterwards.
+    /// Builds the context of a request that a standby forwarded. The caller sets `wrap` and
+    /// `expected_mount` afterwards.
     ///
     /// # Errors
     /// The token is malformed.
@@ -115,6 +119,7 @@ impl Context {
             // The forwarding node does the waiting.
             waits_for_active: WaitForActive::Never,
             wrap: None,
+            expected_mount: None,
             unauthenticated_access,
             raw_parameters,
             audit: AuditCollector::default(),

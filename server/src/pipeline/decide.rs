@@ -4,7 +4,7 @@
 
 use tenure_backends::external_call::{ExternalCall, ExternalCalls};
 use tenure_core::{
-    dedupe::{PendingRequest, RequestKey, SavedResponse},
+    dedupe::{DedupeError, PendingRequest, RequestKey, SavedResponse},
     policy::Operation,
     quota,
     state::{Txn, View, ViewReadSet},
@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Access, AnyCall, CallResponse, Context, Pipeline, Planned, Scope, UnauthenticatedScope,
-    parameters::CallParameters, wrap::wrapping_unsupported,
+    interrupted_issue, parameters::CallParameters, wrap::wrapping_unsupported,
 };
 use crate::{
     error::Error,
@@ -162,7 +162,11 @@ impl Pipeline {
                 let access = permitted.as_ref().map(|permitted| permitted.access());
                 (context.audit).set_authorization(scope.context, scope.caller, access);
             }
-            let planned = permitted?.plan(&context.options.list)?;
+            let permitted = permitted?;
+            if let Some(expected) = &context.expected_mount {
+                expected.check(scope.context)?;
+            }
+            let planned = permitted.plan(&context.options.list)?;
             // An incomplete response is wrapped later, when it is complete.
             match scope.external_results.is_completed_later() {
                 true => Ok(planned),
@@ -172,7 +176,15 @@ impl Pipeline {
         let Some(key) = request_key(call, &scope)? else {
             return plan();
         };
-        if let Some(saved) = key.saved_response(view, now)? {
+        let term = self.state.node.leadership().borrow().term;
+        let (saved, interrupted) = match key.saved_response(view, now) {
+            Err(DedupeError::Pending) => {
+                let attempt = key.interrupted_attempt(view, term)?;
+                (None, Some(attempt.ok_or(DedupeError::Pending)?))
+            }
+            saved => (saved?, None),
+        };
+        if let Some(saved) = saved {
             // A caller that has lost permission must not receive the saved response.
             let still_allowed = call.still_allowed(scope);
             // The original request has already run the follow-up.
@@ -182,7 +194,14 @@ impl Pipeline {
                 _ => Ok(Planned::read_only(CallResponse::from_saved(&saved)?)),
             };
         }
-        let mut planned = plan()?;
+        let planned = plan();
+        let attempt = scope.external_results.issue_attempt(term);
+        let mut planned = match interrupted {
+            None => planned?,
+            Some(old) => {
+                interrupted_issue::replace(scope.context, &old, attempt.as_ref(), planned)?
+            }
+        };
         if !planned.txn.is_empty() {
             let response = SavedResponse {
                 bytes: Secret::new(planned.response.encode()),
@@ -194,7 +213,7 @@ impl Pipeline {
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), response.clone(), until);
             match (scope.external_results).defer_idempotency_record(|| pending.clone()) {
-                true => pending.begin(view, &mut planned.txn, &mut SystemRandom)?,
+                true => pending.begin(view, &mut planned.txn, attempt, &mut SystemRandom)?,
                 false => key.record(view, &mut planned.txn, response, now, &mut SystemRandom)?,
             }
         }

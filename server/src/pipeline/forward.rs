@@ -141,6 +141,7 @@ pub fn prepare_forward(
             .raw_parameters
             .as_ref()
             .map(|raw_parameters| raw_parameters.0.clone()),
+        expected_mount: context.expected_mount.clone().map(Into::into),
         audited_headers: (context.audit.details().headers.into_iter())
             .map(|header| ForwardHeader {
                 name: header.name,

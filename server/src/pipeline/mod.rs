@@ -28,9 +28,11 @@ mod context;
 mod decide;
 mod deferred_response;
 mod effect;
+mod expected_mount;
 mod external_work;
 mod follow_up;
 pub mod forward;
+mod interrupted_issue;
 mod list_window;
 mod lists;
 mod lockout;
@@ -59,6 +61,7 @@ pub use self::{
         UnauthenticatedEndpoint, UnauthenticatedScope,
     },
     context::{CallOptions, Context},
+    expected_mount::ExpectedMount,
     external_work::ExternalWork,
     list_window::ListWindow,
     parameters::{CallParameters, RawParameters},

@@ -63,6 +63,7 @@ generic! {
             lease_id,
             renewable,
             warnings: found.warnings,
+            token_expire_time: None,
         }
     };
     WriteRequest, Write, |call, _beside| {
@@ -78,6 +79,7 @@ generic! {
             warnings: found.warnings,
             partial_status: 0,
             wrap_info: found.wrap_info,
+            token_expire_time: None,
         }
     };
     PatchRequest, Patch, |call, _beside| {
@@ -99,7 +101,9 @@ generic! {
             warnings: found.warnings,
         }
     };
-    DeleteRequest, Delete, |_call, _beside| Ok(Vec::new()), |found| {
+    DeleteRequest, Delete, |call, _beside| {
+        reject_request_id(&call.request_id).map(|()| Vec::new())
+    }, |found| {
         v1::DeleteResponse {
             warnings: found.warnings,
         }

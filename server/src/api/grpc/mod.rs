@@ -1,10 +1,11 @@
 //! The gRPC adapter. All unary methods share one handler, which decodes the request through the
-//! operations table.
+//! operations table. Typed calls are first translated into generic ones.
 
 mod entries;
 mod framing;
 mod generic;
 mod streams;
+mod typed;
 
 use std::{
     convert::Infallible,
@@ -34,7 +35,7 @@ use crate::{
     error::Error,
     limits::REFLECTION_REQUEST_BYTES_MAX,
     operations::{self, MethodHandler},
-    pipeline::{CallOptions, CallResponse},
+    pipeline::{AnyCall, CallOptions, CallResponse, Pipeline},
 };
 
 /// The metadata key that carries the `WrapInfo` of a wrapped response.
@@ -49,6 +50,8 @@ pub fn reflection() -> Result<Routes, tonic_reflection::server::Error> {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(v1::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // No service imports the error details, but clients need them to decode a status.
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
     Ok(Routes::default()
         .add_service(
@@ -89,7 +92,8 @@ impl Service<Request<Body>> for GrpcApi {
             return Box::pin(async move { Ok(opened.await.unwrap_or_else(Status::into_http)) });
         }
         let path = request.uri().path().to_owned();
-        let Some(method) = operations::method(&path) else {
+        let method = operations::method(&path).map(UnaryMethod::Direct);
+        let Some(method) = method.or_else(|| typed::handler(&path).map(UnaryMethod::Typed)) else {
             return Box::pin(self.standard_services.call(request));
         };
         let unary = UnaryHandler {
@@ -109,7 +113,16 @@ impl Service<Request<Body>> for GrpcApi {
 struct UnaryHandler {
     services: Arc<Services>,
     path: String,
-    method: MethodHandler,
+    method: UnaryMethod,
+}
+
+/// How a unary method is served.
+#[derive(Clone, Copy)]
+enum UnaryMethod {
+    /// By its own handler in the operations table.
+    Direct(MethodHandler),
+    /// By translating it into a generic call.
+    Typed(typed::Handler),
 }
 
 impl UnaryService<Bytes> for UnaryHandler {
@@ -122,8 +135,12 @@ impl UnaryService<Bytes> for UnaryHandler {
         Box::pin(async move {
             entries::check(&path, request.get_ref())?;
             let decode = match method {
-                MethodHandler::Call(decode) => decode,
-                MethodHandler::Open(serve) => {
+                UnaryMethod::Typed(serve) => {
+                    let reply = serve(&services.pipeline, request).await?;
+                    return Ok(attach_wrap_info(reply).map(CallResponse::into_bytes));
+                }
+                UnaryMethod::Direct(MethodHandler::Call(decode)) => decode,
+                UnaryMethod::Direct(MethodHandler::Open(serve)) => {
                     let remote = request.remote_addr();
                     if let Some(audit_path) = unauthenticated_write_path(&path) {
                         let audit = &services.pipeline.audit;
@@ -147,19 +164,25 @@ impl UnaryService<Bytes> for UnaryHandler {
             let (metadata, extensions, body) = request.into_parts();
             let call = decode(body)
                 .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
-            let is_list = call.kind().is_list;
             let request = tonic::Request::from_parts(metadata, extensions, call);
-            let mut reply = services
-                .pipeline
-                .call(request, CallOptions::default())
-                .await?;
-            // The compressed length would leak information about secrets in the response.
-            if !is_list {
-                reply.disable_compression();
-            }
+            let reply = execute(&services.pipeline, request).await?;
             Ok(attach_wrap_info(reply).map(CallResponse::into_bytes))
         })
     }
+}
+
+/// Takes a decoded call through the pipeline.
+async fn execute(
+    pipeline: &Pipeline,
+    request: tonic::Request<Box<dyn AnyCall>>,
+) -> Result<tonic::Response<CallResponse>, Status> {
+    let is_list = request.get_ref().kind().is_list;
+    let mut reply = pipeline.call(request, CallOptions::default()).await?;
+    // The compressed length would leak information about secrets in the response.
+    if !is_list {
+        reply.disable_compression();
+    }
+    Ok(reply)
 }
 
 /// Returns the HTTP path of an unauthenticated method that changes the node, for auditing.

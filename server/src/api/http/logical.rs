@@ -205,7 +205,10 @@ impl HttpCall for v1::DeleteRequest {
     const ROUTES: &'static [Route] = &[delete(LOGICAL)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        Ok(Self { path: path(input) })
+        Ok(Self {
+            path: path(input),
+            request_id: std::mem::take(&mut input.request_id),
+        })
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {

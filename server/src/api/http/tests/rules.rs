@@ -205,7 +205,7 @@ const UNCONSTRAINED_FIELDS: &str = "
     PatchRequest path request_id
     ListRequest path page_size page_token
     ScanRequest path page_size page_token
-    DeleteRequest path
+    DeleteRequest path request_id
     MountRequest path request_id
     UnmountRequest path
     TuneMountRequest path

@@ -1,0 +1,74 @@
+//! The mount that a typed gRPC call was translated for. Another engine would interpret the same
+//! path differently: kv would store a plaintext that was sent to be encrypted.
+
+use tenure_core::{
+    mount::{MountError, mount_for_path},
+    token,
+    types::Path,
+};
+use tenure_proto::internal::ForwardExpectedMount;
+use tonic::Code;
+
+use crate::error::Error;
+
+/// A mount that must exist when a call is planned.
+#[derive(Clone, Debug)]
+pub struct ExpectedMount {
+    /// The mount path, without a trailing slash.
+    pub path: String,
+    /// The backend type, such as `kv`.
+    pub backend: String,
+    /// The backend version, or `None` for any.
+    pub version: Option<u32>,
+}
+
+impl ExpectedMount {
+    /// Checks the mount in the state that the call is planned on. The error describes the mount, so
+    /// the call must have been authorized.
+    pub(super) fn check(&self, context: token::Context<'_>) -> Result<(), Error> {
+        let path = Path::parse_logical(&self.path);
+        let path = path.map_err(|error| Error::invalid_argument(format!("mount: {error}")))?;
+        let mount = mount_for_path(context, &path)?.filter(|mount| mount.path == path);
+        let mount = mount.ok_or(MountError::NoMount(path))?;
+        let (required, actual) = match self.version {
+            _ if mount.backend != self.backend => (
+                format!("the {} secrets engine", self.backend),
+                format!("of type {}", mount.backend),
+            ),
+            Some(version) if version != mount.version() => (
+                format!("{} version {version}", self.backend),
+                format!("version {}", mount.version()),
+            ),
+            _ => return Ok(()),
+        };
+        let message = format!(
+            "this request requires {required}, but the mount {}/ is {actual}",
+            self.path
+        );
+        Err(Error::new(
+            Code::FailedPrecondition,
+            "WRONG_MOUNT_TYPE",
+            message,
+        ))
+    }
+}
+
+impl From<ExpectedMount> for ForwardExpectedMount {
+    fn from(mount: ExpectedMount) -> Self {
+        Self {
+            path: mount.path,
+            backend: mount.backend,
+            version: mount.version.unwrap_or(0),
+        }
+    }
+}
+
+impl From<ForwardExpectedMount> for ExpectedMount {
+    fn from(mount: ForwardExpectedMount) -> Self {
+        Self {
+            path: mount.path,
+            backend: mount.backend,
+            version: Some(mount.version).filter(|version| *version > 0),
+        }
+    }
+}
