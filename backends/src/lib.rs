@@ -36,7 +36,7 @@ pub use framework::{
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     database, external_call,
     failed_logins::{FailedLogins, LoginAttempt},
-    fields, follow_up, hooks,
+    fields, follow_up, help, hooks,
     hooks::{CredentialRevocation, DuePasswords},
     https_server, intent,
     lockout::lock,

@@ -19,6 +19,7 @@ pub static ALL: &[&Backend] = &[
     &secrets::cubbyhole::BACKEND,
     &secrets::database::BACKEND,
     &secrets::transit::BACKEND,
+    &secrets::transit::tools::BACKEND,
     &secrets::totp::BACKEND,
     &identity::BACKEND,
     &password_policy::BACKEND,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use tenure_core::{
-    mount::{self, ManageMounts, PASSWORD_POLICIES},
+    mount::{self, ManageMounts, PASSWORD_POLICIES, TOOLS},
     policy::Operation,
     random::Random,
     request_error::RequestError,
@@ -36,6 +36,7 @@ fn cluster_with(backend: &'static Backend) -> (TestCluster, String) {
     let mut cluster = TestCluster::new(1);
     let mount_path = match backend.kind {
         _ if backend.name == "password-policy" => return (cluster, PASSWORD_POLICIES.to_owned()),
+        _ if backend.name == "tools" => return (cluster, TOOLS.to_owned()),
         _ if backend.built_in => return (cluster, backend.name.to_owned()),
         MountKind::Secrets => "m/n".to_owned(),
         MountKind::Auth => "auth/m".to_owned(),

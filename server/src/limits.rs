@@ -29,6 +29,8 @@ pub const REFLECTION_REQUEST_BYTES_MAX: usize = 4 << 10;
 pub const LIST_ROWS_MAX: usize = 100_000;
 /// Maximum memory used to assemble such a list. Many callers may list concurrently.
 pub const LIST_BYTES_MAX: usize = 4 << 20;
+/// Maximum number of operations in an OpenAPI document, which keeps it below 4 MiB.
+pub const OPENAPI_OPERATIONS_MAX: usize = 8_000;
 /// Maximum number of pages read for one such list, or one part of it. At 500 rows each, that is a
 /// million rows, which takes seconds.
 pub const LIST_PAGES_MAX: usize = 2_000;

@@ -38,6 +38,8 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "ReadQuotaConfig",
     "WriteQuotaConfig",
     "ListMounts",
+    "GetOpenApiDocument",
+    "GetEffectiveRules",
     "SaveSnapshot",
     "GetSealStatus",
     "Seal",

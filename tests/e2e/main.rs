@@ -86,6 +86,7 @@ mod transit;
 mod transit_seal;
 mod unix_socket;
 mod upgrade;
+mod vault_clients;
 mod waiting;
 mod wrapping;
 

@@ -16,8 +16,8 @@ use crate::{create_token, ensure, raw, run, start, text, token_request};
 
 /// Methods that would change the node or the cluster itself.
 const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
-/// Methods that need no token.
-const UNAUTHENTICATED_METHODS: [&str; 10] = [
+/// Methods that need no token, or no policy.
+const UNRESTRICTED_METHODS: [&str; 11] = [
     "GetSealStatus",
     "Init",
     "Unseal",
@@ -28,6 +28,7 @@ const UNAUTHENTICATED_METHODS: [&str; 10] = [
     "LoginUserpass",
     "LoginGithub",
     "LoginAws",
+    "GetOpenApiDocument",
 ];
 
 /// Catches bugs such as a panic when slicing a path, or a missing authorization check.
@@ -131,7 +132,7 @@ fn check_denied(
     root: &Result<Bytes, Status>,
     unprivileged: &Result<Bytes, Status>,
 ) -> Outcome<()> {
-    if UNAUTHENTICATED_METHODS
+    if UNRESTRICTED_METHODS
         .iter()
         .any(|name| path.ends_with(&format!("/{name}")))
     {

@@ -5,10 +5,11 @@ use std::num::NonZeroU32;
 
 use serde_json::{Value, json};
 use tenure_core::{
+    cluster_version::{self, ClusterVersion},
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::{TokenParams, TokenType},
-    types::{Cidrs, PolicySet, Ttl},
+    types::{AsWritten, Cidrs, PolicySet, Ttl},
 };
 
 use crate::{
@@ -125,6 +126,15 @@ pub const STRICTLY_BIND_IP: Unsupported = Unsupported::rejected(
 )
 .with_default("false");
 
+/// Each deprecated name that all auth methods accept, with the name that replaces it.
+const DEPRECATED_NAMES: [(Field, Field); 5] = [
+    (OLD_TTL, TTL),
+    (OLD_MAX_TTL, MAX_TTL),
+    (OLD_BOUND_CIDRS, BOUND_CIDRS),
+    (PERIODS[1], PERIODS[0]),
+    (POLICIES[1], POLICIES[0]),
+];
+
 /// The number of token fields.
 pub const COUNT: usize = 14;
 
@@ -159,22 +169,19 @@ pub const fn appended_to<const N: usize>(endpoint_fields: &[Field]) -> [Field; N
     all
 }
 
-/// Validates and normalizes the names of policies for login tokens.
+/// Validates the names of policies for login tokens, and returns them as written.
 ///
 /// # Errors
 /// Fails if a name is invalid or is `root`.
 pub fn parse_login_policies(field: &Field, names: &[String]) -> Result<Vec<String>, RequestError> {
-    let policies = PolicySet::parse(names.iter().map(String::as_str));
+    let policies = AsWritten::policies(names);
     let policies = policies.map_err(|error| RequestError::argument(field.name, error))?;
     match policies.is_root() {
         true => Err(RequestError::argument(
             field.name,
             "auth methods cannot issue root tokens",
         )),
-        false => Ok(policies
-            .iter()
-            .map(|name| name.as_str().to_owned())
-            .collect()),
+        false => Ok(policies.items().to_vec()),
     }
 }
 
@@ -200,6 +207,10 @@ pub struct TokenFields {
     token_type: String,
     #[prost(string, repeated, tag = "9")]
     bound_cidrs: Vec<String>,
+    /// The deprecated names under which fields were last written. As in Vault, a read returns those
+    /// fields under both names. Empty below cluster version 3.
+    #[prost(string, repeated, tag = "10")]
+    deprecated_names: Vec<String>,
 }
 
 impl TokenFields {
@@ -236,11 +247,27 @@ impl TokenFields {
         }
         for field in [&OLD_BOUND_CIDRS, &BOUND_CIDRS] {
             if let Some(networks) = request.networks(field)? {
-                self.bound_cidrs = networks.to_strings().collect();
+                self.bound_cidrs = networks.items().to_vec();
             }
         }
         self.update_policies(request)?;
+        for (deprecated, current) in &DEPRECATED_NAMES {
+            self.record_name(request, deprecated, current);
+        }
         self.check()
+    }
+
+    /// Records under which of its two names the request sets a field, if it does.
+    fn record_name(&mut self, request: &Request<'_>, deprecated: &Field, current: &Field) {
+        let is_set = |field: &Field| request.is_given(field) && !request.is_null(field);
+        if is_set(deprecated) || is_set(current) {
+            self.deprecated_names.retain(|name| name != deprecated.name);
+        }
+        if is_set(deprecated)
+            && cluster_version::is_at_least(request.context.view, ClusterVersion::V3)
+        {
+            self.deprecated_names.push(deprecated.name.to_owned());
+        }
     }
 
     /// Updates the use limit from `field`. Read the deprecated name before calling
@@ -257,6 +284,9 @@ impl TokenFields {
             let uses = u32::try_from(uses);
             self.num_uses = uses.map_err(|_| RequestError::argument(field.name, "is too large"))?;
         }
+        if field.name == OLD_NUM_USES.name {
+            self.record_name(request, &OLD_NUM_USES, &NUM_USES);
+        }
         Ok(())
     }
 
@@ -272,6 +302,7 @@ impl TokenFields {
             self.policies = parse_login_policies(field, &names)?;
             break;
         }
+        self.record_name(request, &POLICIES[1], &POLICIES[0]);
         Ok(())
     }
 
@@ -326,7 +357,7 @@ impl TokenFields {
 
     /// Returns the fields as they appear in a read response.
     pub fn to_json(&self) -> Value {
-        json!({
+        let mut data = json!({
             "token_bound_cidrs": self.bound_cidrs,
             "token_explicit_max_ttl": self.explicit_max_ttl_s,
             "token_max_ttl": self.max_ttl_s,
@@ -339,6 +370,16 @@ impl TokenFields {
                 "" => DEFAULT,
                 kind => kind,
             },
-        })
+        });
+        for (deprecated, current) in DEPRECATED_NAMES.iter().chain(&[(OLD_NUM_USES, NUM_USES)]) {
+            if self
+                .deprecated_names
+                .iter()
+                .any(|name| name == deprecated.name)
+            {
+                data[deprecated.name] = data[current.name].clone();
+            }
+        }
+        data
     }
 }

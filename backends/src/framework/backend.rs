@@ -247,6 +247,8 @@ pub struct Reply {
     pub warnings: Vec<String>,
     /// The lease on the returned secret.
     pub lease: Option<LeaseInfo>,
+    /// The accessor of a credential in `data`, which a wrapped response discloses.
+    pub accessor: String,
     /// The HTTP status of a partially failed write. `data` describes the failures.
     pub partial_status: Option<u16>,
     /// The authenticated user, for whom a token is created in the same transaction.

@@ -6,7 +6,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use tenure_core::{
     policy::{Normalization, Parameters, Value},
     request_error::RequestError,
-    types::{Cidrs, Ttl, TtlError, limits::SECRET_DATA_BYTES_MAX},
+    types::{AsWritten, Cidrs, Ttl, TtlError, limits::SECRET_DATA_BYTES_MAX},
 };
 
 use super::refusals::too_large;
@@ -148,10 +148,8 @@ impl Field {
         }
     }
 
-    pub(crate) fn networks(&self, value: &str) -> Result<Cidrs, RequestError> {
-        let texts = self.texts(value)?;
-        let networks = Cidrs::parse(texts.iter().map(String::as_str));
-        networks.map_err(|error| self.invalid(error))
+    pub(crate) fn networks(&self, value: &str) -> Result<AsWritten<Cidrs>, RequestError> {
+        AsWritten::cidrs(&self.texts(value)?).map_err(|error| self.invalid(error))
     }
 
     /// Parses an integer. `null` and `""` are 0 rather than unset, so that an empty `cas` value

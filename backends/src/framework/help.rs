@@ -113,7 +113,7 @@ impl Backend {
 }
 
 /// Appends `text`, word-wrapped, with `margin` before each line.
-fn wrap(out: &mut String, margin: &str, text: &str) {
+pub fn wrap(out: &mut String, margin: &str, text: &str) {
     let mut length = 0;
     for word in text.split_whitespace() {
         let word_length = word.chars().count();

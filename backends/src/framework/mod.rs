@@ -10,7 +10,7 @@ pub mod external_call;
 pub(crate) mod failed_logins;
 pub mod fields;
 pub mod follow_up;
-pub(crate) mod help;
+pub mod help;
 pub mod hooks;
 pub mod https_server;
 pub mod intent;

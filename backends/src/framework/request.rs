@@ -12,7 +12,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{MountRecord, Txn},
     token::{CallerToken, Context, ErrorKind, TokenError},
-    types::{Cidrs, Path, Secret, Ttl},
+    types::{AsWritten, Cidrs, Path, Secret, Ttl},
 };
 use zeroize::Zeroizing;
 
@@ -364,7 +364,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn networks(&self, field: &Field) -> Result<Option<Cidrs>, RequestError> {
+    pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
         self.field(field, Field::networks)
     }
 

@@ -11,7 +11,7 @@ use tenure_core::{
     identity::{self, EntityChange, EntityLookup},
     request_error::RequestError,
     state::EntityRecord,
-    types::{AliasId, EntityId, Meta, PolicySet},
+    types::{AliasId, AsWritten, EntityId, Meta},
 };
 
 use crate::{
@@ -124,7 +124,7 @@ pub static BACKEND: Backend = Backend {
         Endpoint::new(Verb::List, "entity/name", list_names, "List entity names."),
         Endpoint::new(
             Verb::Read,
-            "entity/name/{name}",
+            "entity/name/{name...}",
             read_entity,
             "Read an entity by name.",
         ),
@@ -132,14 +132,14 @@ pub static BACKEND: Backend = Backend {
             fields: ENTITY,
             ..Endpoint::new(
                 Verb::Write,
-                "entity/name/{name}",
+                "entity/name/{name...}",
                 write_entity,
                 "Create or update an entity by name.",
             )
         },
         Endpoint::new(
             Verb::Delete,
-            "entity/name/{name}",
+            "entity/name/{name...}",
             delete_entity,
             "Delete an entity by name. Its tokens can no longer be used.",
         ),
@@ -211,11 +211,16 @@ fn meta(request: &Request<'_>, field: &Field) -> Result<Option<Meta>, RequestErr
     Ok(Some(meta))
 }
 
+/// Returns the entity name in the path, which may contain slashes, or an empty string.
+fn name_in_path(scope: &Scope<'_>) -> String {
+    scope.segments("name").join("/")
+}
+
 /// Returns the entity that the path identifies.
 fn entity_from_path(scope: &Scope<'_>) -> Result<Option<EntityRecord>, RequestError> {
-    let found = match (scope.segment("id"), scope.segment("name")) {
-        ("", name) => identity::find(scope.context, EntityLookup::Entity(name))?,
-        (id, _) => match EntityId::parse(id) {
+    let found = match scope.segment("id") {
+        "" => identity::find(scope.context, EntityLookup::Entity(&name_in_path(scope)))?,
+        id => match EntityId::parse(id) {
             Some(id) => identity::read(scope.context, &id)?,
             None => None,
         },
@@ -236,12 +241,12 @@ fn write_entity(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = id.map(|id| {
         EntityId::parse(&id).ok_or_else(|| RequestError::argument("id", "no entity has this ID"))
     });
-    let name = match request.segment("name") {
+    let name = match name_in_path(request).as_str() {
         "" => non_empty_text(request, &NAME)?,
         name => Some(name.to_owned()),
     };
     let policies = request.texts(&POLICIES)?;
-    let policies = policies.map(|names| PolicySet::parse(names.iter().map(String::as_str)));
+    let policies = policies.map(|names| AsWritten::policies(&names));
     let policies = policies.transpose();
     let change = EntityChange {
         name,
@@ -345,7 +350,6 @@ fn look_up(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn entity_json(scope: &Scope<'_>, entity: &EntityRecord) -> Result<Value, RequestError> {
     let aliases = entity.aliases.iter();
     let aliases = aliases.map(|alias| alias::to_json(scope, entity, alias));
-    let policies = entity.policies.iter().map(|name| name.as_str());
     Ok(json!({
         "aliases": aliases.collect::<Result<Vec<_>, _>>()?,
         "creation_time": time(entity.created),
@@ -354,7 +358,7 @@ fn entity_json(scope: &Scope<'_>, entity: &EntityRecord) -> Result<Value, Reques
         "last_update_time": time(entity.updated),
         "metadata": meta_json(&entity.metadata),
         "name": entity.name,
-        "policies": policies.collect::<Vec<_>>(),
+        "policies": entity.policies.items(),
     }))
 }
 

@@ -37,7 +37,7 @@ fn entity_is_found_by_id_name_and_alias() {
     let data = cluster.read("identity/entity/name/ANN").unwrap();
     assert_eq!(
         (&data["id"], &data["policies"], &data["metadata"]),
-        (&json!(id), &json!(["a", "b"]), &json!({"team": "x"}))
+        (&json!(id), &json!(["a", "B"]), &json!({"team": "x"}))
     );
     for criteria in [
         json!({"id": id}),

@@ -17,7 +17,10 @@ use super::{
     Bounds, JsonError, Object, Reader, boolean, inner_object, items, merge::push_name, object,
     string,
 };
-use crate::limits::{JSON_NUMBER_BYTES_MAX, JSON_STRINGS_MAX};
+use crate::{
+    fields::FieldKind,
+    limits::{JSON_NUMBER_BYTES_MAX, JSON_STRINGS_MAX},
+};
 
 /// The limits for a request body.
 const BOUNDS: Bounds = Bounds {
@@ -30,16 +33,47 @@ const BOUNDS: Bounds = Bounds {
 /// The raw JSON of each request field, by name. Does not implement `Debug` because it may hold
 /// secrets.
 #[derive(Default)]
-pub struct Fields(BTreeMap<String, String>);
+pub struct Fields {
+    values: BTreeMap<String, String>,
+    /// The name and type of each field that was asked for. Set only by [`Self::recorder`].
+    requested: Option<Vec<(String, FieldKind)>>,
+}
 
 impl From<Object<'_>> for Fields {
     fn from(object: Object<'_>) -> Self {
         let fields = object.into_iter();
-        Self(fields.map(|(name, text)| (name, text.to_owned())).collect())
+        Self::new(fields.map(|(name, text)| (name, text.to_owned())).collect())
     }
 }
 
 impl Fields {
+    fn new(values: BTreeMap<String, String>) -> Self {
+        Self {
+            values,
+            requested: None,
+        }
+    }
+
+    /// Creates an empty body that records which fields a parser asks for, to document that parser.
+    pub fn recorder() -> Self {
+        Self {
+            values: BTreeMap::new(),
+            requested: Some(Vec::new()),
+        }
+    }
+
+    /// Returns the name and type of each field that a [recorder](Self::recorder) was asked for. The
+    /// fields of a nested object are named `object.field`.
+    pub fn into_requested(self) -> Vec<(String, FieldKind)> {
+        self.requested.unwrap_or_default()
+    }
+
+    fn record(&mut self, name: &str, kind: FieldKind) {
+        if let Some(requested) = &mut self.requested {
+            requested.push((name.to_owned(), kind));
+        }
+    }
+
     /// Parses a JSON body. An empty body and `null` have no fields.
     ///
     /// # Errors
@@ -84,13 +118,13 @@ impl Fields {
             [one] => (name, one.clone()),
             many => (name, format!("[{}]", many.join(","))),
         });
-        Ok(Self(fields.collect()))
+        Ok(Self::new(fields.collect()))
     }
 
     /// Returns the remaining fields as a JSON object.
     pub fn to_json(&self) -> String {
         let mut out = String::from("{");
-        for (name, text) in &self.0 {
+        for (name, text) in &self.values {
             if out.len() > 1 {
                 out.push(',');
             }
@@ -103,24 +137,24 @@ impl Fields {
 
     /// Removes and returns a field, treating `null` as absent.
     fn take(&mut self, name: &str) -> Option<String> {
-        self.0.remove(name).filter(|text| text != "null")
+        self.values.remove(name).filter(|text| text != "null")
     }
 
     /// Returns whether a field is present and not `null`.
     pub fn has(&self, name: &str) -> bool {
-        self.0.get(name).is_some_and(|text| text != "null")
+        self.values.get(name).is_some_and(|text| text != "null")
     }
 
     /// Removes a field if it equals `text`, and returns whether it did.
     pub fn take_text(&mut self, name: &str, text: &str) -> bool {
-        let given = self.0.get(name).and_then(|given| string(given));
+        let given = self.values.get(name).and_then(|given| string(given));
         let is_match = given.is_some_and(|given| given == text);
-        is_match && self.0.remove(name).is_some()
+        is_match && self.values.remove(name).is_some()
     }
 
     /// Returns the name and JSON text of each field that has not been taken.
     pub fn unused(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (&**name, &**value))
+        self.values.iter().map(|(name, value)| (&**name, &**value))
     }
 
     /// Takes a string, or returns an empty one if the field is absent. Numbers and booleans are
@@ -137,6 +171,7 @@ impl Fields {
     /// # Errors
     /// Fails if the value is a list or an object.
     pub fn optional_text(&mut self, name: &'static str) -> Result<Option<String>, RequestError> {
+        self.record(name, FieldKind::Text);
         let given = self.take(name);
         given
             .map(|value| {
@@ -189,6 +224,7 @@ impl Fields {
     /// # Errors
     /// Fails if the value is not a boolean.
     pub fn flag(&mut self, name: &'static str) -> Result<Option<bool>, RequestError> {
+        self.record(name, FieldKind::Bool);
         self.scalar(name, "must be true or false", boolean)
     }
 
@@ -197,6 +233,7 @@ impl Fields {
     /// # Errors
     /// Fails if the value is not an integer or is too large.
     pub fn integer(&mut self, name: &'static str) -> Result<Option<i64>, RequestError> {
+        self.record(name, FieldKind::Number);
         self.scalar(name, "must be a whole number", |digits| {
             // Some languages have only floating-point numbers, so accept a zero fraction.
             let digits = match digits.split_once('.') {
@@ -221,8 +258,9 @@ impl Fields {
     /// # Errors
     /// Fails if the value is not a duration or is negative.
     pub fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, RequestError> {
+        self.record(name, FieldKind::Duration);
         let is_boolean = |text: &String| text == "true" || text == "false";
-        if self.0.get(name).is_some_and(is_boolean) {
+        if self.values.get(name).is_some_and(is_boolean) {
             return Err(RequestError::argument(name, "must be a duration"));
         }
         let read = |text: &str| Some(text.parse::<Ttl>());
@@ -244,10 +282,9 @@ impl Fields {
         &mut self,
         name: &'static str,
     ) -> Result<Option<Vec<String>>, RequestError> {
-        match self.0.contains_key(name) {
-            true => self.texts(name).map(Some),
-            false => Ok(None),
-        }
+        let is_present = self.values.contains_key(name);
+        let texts = self.texts(name)?;
+        Ok(is_present.then_some(texts))
     }
 
     /// Takes a list of strings. A single string is one item, even if it contains commas.
@@ -255,6 +292,7 @@ impl Fields {
     /// # Errors
     /// Fails if an item is not a string.
     pub fn texts(&mut self, name: &'static str) -> Result<Vec<String>, RequestError> {
+        self.record(name, FieldKind::Texts);
         let value = self.take(name).filter(|value| value != "\"\"");
         let Some(value) = value else {
             return Ok(Vec::new());
@@ -269,7 +307,9 @@ impl Fields {
     /// # Errors
     /// Fails if the value is not an object.
     pub fn fields(&mut self, name: &'static str) -> Result<Self, RequestError> {
+        self.record(name, FieldKind::Object);
         match self.take(name) {
+            None if self.requested.is_some() => Ok(Self::recorder()),
             None => Ok(Self::default()),
             Some(value) => match inner_object(&value) {
                 Some(fields) => Ok(fields.into()),
@@ -281,8 +321,11 @@ impl Fields {
     /// Puts back the unused fields of a nested object as `name.field`, so that the warning includes
     /// them.
     pub fn restore_unused(&mut self, name: &'static str, unused_fields: Self) {
-        let unused_fields = unused_fields.0.into_iter();
-        self.0
+        for (field, kind) in unused_fields.requested.into_iter().flatten() {
+            self.record(&format!("{name}.{field}"), kind);
+        }
+        let unused_fields = unused_fields.values.into_iter();
+        self.values
             .extend(unused_fields.map(|(key, value)| (format!("{name}.{key}"), value)));
     }
 
@@ -291,6 +334,7 @@ impl Fields {
     /// # Errors
     /// Fails if the value is not an object of scalars.
     pub fn text_map(&mut self, name: &'static str) -> Result<Vec<(String, String)>, RequestError> {
+        self.record(name, FieldKind::Map);
         let Some(value) = self.take(name) else {
             return Ok(Vec::new());
         };
@@ -339,7 +383,7 @@ mod tests {
     #[test]
     fn body_must_be_empty_null_or_object() {
         for body in ["", "  \n", "null", " null ", "{}"] {
-            assert!(fields(body).0.is_empty(), "{body}");
+            assert!(fields(body).values.is_empty(), "{body}");
         }
         for body in ["[]", "[{}]", "1", "\"a\"", "true", "{}{}", "{\"a\":", "x"] {
             parse_error(body);

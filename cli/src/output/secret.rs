@@ -109,6 +109,7 @@ pub(crate) fn leased_report(
 pub(crate) fn kv_report(
     path: &str,
     data: &[u8],
+    lease_duration: Option<tenure_client::proto::Duration>,
     warnings: Vec<String>,
     request_id: Option<String>,
 ) -> Result<Report<DataEnvelope, Fields>, Failure> {
@@ -130,10 +131,11 @@ pub(crate) fn kv_report(
         (None, Some(_)) => {}
     }
     let versioned = metadata.is_some();
+    let seconds = lease_duration.map_or(0, |duration| duration.seconds);
     Ok(Report {
         table: table.trim_start_matches('\n').to_owned(),
         document: Envelope::data(data.clone())
-            .with_ttl_and_warnings(0, &warnings)
+            .with_ttl_and_warnings(seconds, &warnings)
             .with_request_id(request_id),
         fields: match versioned {
             true => fields.unwrap_or_default(),
@@ -291,7 +293,7 @@ mod tests {
     #[test]
     fn numbers_in_secrets_keep_their_precision() {
         let data = br#"{"data":{"z":1.50,"id":12345678901234567890123},"metadata":{"version":1}}"#;
-        let report = kv_report("kv/data/a", data, Vec::new(), None).unwrap();
+        let report = kv_report("kv/data/a", data, None, Vec::new(), None).unwrap();
         for text in ["1.50", "12345678901234567890123"] {
             assert!(report.table.contains(text), "{}", report.table);
             let document = serde_json::to_string(&report.document).unwrap();

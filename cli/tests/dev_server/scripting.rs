@@ -150,3 +150,13 @@ fn progress_is_not_written_to_a_pipe() {
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
     assert!(output.status.success());
 }
+
+#[test]
+fn kv_get_reports_the_refresh_interval_of_a_version_1_secret() {
+    let output = DevServer::start().run(
+        "tenure secrets enable -path=v1 -default-lease-ttl=2h kv >&2
+         tenure kv put v1/a k=v >&2
+         tenure kv get -format=json v1/a",
+    );
+    assert!(output.contains(r#""lease_duration": 7200"#), "{output}");
+}

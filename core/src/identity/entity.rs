@@ -8,7 +8,7 @@ use crate::{
     random::{Random, array},
     state::{Entities, EntityRecord, ReadError, Txn, key_of, range_of, successor},
     token::{Context, Plan, TokenError},
-    types::{EntityId, Meta, PolicySet, limits::PAGE_ROWS_MAX},
+    types::{AsWritten, EntityId, Meta, PolicySet, limits::PAGE_ROWS_MAX},
 };
 
 /// The number of random bytes in a generated entity name.
@@ -24,7 +24,7 @@ pub struct EntityChange {
     /// Operator-defined metadata.
     pub metadata: Option<Meta>,
     /// Policies granted to the entity's tokens in addition to their own.
-    pub policies: Option<PolicySet>,
+    pub policies: Option<AsWritten<PolicySet>>,
 }
 
 /// The result of writing an entity.
@@ -53,7 +53,7 @@ pub(super) fn new_entity(context: Context<'_>, random: &mut dyn Random) -> Entit
         name: format!("entity_{}", hex::encode(name)),
         disabled: false,
         metadata: Meta::default(),
-        policies: PolicySet::default(),
+        policies: AsWritten::default(),
         aliases: Vec::new(),
         created: context.now,
         updated: context.now,
@@ -89,7 +89,11 @@ pub fn write(
             Some(found.ok_or_else(|| TokenError::argument("id", "no entity has this ID"))?)
         }
     };
-    if change.policies.as_ref().is_some_and(PolicySet::is_root) {
+    if change
+        .policies
+        .as_ref()
+        .is_some_and(|policies| policies.is_root())
+    {
         return Err(TokenError::argument(
             "policies",
             "an entity cannot have the root policy",

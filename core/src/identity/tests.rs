@@ -19,7 +19,7 @@ fn with_name(name: &str) -> EntityChange {
 
 fn with_policies(policies: PolicySet) -> EntityChange {
     EntityChange {
-        policies: Some(policies),
+        policies: Some(policies.into()),
         ..EntityChange::default()
     }
 }
@@ -71,7 +71,7 @@ fn entity_is_written_by_name_or_id() {
     assert!(!written.is_new && written.entity.id == id);
     cluster.write_entity(Some(id), with_name("Eve")).unwrap();
     let eve = cluster.entity("EVE").unwrap();
-    assert_eq!((eve.id, eve.policies), (id, policies(&["p"])));
+    assert_eq!((eve.id, eve.policies), (id, policies(&["p"]).into()));
     assert_eq!(cluster.entity("ann"), None);
 
     let unnamed = cluster.write_entity(None, EntityChange::default()).unwrap();

@@ -22,6 +22,8 @@ pub enum ManageMounts {
     ListAuth,
     /// List the mounts in which the caller has any capability. Clients use this for discovery.
     ListVisible,
+    /// Describe the API of the mounts in which the caller has any capability.
+    DescribeApi,
     /// Read the configuration of the mount at this path.
     Read(Path),
     /// Read the tunable settings of the mount at this path.
@@ -45,6 +47,9 @@ impl Action for ManageMounts {
             Self::ListAuth => RequiredAccess::new(Operation::Read, "sys/auth"),
             Self::ListVisible => {
                 RequiredAccess::new(Operation::Read, "sys/internal/ui/mounts").allow_any_token()
+            }
+            Self::DescribeApi => {
+                RequiredAccess::new(Operation::Read, "sys/internal/specs/openapi").allow_any_token()
             }
             Self::Read(path) => mount_access(Operation::Read, path, ""),
             Self::ReadTuning(path) => mount_access(Operation::Read, path, "/tune"),

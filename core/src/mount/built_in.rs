@@ -18,11 +18,23 @@ pub(super) const IDENTITY: &str = "identity";
 /// The mount for password policies, which control how passwords for external systems are generated.
 /// Mount listings show it as part of `sys`.
 pub const PASSWORD_POLICIES: &str = "sys/policies/password";
+/// The mount for hashing and random bytes. Mount listings show it as part of `sys`.
+pub const TOOLS: &str = "sys/tools";
 /// The built-in mount paths. The first one that is a prefix of a request path wins.
-pub(super) const BUILT_IN: [&str; 5] = [TOKENS, CUBBYHOLE, IDENTITY, PASSWORD_POLICIES, SYSTEM];
+pub(super) const BUILT_IN: [&str; 6] = [
+    TOKENS,
+    CUBBYHOLE,
+    IDENTITY,
+    PASSWORD_POLICIES,
+    TOOLS,
+    SYSTEM,
+];
 
 const SYSTEM: &str = "sys";
 const TOKENS: &str = "auth/token";
+
+/// The mounts inside `sys`, which mount listings omit.
+pub(super) const INSIDE_SYSTEM: [&str; 2] = [PASSWORD_POLICIES, TOOLS];
 
 /// Returns whether the token or system services, rather than a backend, serve this mount.
 pub(super) fn is_served_by_system(mount: &MountRecord) -> bool {
@@ -36,6 +48,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         CUBBYHOLE => (CUBBYHOLE, "per-token private secret storage"),
         IDENTITY => (IDENTITY, "identity store"),
         PASSWORD_POLICIES => ("password-policy", "password generation policies"),
+        TOOLS => ("tools", "hashing and random bytes"),
         SYSTEM => ("system", "system endpoints"),
         _ => ("token", "token-based credentials"),
     };

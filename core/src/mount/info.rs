@@ -2,7 +2,7 @@
 
 use super::{
     ManageMounts, MountError, MountKind,
-    built_in::{BUILT_IN, PASSWORD_POLICIES, built_in},
+    built_in::{BUILT_IN, INSIDE_SYSTEM, built_in},
     route::resolve_mount,
 };
 use crate::{
@@ -46,23 +46,38 @@ impl MountRecord {
 }
 
 /// Lists the mounts that the permit covers, sorted by path. [`ManageMounts::ListVisible`] omits
-/// each mount's previous path, which only mount managers may see.
+/// each mount's previous path, which only mount managers may see. [`ManageMounts::DescribeApi`]
+/// appends the mounts inside `sys`.
 pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountError> {
     let mut mounts = all_mounts(permit.context)?;
     match permit.action {
         ManageMounts::ListAuth => mounts.retain(|info| info.mount.kind() == MountKind::Auth),
-        ManageMounts::ListVisible => {
-            let lookups = mounts
-                .iter()
-                .map(|info| lookup_by_path_action(&info.mount.path, Some(&info.mount)));
-            let allowed = allowed(permit.context, &permit.caller, lookups)?;
-            let visible = mounts.into_iter().zip(allowed);
-            let visible = visible.filter_map(|(info, allowed)| allowed.then_some(info));
-            return Ok(visible.map(MountInfo::without_previous_path).collect());
+        ManageMounts::ListVisible => return visible(permit, mounts),
+        ManageMounts::DescribeApi => {
+            mounts.retain(|info| !info.mount.closing);
+            mounts = visible(permit, mounts)?;
+            for path in INSIDE_SYSTEM {
+                let mount = built_in(permit.context.view, path)?;
+                mounts.push(MountInfo::new(mount, permit.context.ttl));
+            }
         }
         _ => {}
     }
     Ok(mounts)
+}
+
+/// Returns those of `mounts` in which the caller has a capability.
+fn visible(
+    permit: &Permit<'_, ManageMounts>,
+    mounts: Vec<MountInfo>,
+) -> Result<Vec<MountInfo>, MountError> {
+    let lookups = mounts
+        .iter()
+        .map(|info| lookup_by_path_action(&info.mount.path, Some(&info.mount)));
+    let allowed = allowed(permit.context, &permit.caller, lookups)?;
+    let visible = mounts.into_iter().zip(allowed);
+    let visible = visible.filter_map(|(info, allowed)| allowed.then_some(info));
+    Ok(visible.map(MountInfo::without_previous_path).collect())
 }
 
 /// Returns the action to authorize for looking up the mount that serves `path`. Any capability
@@ -106,7 +121,7 @@ fn all_mounts(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
         .collect();
     for path in BUILT_IN
         .into_iter()
-        .filter(|path| *path != PASSWORD_POLICIES)
+        .filter(|path| !INSIDE_SYSTEM.contains(path))
     {
         mounts.push(built_in(context.view, path)?);
     }

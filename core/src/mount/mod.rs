@@ -16,7 +16,7 @@ mod table;
 
 pub use action::{ManageMounts, UseSecrets};
 pub use attributes::AttributesChange;
-pub use built_in::{PASSWORD_POLICIES, built_in_id};
+pub use built_in::{PASSWORD_POLICIES, TOOLS, built_in_id};
 pub use change::{
     LockoutChange, MountChange, NewMount, finish_unmounts, mount, remount, tune, unmount,
     waits_for_credentials,

@@ -40,6 +40,17 @@ pub(super) struct RuleSource {
     pub policies: Vec<usize>,
 }
 
+/// The capabilities that an ACL grants on one path pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EffectiveRule {
+    /// The path, including wildcards.
+    pub path: String,
+    /// Whether the path has a wildcard.
+    pub is_wildcard: bool,
+    /// The sorted capabilities, or `["deny"]` if nothing is granted.
+    pub capabilities: Vec<&'static str>,
+}
+
 impl Acl {
     /// Merges `policies` into an ACL. If they include `root`, it allows everything.
     ///
@@ -128,12 +139,18 @@ impl Acl {
         if !is_canonical(path) {
             return vec![Capability::Deny.as_str()];
         }
-        match self.grant(path, path.ends_with('/')) {
-            Some(grant) if !grant.capabilities.grants_nothing() => {
-                grant.capabilities.iter().map(Capability::as_str).collect()
-            }
-            _ => vec![Capability::Deny.as_str()],
-        }
+        capability_names(self.grant(path, path.ends_with('/')))
+    }
+
+    /// Returns the merged rules, or `None` if the ACL allows everything.
+    pub fn effective_rules(&self) -> Option<Vec<EffectiveRule>> {
+        let rules = self.grants.iter().enumerate();
+        let rules = rules.map(|(index, (grant, source))| EffectiveRule {
+            path: source.path.to_string(),
+            is_wildcard: self.exact(&source.path) != Some(index),
+            capabilities: capability_names(Some(grant)),
+        });
+        (!self.root).then(|| rules.collect())
     }
 
     /// Returns whether the ACL allows any operation at or under `prefix`.
@@ -215,6 +232,16 @@ impl Acl {
             .ok()
             .and_then(|index| self.exact.get(index))
             .map(|(_, rule)| *rule)
+    }
+}
+
+/// Returns the sorted capabilities of a grant, or `["deny"]` if nothing is granted.
+fn capability_names(grant: Option<&Grant>) -> Vec<&'static str> {
+    match grant {
+        Some(grant) if !grant.capabilities.grants_nothing() => {
+            grant.capabilities.iter().map(Capability::as_str).collect()
+        }
+        _ => vec![Capability::Deny.as_str()],
     }
 }
 

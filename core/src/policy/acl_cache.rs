@@ -165,7 +165,7 @@ impl AclCache {
         if policies.is_root() {
             return Ok(Arc::clone(&self.root));
         }
-        let entity_policies = entity.map(|entity| &entity.policies);
+        let entity_policies = entity.map(|entity| entity.policies.parsed());
         let policies = match entity_policies.filter(|entity_policies| !entity_policies.is_empty()) {
             Some(entity_policies) => Cow::Owned(policies.union(entity_policies)),
             None => Cow::Borrowed(policies),

@@ -2,7 +2,7 @@
 //! existing tokens immediately, because each request reads the policies from its own view.
 
 use super::{
-    DecidingRule, Operation, PolicyError,
+    DecidingRule, EffectiveRule, Operation, PolicyError,
     acl_cache::{policy_key, text},
     decode_base64, parse,
 };
@@ -32,6 +32,8 @@ pub struct DeletePolicy(pub PolicyName);
 pub struct ListPolicies;
 /// Query a token's capabilities on the given paths.
 pub struct ShowCapabilities(pub TokenTarget, pub Vec<String>);
+/// Read the merged rules of the caller's own policies.
+pub struct ShowEffectiveRules;
 
 fn policy_path(name: &PolicyName) -> String {
     format!("sys/policies/acl/{name}")
@@ -69,6 +71,12 @@ impl Action for ShowCapabilities {
             TokenTarget::Accessor(_) => "sys/capabilities-accessor",
         };
         RequiredAccess::new(Operation::Update, path)
+    }
+}
+
+impl Action for ShowEffectiveRules {
+    fn required_access(&self) -> RequiredAccess<'_> {
+        RequiredAccess::new(Operation::Read, "sys/internal/ui/resultant-acl")
     }
 }
 
@@ -312,4 +320,15 @@ pub fn capabilities(
         }
     });
     Ok(results.collect())
+}
+
+/// Returns the merged rules of the caller's policies, or `None` for a root token.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn effective_rules(
+    permit: &Permit<'_, ShowEffectiveRules>,
+) -> Result<Option<Vec<EffectiveRule>>, ManagePolicyError> {
+    let acl = permit.caller().entry().acl(permit.context())?;
+    Ok(acl.effective_rules())
 }

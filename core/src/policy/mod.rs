@@ -44,7 +44,7 @@ mod wrapping;
 #[cfg(test)]
 mod tests;
 
-pub use acl::{Acl, ListRules};
+pub use acl::{Acl, EffectiveRule, ListRules};
 pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
@@ -53,7 +53,8 @@ pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
 pub use manage::{
     CapabilityReport, DeletePolicy, ListPolicies, ManagePolicyError, PolicyPage, ReadPolicy,
-    ShowCapabilities, WritePolicy, capabilities, delete, list, read, write,
+    ShowCapabilities, ShowEffectiveRules, WritePolicy, capabilities, delete, effective_rules, list,
+    read, write,
 };
 pub use parameters::{Normalization, Number, Parameters, RequestParameters, Value};
 pub use parse::{decode_base64, fmt, parse, parse_base64};

@@ -13,7 +13,7 @@ use super::{
     decode_meta, meta_entries,
     table::{FORMAT, Table, known_format},
 };
-use crate::types::{AliasId, EntityId, Meta, PolicySet, UnixMillis};
+use crate::types::{AliasId, AsWritten, EntityId, Meta, PolicySet, UnixMillis};
 
 /// The table of entities.
 pub enum Entities {}
@@ -30,7 +30,7 @@ pub struct EntityRecord {
     /// Metadata set by operators.
     pub metadata: Meta,
     /// Policies added to those of the entity's tokens. Never includes `root`.
-    pub policies: PolicySet,
+    pub policies: AsWritten<PolicySet>,
     /// The entity's aliases, at most one per auth mount.
     pub aliases: Vec<AliasRecord>,
     /// When the entity was created.
@@ -83,14 +83,13 @@ impl Table for Entities {
             created_ms: alias.created.get(),
             updated_ms: alias.updated.get(),
         };
-        let policies = value.policies.iter();
         let plain = proto::Entity {
             format: FORMAT,
             id: value.id.as_bytes().to_vec(),
             name: value.name.clone(),
             disabled: value.disabled,
             metadata: meta_entries(&value.metadata),
-            policies: policies.map(|name| name.as_str().into()).collect(),
+            policies: value.policies.items().to_vec(),
             aliases: value.aliases.iter().map(alias).collect(),
             created_ms: value.created.get(),
             updated_ms: value.updated.get(),
@@ -113,7 +112,7 @@ impl Table for Entities {
                 updated: UnixMillis::new(alias.updated_ms),
             })
         };
-        let policies = PolicySet::parse(plain.policies.iter().map(String::as_str)).ok()?;
+        let policies = AsWritten::policies(&plain.policies).ok()?;
         Some(EntityRecord {
             id: EntityId::from_slice(&plain.id)?,
             name: plain.name,

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{
     barrier::NameHash,
-    types::{Cidrs, PolicyName, RoleName, Ttl},
+    types::{AsWritten, Cidrs, PolicyName, RoleName, Ttl},
 };
 
 /// The table of token roles.
@@ -81,7 +81,7 @@ pub struct TokenRoleRecord {
     /// The tokens' use limit.
     pub num_uses: Option<NonZeroU32>,
     /// Networks from which the tokens may be used.
-    pub bound_cidrs: Cidrs,
+    pub bound_cidrs: AsWritten<Cidrs>,
     /// The type of token to issue.
     pub token_type: RoleTokenType,
     /// Whether to omit the `default` policy.
@@ -103,7 +103,7 @@ impl TokenRoleRecord {
             period: None,
             explicit_max_ttl: None,
             num_uses: None,
-            bound_cidrs: Cidrs::default(),
+            bound_cidrs: AsWritten::default(),
             token_type: RoleTokenType::default(),
             no_default_policy: false,
         }
@@ -140,7 +140,7 @@ impl Table for TokenRoles {
             period_s: value.period.map(Ttl::as_seconds),
             explicit_max_ttl_s: value.explicit_max_ttl.map(Ttl::as_seconds),
             num_uses: value.num_uses.map(NonZeroU32::get),
-            bound_cidrs: value.bound_cidrs.to_strings().collect(),
+            bound_cidrs: value.bound_cidrs.items().to_vec(),
             token_type: value.token_type.number(),
             no_default_policy: value.no_default_policy,
         };
@@ -168,7 +168,7 @@ impl Table for TokenRoles {
             period: ttl(plain.period_s)?,
             explicit_max_ttl: ttl(plain.explicit_max_ttl_s)?,
             num_uses: plain.num_uses.map(NonZeroU32::try_from).transpose().ok()?,
-            bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,
+            bound_cidrs: AsWritten::cidrs(&plain.bound_cidrs).ok()?,
             token_type: RoleTokenType::from_number(plain.token_type)?,
             no_default_policy: plain.no_default_policy,
         })

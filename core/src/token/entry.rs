@@ -100,7 +100,9 @@ impl TokenEntry {
     /// Returns the policies that the token gets from its entity.
     pub(crate) fn identity_policies(&self) -> PolicySet {
         let entity = self.entity.as_ref();
-        entity.map_or_else(PolicySet::default, |entity| entity.policies.clone())
+        entity.map_or_else(PolicySet::default, |entity| {
+            entity.policies.parsed().clone()
+        })
     }
 
     /// Iterates over the policies that the token gets from its entity.

@@ -17,7 +17,7 @@ use crate::{
         key_of, range_of, successor,
     },
     types::{
-        Cidrs, PolicyName, RoleName, Ttl,
+        AsWritten, Cidrs, PolicyName, RoleName, Ttl,
         limits::{PAGE_ROWS_MAX, POLICIES_MAX, TOKEN_ROLES_MAX, TOKEN_USES_MAX},
     },
 };
@@ -76,7 +76,7 @@ pub struct RoleChange {
     /// The tokens' use limit. `Some(None)` clears it.
     pub num_uses: Option<Option<NonZeroU32>>,
     /// Networks from which the tokens may be used.
-    pub bound_cidrs: Option<Cidrs>,
+    pub bound_cidrs: Option<AsWritten<Cidrs>>,
     /// The type of token to issue.
     pub token_type: Option<RoleTokenType>,
     /// Whether to omit the `default` policy.

@@ -1,6 +1,7 @@
 //! Basic domain types: IDs, times, names and limits. Each is validated when it is constructed, so
 //! holders can rely on it. "Never" and "none" are enum variants, not sentinel integers.
 
+mod as_written;
 mod cidr;
 mod cluster_version;
 mod display_name;
@@ -17,6 +18,7 @@ mod time;
 mod token_id;
 mod uuid;
 
+pub use as_written::AsWritten;
 pub use cidr::{CidrError, Cidrs};
 pub use cluster_version::ClusterVersion;
 pub use display_name::DisplayName;

@@ -55,6 +55,7 @@ mod backup;
 mod cluster;
 mod cluster_version;
 pub(crate) mod convert;
+mod description;
 mod key;
 mod lease;
 mod lease_list;

@@ -3,15 +3,12 @@
 use std::{collections::BTreeMap, num::NonZeroU32};
 
 use prost_types::Duration;
-use tenure_backends::{
-    Backend,
-    follow_up::{AwaitedRevocation, FollowUp},
-};
+use tenure_backends::follow_up::{AwaitedRevocation, FollowUp};
 use tenure_core::{
     lease::credential::RevocationTarget,
     mount::{
-        self, AttributesChange, LockoutChange, ManageMounts, MountChange, MountError, MountInfo,
-        MountKind, NewMount,
+        self, AttributesChange, LockoutChange, ManageMounts, MountChange, MountInfo, MountKind,
+        NewMount,
     },
     state::{AuditNonHmacKeys, MountAttributes, UserLockout},
     token::{Permit, authorize},
@@ -254,37 +251,8 @@ impl Call for v1::GetMountRequest {
     }
 }
 
-impl Call for v1::GetPathHelpRequest {
-    const ACCESS: Access = Access::Read;
-    type Action = ManageMounts;
-
-    fn action(&self) -> Result<ManageMounts, Error> {
-        parse_logical_path(&self.path).map(|path| ManageMounts::LookupByPath(path, None))
-    }
-
-    fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {
-        authorize_read(self.action()?, scope)
-    }
-
-    fn plan(
-        &self,
-        permit: &Permit<'_, ManageMounts>,
-        _scope: &Scope<'_>,
-    ) -> Result<Planned<Self::Answer>, Error> {
-        let path = parse_logical_path(&self.path)?;
-        let route = mount::route(permit.context(), &path)?;
-        let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
-        let text = match route.subpath.as_slice() {
-            [] => Some(backend.help_text()),
-            segments => backend.path_help_text(&segments.join("/")),
-        };
-        let text = text.ok_or_else(|| backend.no_such_path.clone())?;
-        Ok(Planned::read_only(v1::GetPathHelpResponse { text }))
-    }
-}
-
 /// Authorizes reading a mount. A lookup by path first resolves the mount that serves the path.
-fn authorize_read<'a>(
+pub(super) fn authorize_read<'a>(
     action: ManageMounts,
     scope: &Scope<'a>,
 ) -> Result<Permit<'a, ManageMounts>, Error> {
@@ -305,7 +273,7 @@ fn parse_path(field: &str, text: &str) -> Result<Path, Error> {
         .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
-fn parse_logical_path(text: &str) -> Result<Path, Error> {
+pub(super) fn parse_logical_path(text: &str) -> Result<Path, Error> {
     let path = Path::parse_logical(strip_trailing_slash(text));
     path.map_err(|error| Error::invalid_argument(format!("path: {error}")))
 }

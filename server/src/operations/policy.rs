@@ -3,7 +3,8 @@
 use tenure_core::{
     barrier::NameHash,
     policy::{
-        self, DecidingRule, DeletePolicy, ListPolicies, ReadPolicy, ShowCapabilities, WritePolicy,
+        self, DecidingRule, DeletePolicy, ListPolicies, ReadPolicy, ShowCapabilities,
+        ShowEffectiveRules, WritePolicy,
     },
     token::{Permit, TokenTarget},
     types::PolicyName,
@@ -142,6 +143,33 @@ impl Call for v1::GetCapabilitiesRequest {
         });
         Ok(Planned::read_only(v1::GetCapabilitiesResponse {
             paths: paths.collect(),
+        }))
+    }
+}
+
+impl Call for v1::GetEffectiveRulesRequest {
+    const ACCESS: Access = Access::Read;
+    type Action = ShowEffectiveRules;
+
+    fn action(&self) -> Result<ShowEffectiveRules, Error> {
+        Ok(ShowEffectiveRules)
+    }
+
+    fn plan(
+        &self,
+        permit: &Permit<'_, ShowEffectiveRules>,
+        _scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        let rules = policy::effective_rules(permit)?;
+        let root = rules.is_none();
+        let rules = rules.into_iter().flatten().map(|rule| v1::EffectiveRule {
+            path: rule.path,
+            wildcard: rule.is_wildcard,
+            capabilities: rule.capabilities.into_iter().map(str::to_owned).collect(),
+        });
+        Ok(Planned::read_only(v1::GetEffectiveRulesResponse {
+            root,
+            rules: rules.collect(),
         }))
     }
 }

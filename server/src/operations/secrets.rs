@@ -225,6 +225,7 @@ fn write_response(reply: Reply) -> v1::WriteResponse {
             .map(timestamp),
         data: reply.data.to_vec(),
         warnings: reply.warnings,
+        accessor: reply.accessor,
         partial_status: reply.partial_status.unwrap_or_default().into(),
         ..v1::WriteResponse::default()
     }

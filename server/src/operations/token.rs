@@ -95,7 +95,7 @@ fn create_request(request: &v1::CreateTokenRequest) -> Result<CreateRequest, Err
             Ok(v1::TokenType::Batch) => Some(token::TokenType::Batch),
             Err(_) => return Err(Error::invalid_argument("type: unknown value")),
         },
-        bound_cidrs: cidrs("bound_cidrs", &request.bound_cidrs)?,
+        bound_cidrs: cidrs("bound_cidrs", &request.bound_cidrs)?.parsed().clone(),
     })
 }
 

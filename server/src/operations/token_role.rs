@@ -6,7 +6,7 @@ use tenure_core::{
     barrier::NameHash,
     state::{RoleTokenType, TokenRoleRecord},
     token::{self, ManageRoles, Permit, RoleChange, authorize},
-    types::{Cidrs, PolicyName, RoleName},
+    types::{AsWritten, Cidrs, PolicyName, RoleName},
 };
 use tenure_proto::v1;
 
@@ -118,9 +118,8 @@ pub(super) fn role_name(field: &str, text: &str) -> Result<RoleName, Error> {
 }
 
 /// Parses a list of CIDR blocks.
-pub(super) fn cidrs(field: &str, texts: &[String]) -> Result<Cidrs, Error> {
-    Cidrs::parse(texts.iter().map(String::as_str))
-        .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
+pub(super) fn cidrs(field: &str, texts: &[String]) -> Result<AsWritten<Cidrs>, Error> {
+    AsWritten::cidrs(texts).map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
 fn role_change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
@@ -213,7 +212,7 @@ fn role_to_proto(role: TokenRoleRecord) -> v1::TokenRole {
         period: role.period.map(duration),
         explicit_max_ttl: role.explicit_max_ttl.map(duration),
         num_uses: role.num_uses.map(NonZeroU32::get),
-        bound_cidrs: role.bound_cidrs.to_strings().collect(),
+        bound_cidrs: role.bound_cidrs.items().to_vec(),
         token_type: token_type(role.token_type).into(),
         no_default_policy: role.no_default_policy,
     }

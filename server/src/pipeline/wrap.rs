@@ -75,7 +75,7 @@ pub struct ResponseToRender<'a> {
 pub struct RenderedResponse {
     /// The text of a JSON object.
     pub json: Zeroizing<Vec<u8>>,
-    /// The accessor of the token in the response, or empty if there is none.
+    /// The accessor of the token or other credential in the response, or empty if there is none.
     pub accessor: String,
 }
 

@@ -210,7 +210,7 @@ impl Role {
         // The current field name takes precedence over the deprecated one.
         for field in BOUND_CIDRS.iter().rev() {
             if let Some(networks) = request.networks(field)? {
-                self.bound_cidrs = networks.to_strings().collect();
+                self.bound_cidrs = networks.items().to_vec();
             }
         }
         if let Some(uses) = request.number(&NUM_USES)? {

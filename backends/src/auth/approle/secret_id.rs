@@ -179,8 +179,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     let validated_cidrs = |field: &Field, role_cidrs: &Cidrs| {
         let networks = request.networks(field)?.unwrap_or_default();
         match role::is_within(&networks, role_cidrs) {
-            // Stored as written: Terraform replaces a secret ID whose networks read back differently.
-            true => Ok(request.texts(field)?.unwrap_or_default()),
+            true => Ok(networks.items().to_vec()),
             false => Err(RequestError::argument(
                 field.name,
                 "must be a subset of the role's CIDR blocks",
@@ -212,7 +211,10 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
         "secret_id_num_uses": record.uses_left,
         "secret_id_ttl": record.ttl_s,
     });
-    Ok(Reply::json(data.to_string()))
+    Ok(Reply {
+        accessor,
+        ..Reply::json(data.to_string())
+    })
 }
 
 /// Returns the use limit of a new secret ID.

@@ -140,7 +140,7 @@ fn users_are_managed() {
         let mut body = json!({
             "token_bound_cidrs": [], "token_explicit_max_ttl": 0, "token_max_ttl": 0,
             "token_no_default_policy": false, "token_num_uses": 0, "token_period": 0,
-            "token_policies": ["maker", "p"], "token_ttl": 3600, "token_type": "default",
+            "token_policies": ["p", "maker"], "token_ttl": 3600, "token_type": "default",
         });
         for (name, value) in changes.as_object().unwrap() {
             body[name] = value.clone();
@@ -188,7 +188,7 @@ fn users_are_managed() {
             &bea["token_max_ttl"],
             &bea["token_bound_cidrs"]
         ),
-        (&json!(1800), &json!(3600), &json!(["::1/128"]))
+        (&json!(1800), &json!(3600), &json!(["::1"]))
     );
     cluster.delete("auth/up/users/bea").unwrap();
     // The deprecated field name applies only if the current one is absent.
@@ -301,4 +301,27 @@ fn name_is_locked_after_too_many_failures() {
         reason(log_in_with(&mut cluster, "auth/up/login/bob", "x")),
         "OK"
     );
+}
+
+#[test]
+fn deprecated_names_read_back_until_the_current_name_is_written() {
+    let (mut cluster, user) = (new_cluster(1), "auth/up/users/bea");
+    let old = json!({"password": "x", "policies": "Web,ci", "ttl": 60, "bound_cidrs": "::1"});
+    cluster.write(user, old).unwrap();
+    let read = cluster.read(user).unwrap();
+    assert_eq!(read["policies"], json!(["Web", "ci"]));
+    assert_eq!(read["token_policies"], read["policies"]);
+    assert_eq!(
+        (&read["ttl"], &read["bound_cidrs"]),
+        (&json!(60), &json!(["::1"]))
+    );
+    assert!(read.get("max_ttl").is_none() && read.get("period").is_none());
+
+    let policies = format!("{user}/policies");
+    cluster
+        .write(&policies, json!({"token_policies": "p"}))
+        .unwrap();
+    let read = cluster.read(user).unwrap();
+    assert!(read.get("policies").is_none());
+    assert_eq!(read["ttl"], 60);
 }

@@ -21,6 +21,7 @@ mod material;
 mod random;
 mod sign;
 mod signature;
+pub mod tools;
 mod unsupported;
 
 #[cfg(test)]
@@ -34,14 +35,12 @@ use self::{
         encrypt, exists, rewrap,
     },
     export::export,
-    hash_endpoint::{ALGORITHM, FORMAT, hash},
     manage::{
         ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, CONVERGENT_ENCRYPTION, DELETION_ALLOWED,
         DERIVED, DISABLE_UPSERT, EXPORTABLE, KEY_SIZE, MIN_AVAILABLE_VERSION,
         MIN_DECRYPTION_VERSION, MIN_ENCRYPTION_VERSION, TYPE, configure, create, delete, list,
         read, read_settings, rotate, rotate_due, trim, write_settings,
     },
-    random::{BYTES, SOURCE, random},
     sign::{
         HASH_ALGORITHM, HMAC, HMAC_ALGORITHM, MARSHALING_ALGORITHM, OLD_HASH_ALGORITHM, PREHASHED,
         SALT_LENGTH, SIGNATURE, SIGNATURE_ALGORITHM, hmac, sign, verify,
@@ -96,8 +95,6 @@ const VERIFY_FIELDS: &[Field] = &[
     SALT_LENGTH,
 ];
 const HMAC_FIELDS: &[Field] = &[INPUT, BATCH_INPUT, KEY_VERSION, HMAC_ALGORITHM];
-const HASH_FIELDS: &[Field] = &[INPUT, ALGORITHM, FORMAT];
-const RANDOM_FIELDS: &[Field] = &[BYTES, FORMAT, SOURCE];
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
@@ -290,42 +287,11 @@ pub static BACKEND: Backend = Backend {
             unsupported::HASH,
             "Compute the HMAC of an input, using the given hash algorithm.",
         ),
-        crypto_endpoint(
-            "hash",
-            hash,
-            HASH_FIELDS,
-            unsupported::HASH,
-            "Compute the hash of an input.",
-        ),
-        crypto_endpoint(
-            "hash/{algorithm}",
-            hash,
-            HASH_FIELDS,
-            unsupported::HASH,
-            "Compute the hash of an input, using the given algorithm.",
-        ),
-        crypto_endpoint(
-            "random",
-            random,
-            RANDOM_FIELDS,
-            unsupported::RANDOM,
-            "Generate random bytes.",
-        ),
-        crypto_endpoint(
-            "random/{source}",
-            random,
-            RANDOM_FIELDS,
-            unsupported::RANDOM,
-            "Generate random bytes. The last path segment is either a source or a byte count.",
-        ),
-        crypto_endpoint(
-            "random/{source}/{bytes}",
-            random,
-            RANDOM_FIELDS,
-            unsupported::RANDOM,
-            "Generate the given number of random bytes. All sources read from the operating \
-             system.",
-        ),
+        tools::HASH,
+        tools::HASH_WITH_ALGORITHM,
+        tools::RANDOM,
+        tools::RANDOM_WITH_SOURCE,
+        tools::RANDOM_WITH_SOURCE_AND_COUNT,
         Endpoint {
             unsupported: unsupported::EXPORT,
             ..Endpoint::new(

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{json, value::RawValue};
+use tenure_client::proto::ReadResponse;
 
 use super::{
     super::common::Context,
@@ -58,51 +59,52 @@ pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, 
     if args.version.is_some() {
         location.require_versioned()?;
     }
-    let (data, deleted) = read(&location, args.version.unwrap_or(0)).await?;
+    let read = read(&location, args.version.unwrap_or(0)).await?;
     let id = location.client.last_request_id();
-    let report = kv_report(&location.path("data"), &data, Vec::new(), id)?;
+    let report = kv_report(
+        &location.path("data"),
+        &read.data,
+        read.lease_duration,
+        read.warnings,
+        id,
+    )?;
     args.path
         .common
         .output
         .show(&report, context.env, context.console)?;
-    Ok(match deleted {
+    Ok(match read.deleted {
         true => code::REJECTED,
         false => code::OK,
     })
 }
 
-/// Reads `version`, or the latest version if it is 0. Returns the data and whether that version is
-/// deleted.
-pub(super) async fn read(
-    location: &SecretLocation,
-    version: u64,
-) -> Result<(Vec<u8>, bool), Failure> {
+/// Reads `version`, or the latest version if it is 0.
+pub(super) async fn read(location: &SecretLocation, version: u64) -> Result<ReadResponse, Failure> {
     let parameters = match version {
         0 => String::new(),
         version => json!({ "version": version }).to_string(),
     };
-    let read = location
+    location
         .client
         .read(&location.path("data"), parameters.as_bytes())
         .await
-        .map_err(|error| Failure::call_at("reading", &location.path("data"), &error))?;
-    Ok((read.data, read.deleted))
+        .map_err(|error| Failure::call_at("reading", &location.path("data"), &error))
 }
 
 pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let location = args.path.resolve(context).await?;
     location.require_versioned()?;
     let unwrapped = location.without_wrapping();
-    let (latest_response, _) = read(&unwrapped, 0).await?;
-    let current = parse_secret_version(&latest_response)?.metadata.version;
-    let (old, deleted) = read(&unwrapped, args.version).await?;
-    if deleted {
+    let latest = read(&unwrapped, 0).await?;
+    let current = parse_secret_version(&latest.data)?.metadata.version;
+    let old = read(&unwrapped, args.version).await?;
+    if old.deleted {
         return Err(Failure::not_found(
             "Error: cannot roll back to a deleted or destroyed version",
         ));
     }
     // Check-and-set rejects the rollback if another client wrote in the meantime.
-    let body = version_body(parse_secret_version(&old)?.data.get(), Some(current));
+    let body = version_body(parse_secret_version(&old.data)?.data.get(), Some(current));
     let response = location.write("data", &body).await?;
     print_write_response(
         &args.path,

@@ -61,13 +61,13 @@ async fn read_and_merge(
     updates: Fields,
     cas: Option<u64>,
 ) -> Result<String, Failure> {
-    let (response, deleted) = get::read(&location.without_wrapping(), cas.unwrap_or(0)).await?;
-    if deleted {
+    let response = get::read(&location.without_wrapping(), cas.unwrap_or(0)).await?;
+    if response.deleted {
         return Err(Failure::not_found(
             "Error: cannot patch a deleted or destroyed version",
         ));
     }
-    let current = get::parse_secret_version(&response)?;
+    let current = get::parse_secret_version(&response.data)?;
     let mut fields: Fields = serde_json::from_str(current.data.get())
         .map_err(|_| Failure::local("Error: the secret is not a JSON object"))?;
     for (name, value) in updates {

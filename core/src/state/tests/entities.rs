@@ -10,7 +10,7 @@ fn entity() -> EntityRecord {
         name: "n".into(),
         disabled: true,
         metadata: meta("a"),
-        policies: PolicySet::parse(["p"]).unwrap(),
+        policies: PolicySet::parse(["p"]).unwrap().into(),
         aliases: vec![AliasRecord {
             id: AliasId::from_slice(&[2; 16]).unwrap(),
             mount: "m".into(),
@@ -30,7 +30,7 @@ fn entities_round_trip() {
     let plain = EntityRecord {
         disabled: false,
         metadata: Meta::default(),
-        policies: PolicySet::default(),
+        policies: PolicySet::default().into(),
         aliases: Vec::new(),
         ..entity()
     };
@@ -65,7 +65,7 @@ fn entity_encoding_is_stable() {
 #[test]
 fn an_entity_with_root_is_corrupt() {
     let root = EntityRecord {
-        policies: PolicySet::root(),
+        policies: PolicySet::root().into(),
         ..entity()
     };
     assert!(Entities::decode(&Entities::encode(&root)).is_none());

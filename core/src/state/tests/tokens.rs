@@ -17,7 +17,7 @@ fn role() -> TokenRoleRecord {
         period: Ttl::from_seconds(1).ok(),
         explicit_max_ttl: Ttl::from_seconds(2).ok(),
         num_uses: NonZeroU32::new(3),
-        bound_cidrs: Cidrs::parse(["10.0.0.0/8"]).unwrap(),
+        bound_cidrs: Cidrs::parse(["10.0.0.0/8"]).unwrap().into(),
         token_type: RoleTokenType::DefaultBatch,
         no_default_policy: true,
     }

@@ -174,7 +174,7 @@ pub(super) fn bound_cidrs(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> Result<Cidrs, TokenError> {
-    let from_role = role.map(|role| role.bound_cidrs.clone());
+    let from_role = role.map(|role| role.bound_cidrs.parsed().clone());
     let allowed_cidrs = match from_role.filter(|from_role| !from_role.is_empty()) {
         Some(from_role) => from_role,
         None if permit.has_sudo() => Cidrs::default(),

@@ -512,7 +512,7 @@ fn role_settings_apply_to_its_tokens() {
         path_suffix: Some(Some(role("sfx"))),
         period: Some(Some(ttl("10m"))),
         num_uses: Some(NonZeroU32::new(5)),
-        bound_cidrs: Some(cidrs(&["10.0.0.0/8"])),
+        bound_cidrs: Some(cidrs(&["10.0.0.0/8"]).into()),
         ..RoleChange::default()
     };
     cluster.write_role(&root, change).unwrap();

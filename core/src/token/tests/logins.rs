@@ -362,7 +362,7 @@ fn entity_policies_are_evaluated_on_each_use() {
         |cluster: &TestCluster| [&token.id, &child].map(|token| cluster.can_read(token, "more"));
     assert_eq!(can_read_more(&cluster), [false; 2]);
     let with_policies = |names: &[&str]| EntityChange {
-        policies: Some(policies(names)),
+        policies: Some(policies(names).into()),
         ..EntityChange::default()
     };
     cluster.change_entity(entity, with_policies(&["more"]));

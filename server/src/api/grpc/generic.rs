@@ -78,6 +78,7 @@ generic! {
             auth: found.auth,
             warnings: found.warnings,
             partial_status: 0,
+            accessor: String::new(),
             wrap_info: found.wrap_info,
             token_expire_time: None,
         }

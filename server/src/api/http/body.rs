@@ -2,7 +2,10 @@
 //! coerced as leniently as in Vault and OpenBao. Each field is consumed once, and unused fields
 //! produce a warning.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{
+    Mutex, PoisonError,
+    atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use http::HeaderValue;
@@ -21,6 +24,7 @@ use crate::{
 };
 
 /// A decoded request, from which a call is parsed. It may hold secrets, so it has no `Debug`.
+#[derive(Default)]
 pub struct Input {
     /// The pattern of the matched route.
     pub pattern: &'static str,
@@ -91,6 +95,8 @@ pub struct QueryParams {
     pairs: Vec<QueryParam>,
     /// If set, lookups find no parameters.
     is_disabled: bool,
+    /// The names that were looked up. Set only by [`Self::recorder`].
+    requested: Option<Mutex<Vec<String>>>,
 }
 
 struct QueryParam {
@@ -125,8 +131,23 @@ impl QueryParams {
         });
         Ok(Self {
             pairs: pairs.collect(),
-            is_disabled: false,
+            ..Self::default()
         })
+    }
+
+    /// Creates an empty query that records which parameters a parser looks up, to document that
+    /// parser.
+    pub fn recorder() -> Self {
+        Self {
+            requested: Some(Mutex::default()),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the names that were looked up in a [recorder](Self::recorder).
+    pub fn into_requested(self) -> Vec<String> {
+        let requested = self.requested.unwrap_or_default().into_inner();
+        requested.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the query of a write, whose parameters are all reported as unused: a write takes its
@@ -152,6 +173,9 @@ impl QueryParams {
 
     /// Returns the first value of a parameter, and marks it as read.
     pub fn get(&self, name: &str) -> Option<&str> {
+        if let Some(Ok(mut requested)) = self.requested.as_ref().map(Mutex::lock) {
+            requested.push(name.to_owned());
+        }
         let mut pairs = self.pairs.iter().filter(|_| !self.is_disabled);
         let found = pairs.find(|pair| pair.name == name)?;
         found.is_read.store(true, Ordering::Relaxed);

@@ -18,6 +18,8 @@ pub(super) struct Envelope {
     /// Set if the response is wrapped, in which case the other fields are empty.
     pub(super) wrap_info: Option<v1::WrapInfo>,
     pub(super) warnings: Vec<String>,
+    /// The accessor of a credential in `data`. It is sent only in a wrapped response.
+    pub(super) accessor: String,
     /// Whether a list has more names. This is reported only to gRPC calls that are served through
     /// an HTTP route; HTTP clients just request the next page.
     pub(super) has_more: bool,

@@ -129,7 +129,7 @@ fn to_query(data: &[u8]) -> Result<String, Error> {
 }
 
 /// Percent-encodes `text`, except for unreserved characters and those in `plain`.
-fn percent_encode(text: &str, plain: &[u8]) -> String {
+pub(super) fn percent_encode(text: &str, plain: &[u8]) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {

@@ -1,4 +1,4 @@
-//! HTTP routes of `LeaseService`: `sys/leases/…`.
+//! HTTP routes of `LeaseService`: `sys/leases/…`, and the legacy `sys/renew` and `sys/revoke…`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
@@ -17,7 +17,17 @@ use super::{
 use crate::{error::Error, operations::direct_child};
 
 const FORCE: &str = "/v1/sys/leases/revoke-force/{prefix...}";
+const LEGACY_FORCE: &str = "/v1/sys/revoke-force/{prefix...}";
 const LEASES_PATH: &str = "/v1/sys/leases";
+
+/// Returns the route whose errors a legacy lease route shares. Any other pattern is unchanged.
+pub(super) fn current_pattern(pattern: &str) -> &str {
+    match pattern {
+        _ if pattern.starts_with("/v1/sys/renew") => "/v1/sys/leases/renew",
+        _ if pattern.starts_with("/v1/sys/revoke") => "/v1/sys/leases/revoke",
+        _ => pattern,
+    }
+}
 
 impl HttpCall for v1::GrantLeaseRequest {
     /// Lets a client lease a resource of its own. Vault has no such route.
@@ -93,6 +103,8 @@ impl HttpCall for v1::RenewLeaseRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/sys/leases/renew"),
         write("/v1/sys/leases/renew/{lease_id...}"),
+        write("/v1/sys/renew"),
+        write("/v1/sys/renew/{lease_id...}"),
     ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_BY_ID;
 
@@ -118,6 +130,8 @@ impl HttpCall for v1::RevokeLeaseRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/sys/leases/revoke"),
         write("/v1/sys/leases/revoke/{lease_id...}"),
+        write("/v1/sys/revoke"),
+        write("/v1/sys/revoke/{lease_id...}"),
     ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_BY_ID;
 
@@ -147,6 +161,8 @@ impl HttpCall for v1::RevokePrefixRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/sys/leases/revoke-prefix/{prefix...}"),
         write(FORCE),
+        write("/v1/sys/revoke-prefix/{prefix...}"),
+        write(LEGACY_FORCE),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -155,7 +171,7 @@ impl HttpCall for v1::RevokePrefixRequest {
         input.fields.text("prefix")?;
         Ok(Self {
             prefix: input.capture().unwrap_or_default().to_owned(),
-            force: input.pattern == FORCE,
+            force: matches!(input.pattern, FORCE | LEGACY_FORCE),
             no_wait: input.is_async,
         })
     }

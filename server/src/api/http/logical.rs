@@ -20,8 +20,6 @@ use crate::error::Error;
 
 /// The content type of a PATCH.
 const MERGE_PATCH: &[u8] = b"application/merge-patch+json";
-/// The first segment of the cubbyhole.
-const CUBBYHOLE: &str = "cubbyhole";
 
 fn path(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
@@ -77,20 +75,12 @@ impl HttpCall for v1::ReadRequest {
     }
 }
 
-/// Returns whether a path is in the cubbyhole, whose lists ignore `after` and `limit`.
-fn is_cubbyhole(path: &str) -> bool {
-    path.split('/').next() == Some(CUBBYHOLE)
-}
-
 impl HttpCall for v1::ListRequest {
     const ROUTES: &'static [Route] = &[list(LOGICAL)];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_SECRETS;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let window = input.query.window();
-        if !is_cubbyhole(&path(input)) {
-            input.window = window?;
-        }
+        input.window = input.query.window()?;
         Ok(Self {
             path: path(input),
             page_size: u32::try_from(PAGE_ROWS_MAX).unwrap_or(u32::MAX),
@@ -98,11 +88,7 @@ impl HttpCall for v1::ListRequest {
         })
     }
 
-    fn to_reply(mut response: Self::Answer, input: &Input) -> Reply {
-        if is_cubbyhole(&path(input)) && input.query.window().is_ok_and(|window| !window.is_all()) {
-            let warning = "after and limit are ignored for cubbyhole lists";
-            response.warnings.push(warning.to_owned());
-        }
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         Reply::list(response.keys, &input.window, response.warnings)
     }
 }
@@ -160,6 +146,7 @@ impl HttpCall for v1::WriteRequest {
             return reply.with_lease(std::mem::take(&mut response.lease_id), response.renewable);
         }
         let reply = write_reply(std::mem::take(&mut response.data), warnings);
+        let reply = reply.with_accessor(std::mem::take(&mut response.accessor));
         let status = u16::try_from(response.partial_status).unwrap_or_default();
         match StatusCode::from_u16(status) {
             Ok(status) => reply.with_status(status),

@@ -9,6 +9,7 @@ mod body;
 mod caller;
 mod cluster;
 mod cluster_version;
+pub mod description;
 mod envelope;
 mod error;
 mod error_messages;
@@ -120,7 +121,7 @@ pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> 
         Err(status) => {
             match error::needs_redirect(&status).then(|| redirect_to_active(&services, &uri)) {
                 Some(Some(reply)) => reply,
-                _ => error_reply(&status, pattern),
+                _ => error_reply(&status, leases::current_pattern(pattern)),
             }
         }
     };

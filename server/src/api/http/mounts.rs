@@ -1,5 +1,5 @@
-//! HTTP routes of `MountService`: `sys/mounts`, `sys/auth`, `sys/remount` and
-//! `sys/internal/ui/mounts`.
+//! HTTP routes of `MountService`: `sys/mounts`, `sys/auth`, `sys/remount`,
+//! `sys/internal/ui/mounts` and `sys/internal/specs/openapi`.
 
 use http::StatusCode;
 use prost_types::Duration;
@@ -89,9 +89,6 @@ fn take_lockout_config(fields: &mut Fields) -> Result<Option<v1::UserLockoutConf
     const FIELD: &str = "user_lockout_config";
     let is_set = fields.has(FIELD);
     let mut config = fields.fields(FIELD)?;
-    if !is_set {
-        return Ok(None);
-    }
     let lockout = v1::UserLockoutConfig {
         lockout_threshold: config.count("lockout_threshold")?,
         lockout_duration: config.duration("lockout_duration")?,
@@ -99,7 +96,7 @@ fn take_lockout_config(fields: &mut Fields) -> Result<Option<v1::UserLockoutConf
         lockout_disable: config.flag("lockout_disable")?,
     };
     fields.restore_unused(FIELD, config);
-    Ok(Some(lockout))
+    Ok(is_set.then_some(lockout))
 }
 
 impl HttpCall for v1::MountRequest {
@@ -289,6 +286,21 @@ impl HttpCall for v1::GetPathHelpRequest {
     }
 }
 
+impl HttpCall for v1::GetOpenApiDocumentRequest {
+    const ROUTES: &'static [Route] = &[read("/v1/sys/internal/specs/openapi")];
+
+    fn from_http(input: &mut Input) -> Result<Self, Error> {
+        Ok(Self {
+            generic_mount_paths: input.query.is_true("generic_mount_paths"),
+        })
+    }
+
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let document = serde_json::from_str(&response.document).unwrap_or_default();
+        Reply::bare(StatusCode::OK, document)
+    }
+}
+
 /// Returns a reply with an object's fields both in `data` and at the top level.
 pub(super) fn object_reply(value: Value) -> Reply {
     match value {
@@ -332,6 +344,9 @@ fn mount_json(mount: v1::MountInfo) -> Value {
         "external_entropy_access": mount.external_entropy_access,
         "local": mount.local,
         "options": options,
+        "plugin_version": "",
+        "running_plugin_version": concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.tenure"),
+        "running_sha256": "",
         "seal_wrap": mount.seal_wrap,
         "type": if mount.type_alias.is_empty() { mount.r#type } else { mount.type_alias },
         "uuid": mount.uuid,

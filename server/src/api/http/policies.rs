@@ -1,5 +1,5 @@
-//! HTTP routes of `PolicyService`: `sys/policies/acl`, the legacy `sys/policy`, and
-//! `sys/capabilities…`.
+//! HTTP routes of `PolicyService`: `sys/policies/acl`, the legacy `sys/policy`,
+//! `sys/capabilities…` and `sys/internal/ui/resultant-acl`.
 
 use serde_json::{Map, Value, json};
 use tenure_backends::unsupported::Unsupported;
@@ -15,7 +15,8 @@ use super::{
 };
 use crate::error::Error;
 
-const LEGACY_POLICY: &str = "/v1/sys/policy/{name}";
+const POLICY: &str = "/v1/sys/policies/acl/{name...}";
+const LEGACY_POLICY: &str = "/v1/sys/policy/{name...}";
 const LEGACY_LIST: &str = "/v1/sys/policy";
 const TOKEN_CAPABILITIES: &str = "/v1/sys/capabilities";
 const ACCESSOR_CAPABILITIES: &str = "/v1/sys/capabilities-accessor";
@@ -25,7 +26,7 @@ fn name(input: &Input) -> String {
 }
 
 impl HttpCall for v1::WritePolicyRequest {
-    const ROUTES: &'static [Route] = &[write("/v1/sys/policies/acl/{name}"), write(LEGACY_POLICY)];
+    const ROUTES: &'static [Route] = &[write(POLICY), write(LEGACY_POLICY)];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::POLICY;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -40,7 +41,7 @@ impl HttpCall for v1::WritePolicyRequest {
 }
 
 impl HttpCall for v1::ReadPolicyRequest {
-    const ROUTES: &'static [Route] = &[read("/v1/sys/policies/acl/{name}"), read(LEGACY_POLICY)];
+    const ROUTES: &'static [Route] = &[read(POLICY), read(LEGACY_POLICY)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
@@ -62,8 +63,7 @@ impl HttpCall for v1::ReadPolicyRequest {
 }
 
 impl HttpCall for v1::DeletePolicyRequest {
-    const ROUTES: &'static [Route] =
-        &[delete("/v1/sys/policies/acl/{name}"), delete(LEGACY_POLICY)];
+    const ROUTES: &'static [Route] = &[delete(POLICY), delete(LEGACY_POLICY)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
@@ -144,6 +144,38 @@ impl HttpCall for v1::GetCapabilitiesRequest {
             fields.insert(entry.path, entry.capabilities.into());
         }
         Reply::data_and_fields(fields)
+    }
+}
+
+impl HttpCall for v1::GetEffectiveRulesRequest {
+    const ROUTES: &'static [Route] = &[read("/v1/sys/internal/ui/resultant-acl")];
+
+    fn from_http(_input: &mut Input) -> Result<Self, Error> {
+        Ok(Self {})
+    }
+
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let (mut exact_paths, mut glob_paths) = (Map::new(), Map::new());
+        for rule in &response.rules {
+            let has_plus = rule.path.split('/').any(|segment| segment == "+");
+            // Vault omits the trailing `*`, unless the path also has a `+`.
+            let (paths, path) = match (rule.wildcard, rule.path.strip_suffix('*')) {
+                (false, _) => (&mut exact_paths, rule.path.as_str()),
+                (true, Some(prefix)) if !has_plus => (&mut glob_paths, prefix),
+                (true, _) => (&mut glob_paths, rule.path.as_str()),
+            };
+            paths.insert(
+                path.to_owned(),
+                json!({ "capabilities": rule.capabilities }),
+            );
+        }
+        let mut data = json!({ "root": response.root, "chroot_namespace": "" });
+        for (name, paths) in [("exact_paths", exact_paths), ("glob_paths", glob_paths)] {
+            if !paths.is_empty() {
+                data[name] = paths.into();
+            }
+        }
+        Reply::data(data)
     }
 }
 

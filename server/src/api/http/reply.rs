@@ -100,6 +100,14 @@ impl Reply {
         self
     }
 
+    /// Sets the accessor of the credential in the data.
+    pub fn with_accessor(mut self, accessor: String) -> Self {
+        if let Content::Enveloped(envelope) = &mut self.content {
+            envelope.accessor = accessor;
+        }
+        self
+    }
+
     /// Changes the status to 404 and keeps the body, such as the metadata of a deleted secret.
     pub fn not_found(self) -> Self {
         Self {
@@ -155,8 +163,8 @@ impl Reply {
         let is_error = !self.status.is_success();
         let (json, accessor) = match self.content {
             Content::Enveloped(envelope) if envelope.wrap_info.is_none() => {
-                let accessor = envelope.auth["accessor"].as_str().unwrap_or_default();
-                let accessor = accessor.to_owned();
+                let accessor = envelope.auth["accessor"].as_str();
+                let accessor = accessor.unwrap_or(&envelope.accessor).to_owned();
                 (envelope.into_json(String::new()), accessor)
             }
             Content::Bare(value) if !is_error => (value.to_string().into_bytes(), String::new()),

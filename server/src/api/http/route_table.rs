@@ -48,7 +48,7 @@ pub struct RouteEntry {
 
 /// Returns all routes, most specific first: literal patterns, then patterns that do not end in
 /// `{x...}`, then the rest. Within each group, longer patterns come first.
-fn table() -> &'static [RouteEntry] {
+pub(super) fn table() -> &'static [RouteEntry] {
     static TABLE: OnceLock<Vec<RouteEntry>> = OnceLock::new();
     TABLE.get_or_init(|| {
         let mut entries = routes();
@@ -94,7 +94,10 @@ pub fn find(operation: Operation, path: &str) -> RouteMatch {
         _ => path,
     };
     // The most specific pattern wins, even if it does not support the operation.
-    let mut patterns = table().iter().map(|entry| entry.route.pattern);
+    let patterns = table().iter().map(|entry| entry.route.pattern);
+    // One call serves the help of every path.
+    let mut patterns =
+        patterns.filter(|pattern| operation != Operation::Help || *pattern == LOGICAL);
     let found = patterns.find_map(|pattern| Some((pattern, captures(pattern, path)?)));
     let Some((pattern, captured)) = found else {
         return RouteMatch::NoRoute;
@@ -200,6 +203,7 @@ mod tests {
         let lookup = "/v1/sys/leases/lookup";
         assert_eq!(found(Operation::Write, lookup), lookup);
         assert_eq!(found(Operation::Delete, lookup), "other");
+        assert_eq!(found(Operation::Help, lookup), LOGICAL);
         assert_eq!(found(Operation::List, "/v1/sys/leases/lookup/"), lookup);
         let prefix = "/v1/sys/leases/lookup/{prefix...}";
         assert_eq!(found(Operation::List, "/v1/sys/leases/lookup/a/b/"), prefix);

@@ -23,6 +23,10 @@ use crate::{api::Services, audit::BLOCKED, error::Error, operations::Unauthentic
 /// The `active_time` that Vault and OpenBao report for a node that is not active.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
+/// The Vault release whose API Tenure follows. Clients such as Terraform's provider read it from
+/// `sys/seal-status`, and silently omit the fields that older releases lack.
+const VAULT_API_VERSION: &str = "2.0.1";
+
 type UnauthenticatedHandler = fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture;
 
 /// The routes that need no token.
@@ -136,6 +140,11 @@ impl NodeHealth {
     }
 }
 
+/// Looks up every query parameter of `sys/health`, for its documentation.
+pub(super) fn read_health_query(query: &QueryParams) {
+    drop(NodeHealth::Standby.code(query));
+}
+
 async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
     let status = status(&services).await?;
     let can_serve = services.pipeline.state.node.can_serve_reads();
@@ -193,7 +202,8 @@ fn seal_status_reply(status: &v1::SealStatus) -> Reply {
         "n": status.shares,
         "progress": status.progress,
         "nonce": status.nonce,
-        "version": status.version,
+        "version": VAULT_API_VERSION,
+        "tenure_version": status.version,
         "migration": status.migration,
         "recovery_seal": status.recovery_seal,
         "storage_type": status.storage_type,

@@ -137,6 +137,7 @@ impl HttpCall for v1::ReadTokenRoleRequest {
             "token_type": token_type(role.token_type),
         });
         if !role.bound_cidrs.is_empty() {
+            data["bound_cidrs"] = role.bound_cidrs.clone().into();
             data["token_bound_cidrs"] = role.bound_cidrs.into();
         }
         Reply::data(data)

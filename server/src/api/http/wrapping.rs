@@ -1,13 +1,12 @@
 //! HTTP routes of `WrappingService` (`sys/wrapping/…`), and the rendering of responses into the
 //! JSON that is stored for unwrapping.
 
-use bytes::Bytes;
 use serde_json::json;
 use tenure_proto::{Rpc, v1};
 
 use super::{
     HttpCall,
-    body::{Fields, Input, QueryParams, json_text},
+    body::{Input, json_text},
     reply::Reply,
     route::{Route, read, write},
     route_table::find_by_method,
@@ -33,15 +32,8 @@ pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>
     let input = Input {
         pattern,
         captures,
-        query: QueryParams::default(),
-        fields: Fields::default(),
-        bytes: Bytes::new(),
-        content_type: None,
-        accept: None,
-        own_token: None,
-        is_async: false,
         window: response.window.clone(),
-        request_id: String::new(),
+        ..Input::default()
     };
     let reply = (binding.reply)(response.response, &input)?;
     Ok(reply.into_rendered())

@@ -1,0 +1,349 @@
+//! Builds the OpenAPI 3.0 document. As in Vault's, a list is a GET with `list=true` on the path
+//! with a trailing slash, because OpenAPI has no LIST method.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+use tenure_backends::{Backend, MountKind, fields::FieldKind};
+use tonic::Code;
+
+use super::{EndpointDescription, FieldDescription, operation_name, routes};
+use crate::{
+    api::http::{Operation, generic::percent_encode},
+    error::Error,
+    limits::OPENAPI_OPERATIONS_MAX,
+};
+
+/// The routes whose request or response is a snapshot file.
+const SNAPSHOT_PREFIX: &str = "sys/storage/raft/snapshot";
+
+/// Returns the document, as JSON, for all routes and for these mounts, given as path and backend.
+/// With `generic_mount_paths`, each backend that can be mounted appears once, and its mount path is
+/// a parameter.
+///
+/// # Errors
+/// The document would have too many operations.
+pub fn openapi_document(
+    mounts: &[(&str, &'static Backend)],
+    generic_mount_paths: bool,
+) -> Result<String, Error> {
+    let mut prefixes: Vec<_> = mounts
+        .iter()
+        .map(
+            |&(path, backend)| match generic_mount_paths && !backend.built_in {
+                true => (generic_prefix(backend), backend),
+                false => (percent_encode(path, b"/"), backend),
+            },
+        )
+        .collect();
+    prefixes.sort_by(|(one, _), (other, _)| one.cmp(other));
+    prefixes.dedup_by(|(one, _), (previous, _)| one == previous);
+    let endpoints = prefixes.iter().map(|(_, backend)| backend.endpoints.len());
+    if routes::all().len() + endpoints.sum::<usize>() > OPENAPI_OPERATIONS_MAX {
+        let message = format!(
+            "the OpenAPI document would have more than {OPENAPI_OPERATIONS_MAX} operations; set \
+             generic_mount_paths=true, or use a token that has access to fewer mounts"
+        );
+        return Err(Error::new(
+            Code::FailedPrecondition,
+            "TOO_MANY_ROWS",
+            message,
+        ));
+    }
+
+    let mut document = Document::default();
+    document.add_endpoints("", "system", routes::all());
+    for (prefix, backend) in prefixes {
+        let endpoints: Vec<_> = backend.endpoints.iter().map(Into::into).collect();
+        document.add_endpoints(&prefix, &backend_name(backend), &endpoints);
+    }
+    Ok(document.into_json().to_string())
+}
+
+/// Returns a name that identifies a backend, such as `kv-v2` or `auth-aws`.
+fn backend_name(backend: &Backend) -> String {
+    match (backend.kind, backend.version) {
+        (MountKind::Auth, _) => format!("auth-{}", backend.name),
+        (MountKind::Secrets, Some(version)) => format!("{}-v{version}", backend.name),
+        (MountKind::Secrets, None) => backend.name.to_owned(),
+    }
+}
+
+/// Returns a backend's mount path as a parameter, which is named as in Vault.
+fn generic_prefix(backend: &Backend) -> String {
+    match backend.kind {
+        MountKind::Auth => format!("auth/{{{}_mount_path}}", backend.name),
+        MountKind::Secrets => format!("{{{}_mount_path}}", backend_name(backend).replace('-', "_")),
+    }
+}
+
+#[derive(Default)]
+struct Document {
+    paths: Map<String, Value>,
+    /// The request bodies, which all mounts of a backend share.
+    schemas: Map<String, Value>,
+    operation_ids: BTreeSet<String>,
+}
+
+impl Document {
+    /// Adds endpoints under a path prefix. `tag` groups them, and names their request bodies.
+    fn add_endpoints(&mut self, prefix: &str, tag: &str, endpoints: &[EndpointDescription]) {
+        for endpoint in endpoints {
+            let pattern = join(prefix, endpoint.path);
+            match endpoint.operation {
+                // A scan shares its path and method with a list, so it is described there.
+                Operation::Scan => {}
+                Operation::List => {
+                    let can_scan = endpoints.iter().any(|other| {
+                        other.operation == Operation::Scan && other.path == endpoint.path
+                    });
+                    // In a backend's list, a final `{x...}` may be empty.
+                    let root = (pattern.rsplit_once('/'))
+                        .filter(|(_, last)| !prefix.is_empty() && last.ends_with("...}"));
+                    for pattern in root.map(|(root, _)| root).into_iter().chain([&*pattern]) {
+                        let path = format!("{pattern}/");
+                        self.add(&path, tag, endpoint, list_parameters(can_scan));
+                    }
+                }
+                _ => self.add(&pattern, tag, endpoint, Vec::new()),
+            }
+        }
+    }
+
+    fn add(
+        &mut self,
+        pattern: &str,
+        tag: &str,
+        endpoint: &EndpointDescription,
+        mut parameters: Vec<Value>,
+    ) {
+        let mut operation = json!({
+            "operationId": self.unique_id(endpoint.operation, pattern),
+            "summary": endpoint.summary,
+            "tags": [tag],
+            "responses": responses(endpoint),
+        });
+        if matches!(endpoint.operation, Operation::Write | Operation::Patch) {
+            if let Some(content) = self.request_content(tag, endpoint) {
+                let is_required = endpoint.fields.iter().any(|field| field.required);
+                operation["requestBody"] = json!({ "required": is_required, "content": content });
+            }
+        } else {
+            let named = (endpoint.fields.iter()).filter(|field| field.kind != FieldKind::Others);
+            parameters.extend(named.map(query_parameter));
+        }
+        if !parameters.is_empty() {
+            operation["parameters"] = parameters.into();
+        }
+        if !endpoint.requires_token {
+            operation["security"] = json!([]);
+        }
+        let path = format!("/{}", pattern.replace("...}", "}"));
+        let item = self.paths.entry(path).or_insert_with(|| path_item(pattern));
+        item[method(endpoint.operation)] = operation;
+    }
+
+    /// Returns a new operation ID, such as `read-secret-data-path`.
+    fn unique_id(&mut self, operation: Operation, pattern: &str) -> String {
+        let base = identifier(&[operation_name(operation), pattern]);
+        let (mut id, mut count) = (base.clone(), 1);
+        // Mounts such as `a/b` and `a-b` have the same identifier.
+        while !self.operation_ids.insert(id.clone()) {
+            count += 1;
+            id = format!("{base}-{count}");
+        }
+        id
+    }
+
+    /// Returns the media type and schema of an endpoint's request body, if it takes one.
+    fn request_content(&mut self, tag: &str, endpoint: &EndpointDescription) -> Option<Value> {
+        if is_snapshot(endpoint) {
+            return Some(file_content());
+        }
+        if endpoint.fields.is_empty() {
+            return None;
+        }
+        let name = identifier(&[tag, operation_name(endpoint.operation), endpoint.path]);
+        let schema = reference("schemas", &name);
+        let stored = self.schemas.entry(name);
+        stored.or_insert_with(|| body_schema(&endpoint.fields));
+        let media_type = match endpoint.operation {
+            Operation::Patch => "application/merge-patch+json",
+            _ => "application/json",
+        };
+        Some(json!({ media_type: { "schema": schema } }))
+    }
+
+    fn into_json(self) -> Value {
+        let strings = json!({ "type": "array", "items": { "type": "string" } });
+        let content = |properties: Value| json!({ "application/json": { "schema": { "type": "object", "properties": properties } } });
+        let object = json!({ "type": "object", "nullable": true });
+        let envelope = json!({
+            "request_id": { "type": "string" },
+            "lease_id": { "type": "string" },
+            "lease_duration": { "type": "integer" },
+            "renewable": { "type": "boolean" },
+            "data": object,
+            "auth": object,
+            "wrap_info": object,
+            "warnings": { "type": "array", "items": { "type": "string" }, "nullable": true },
+        });
+        json!({
+            "openapi": "3.0.3",
+            "info": {
+                "title": "Tenure HTTP API",
+                "description": "The Vault-compatible HTTP API. Every POST is also accepted as a PUT.",
+                "version": env!("CARGO_PKG_VERSION"),
+            },
+            "servers": [{ "url": "/v1" }],
+            "security": [{ "token": [] }],
+            "paths": self.paths,
+            "components": {
+                "schemas": self.schemas,
+                "securitySchemes": {
+                    "token": { "type": "apiKey", "in": "header", "name": "X-Vault-Token" },
+                },
+                "responses": {
+                    "success": {
+                        "description": "The result. Status and key management routes return their \
+                            fields without this envelope, and a 204 has no body.",
+                        "content": content(envelope),
+                    },
+                    "error": {
+                        "description": "The request failed.",
+                        "content": content(json!({ "errors": strings })),
+                    },
+                },
+            },
+        })
+    }
+}
+
+/// Joins two paths, either of which may be empty.
+fn join(prefix: &str, path: &str) -> String {
+    format!("{prefix}/{path}").trim_matches('/').to_owned()
+}
+
+/// Joins the letters, digits and underscores of `parts` with hyphens.
+fn identifier(parts: &[&str]) -> String {
+    let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
+    let words = parts.iter().flat_map(|part| part.split(is_separator));
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    words.join("-")
+}
+
+fn method(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Read | Operation::List | Operation::Scan | Operation::Help => "get",
+        Operation::Write => "post",
+        Operation::Delete => "delete",
+        Operation::Patch => "patch",
+        Operation::Head => "head",
+    }
+}
+
+fn reference(section: &str, name: &str) -> Value {
+    json!({ "$ref": format!("#/components/{section}/{name}") })
+}
+
+fn is_snapshot(endpoint: &EndpointDescription) -> bool {
+    endpoint.path.starts_with(SNAPSHOT_PREFIX)
+}
+
+fn file_content() -> Value {
+    json!({ "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } })
+}
+
+fn responses(endpoint: &EndpointDescription) -> Value {
+    let success = match is_snapshot(endpoint) && endpoint.operation == Operation::Read {
+        true => json!({ "description": "The snapshot file.", "content": file_content() }),
+        false => reference("responses", "success"),
+    };
+    json!({ "2XX": success, "default": reference("responses", "error") })
+}
+
+/// Returns a path's entry without operations, which declares the pattern's variables.
+fn path_item(pattern: &str) -> Value {
+    let variables = pattern.split('/');
+    let variables = variables.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let parameters = variables.map(|variable| {
+        let mut parameter = json!({
+            "name": variable.trim_end_matches("..."),
+            "in": "path",
+            "required": true,
+            "schema": { "type": "string" },
+        });
+        if variable.ends_with("...") {
+            parameter["description"] = "May contain slashes.".into();
+        }
+        parameter
+    });
+    let parameters: Vec<_> = parameters.collect();
+    match parameters.is_empty() {
+        true => json!({}),
+        false => json!({ "parameters": parameters }),
+    }
+}
+
+/// Returns the query parameters that turn a GET into a list.
+fn list_parameters(can_scan: bool) -> Vec<Value> {
+    let flag = |name: &str, help: &str| {
+        query_parameter(&FieldDescription {
+            required: !can_scan,
+            ..FieldDescription::optional(name, FieldKind::Choice(&["true"]), help)
+        })
+    };
+    let scan = can_scan.then(|| flag("scan", "List recursively. Set either this or list."));
+    std::iter::once(flag("list", "List one level."))
+        .chain(scan)
+        .collect()
+}
+
+fn query_parameter(field: &FieldDescription) -> Value {
+    json!({
+        "name": field.name,
+        "in": "query",
+        "required": field.required,
+        "schema": field_schema(field),
+    })
+}
+
+/// Returns the schema of a request body. An object must precede the fields inside it.
+fn body_schema(fields: &[FieldDescription]) -> Value {
+    let mut schema = json!({ "type": "object" });
+    let mut required = Vec::new();
+    for field in fields {
+        if field.kind == FieldKind::Others {
+            schema["additionalProperties"] = true.into();
+            continue;
+        }
+        let segments = field.name.split('.');
+        let property = segments.fold(&mut schema, |object, name| &mut object["properties"][name]);
+        *property = field_schema(field);
+        required.extend(field.required.then_some(field.name.as_str()));
+    }
+    if !required.is_empty() {
+        schema["required"] = required.into();
+    }
+    schema
+}
+
+fn field_schema(field: &FieldDescription) -> Value {
+    let list = |item_type: &str| json!({ "type": "array", "items": { "type": item_type } });
+    let mut schema = match field.kind {
+        FieldKind::Text => json!({ "type": "string" }),
+        FieldKind::Choice(choices) => json!({ "type": "string", "enum": choices }),
+        FieldKind::Duration => json!({ "type": "string", "format": "duration" }),
+        FieldKind::Number => json!({ "type": "integer" }),
+        FieldKind::Bool => json!({ "type": "boolean" }),
+        FieldKind::Numbers => list("integer"),
+        FieldKind::Texts | FieldKind::Statements | FieldKind::Networks => list("string"),
+        FieldKind::Objects => list("object"),
+        FieldKind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
+        FieldKind::Object | FieldKind::Others => json!({ "type": "object" }),
+    };
+    if !field.help.is_empty() {
+        schema["description"] = field.help.as_str().into();
+    }
+    schema
+}
