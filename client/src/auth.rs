@@ -1,6 +1,6 @@
 //! `AuthService` calls.
 
-use tenure_proto::v1;
+use tenure_proto::{Rpc, v1};
 
 use crate::retry::Idempotency;
 use crate::{call::Client, error::Error, secret::Secret};
@@ -25,13 +25,54 @@ impl Client {
             path: path.to_owned(),
             data: data.to_vec(),
         };
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Logs in with an AppRole.
+    pub async fn login_approle(&self, request: v1::LoginAppRoleRequest) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Logs in with a Kubernetes service account token.
+    pub async fn login_kubernetes(
+        &self,
+        request: v1::LoginKubernetesRequest,
+    ) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Logs in with a username and password.
+    pub async fn login_userpass(&self, request: v1::LoginUserpassRequest) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Logs in with a GitHub personal access token.
+    pub async fn login_github(&self, request: v1::LoginGithubRequest) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Logs in with a signed `sts:GetCallerIdentity` request.
+    pub async fn login_aws(&self, request: v1::LoginAwsRequest) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Sends a login request. `split` returns the token and the warnings of its response.
+    async fn log_in<R: Rpc>(
+        &self,
+        request: R,
+        split: fn(R::Answer) -> (Option<v1::Auth>, Vec<String>),
+    ) -> Result<Login, Error> {
         let unauthenticated = self.without_token();
         // The credentials may be single-use.
-        let response = unauthenticated.invoke(Idempotency::Once, request).await?;
-        let mut auth = response
-            .auth
-            .ok_or_else(|| Error::protocol("the server's response has no token"))?;
-        auth.warnings.extend(response.warnings);
+        let (auth, warnings) = split(unauthenticated.invoke(Idempotency::Once, request).await?);
+        let mut auth = auth.ok_or_else(|| Error::protocol("the server's response has no token"))?;
+        auth.warnings.extend(warnings);
         let client = self.with_token(Secret::new(auth.client_token.as_str()))?;
         Ok(Login { client, auth })
     }

@@ -13,6 +13,7 @@ use crate::{
     },
     node::Node,
     secret::Secret,
+    session::TokenSource,
 };
 
 /// The client's user agent.
@@ -167,7 +168,7 @@ impl Builder {
         Ok(Client::new(
             nodes,
             Settings {
-                token: self.token.map(Arc::new),
+                token: self.token.map(Arc::new).map(TokenSource::Fixed),
                 deadline: self.deadline,
                 retry_window: self.retry_window,
                 read_attempt: self.read_attempt,

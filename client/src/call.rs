@@ -24,11 +24,12 @@ use tonic::{
 use zeroize::Zeroizing;
 
 use crate::{
-    error::{Error, ErrorKind, REQUEST_ID, was_never_sent},
+    error::{Applied, Error, ErrorKind, REQUEST_ID, was_never_sent},
     limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX, RESPONSE_BYTES_MAX},
     node::Node,
     retry::{Idempotency, backoff, is_node_unavailable, may_retry},
     secret::Secret,
+    session::TokenSource,
     wrapping::Wrapping,
 };
 
@@ -50,7 +51,7 @@ pub struct Client {
 
 #[derive(Clone)]
 pub(crate) struct Settings {
-    pub(crate) token: Option<Arc<Secret>>,
+    pub(crate) token: Option<TokenSource>,
     pub(crate) deadline: Duration,
     pub(crate) retry_window: Option<Duration>,
     pub(crate) read_attempt: Duration,
@@ -96,7 +97,7 @@ impl Client {
     pub fn with_token(&self, token: Secret) -> Result<Client, Error> {
         authorization(&token)?;
         let mut client = self.clone();
-        client.settings.token = Some(Arc::new(token));
+        client.settings.token = Some(TokenSource::Fixed(Arc::new(token)));
         Ok(client)
     }
 
@@ -178,6 +179,8 @@ impl Client {
         };
         let (mut attempt, mut resends) = (0, 0);
         let mut last_failure: Option<Error> = None;
+        // Request IDs are scoped to a token, so all attempts must send the same one.
+        let token = self.token();
         loop {
             let index = (first + attempt) % count;
             // Cannot fail: `count` is 1 or the number of nodes.
@@ -188,13 +191,14 @@ impl Client {
             // An earlier error is more informative than a timeout.
             if remaining.is_zero() {
                 let timed_out = || Error::deadline(self.settings.deadline, &node.address);
-                return Err(last_failure.unwrap_or_else(timed_out));
+                let error = last_failure.unwrap_or_else(timed_out);
+                return Err(error.with_time_limit(self.settings.deadline));
             }
             let attempt_timeout = match idempotency {
                 Idempotency::Repeatable => remaining.min(self.settings.read_attempt),
                 Idempotency::Once => remaining,
             };
-            let request = self.request(message.clone(), attempt_timeout)?;
+            let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
             let error = match timeout(attempt_timeout, send(node.channel(), request)).await {
                 Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
@@ -219,8 +223,14 @@ impl Client {
             if scope == Scope::Cluster && may_retry(Idempotency::Repeatable, &error) {
                 self.fail_over_after(&error);
             }
-            if !may_retry(idempotency, &error) {
-                return Err(error);
+            let is_retryable = may_retry(idempotency, &error);
+            // A rejected retry does not undo an earlier attempt.
+            let error = match last_failure.as_ref().map(Error::applied) {
+                Some(Applied::Maybe) => error.maybe_applied(),
+                _ => error,
+            };
+            if !is_retryable {
+                return Err(error.with_time_limit(self.settings.deadline));
             }
             attempt += 1;
             // Try the next address immediately, and back off only after a full round.
@@ -228,12 +238,18 @@ impl Client {
                 let round = u32::try_from(attempt / count - 1).unwrap_or(u32::MAX);
                 let next = Instant::now() + backoff(round);
                 if next >= retry_cutoff {
-                    return Err(error);
+                    let limit = start.elapsed().max(window).min(self.settings.deadline);
+                    return Err(error.with_time_limit(limit));
                 }
                 sleep_until(next).await;
             }
             last_failure = Some(error);
         }
+    }
+
+    /// Returns the token that a call would send now.
+    pub(crate) fn token(&self) -> Option<Arc<Secret>> {
+        self.settings.token.as_ref().map(TokenSource::current)
     }
 
     /// Returns the time limit of a call, including retries.
@@ -289,7 +305,7 @@ impl Client {
         let attempt_timeout = self.settings.read_attempt.min(self.settings.deadline);
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
-        let stream_metadata = StreamMetadata(self.settings.token.clone(), metadata);
+        let stream_metadata = StreamMetadata(self.token(), metadata);
         match timeout(attempt_timeout, open(node.channel(), stream_metadata)).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
             Ok(Err(status)) => Err(Error::from_status(&status, &node.address)),
@@ -332,12 +348,13 @@ impl Client {
     fn request<Q>(
         &self,
         message: Q,
+        token: Option<&Secret>,
         attempt_timeout: Duration,
     ) -> Result<tonic::Request<Q>, Error> {
         let mut request = tonic::Request::new(message);
         request.set_timeout(attempt_timeout);
         self.add_common_metadata(request.metadata_mut());
-        if let Some(token) = &self.settings.token {
+        if let Some(token) = token {
             request
                 .metadata_mut()
                 .insert("authorization", authorization(token)?);
@@ -368,11 +385,16 @@ async fn unary(
     method: &'static str,
     request: tonic::Request<Bytes>,
 ) -> Result<Response<Bytes>, Status> {
+    let path = PathAndQuery::from_static(method);
+    ready(channel).await?.unary(request, path, BytesCodec).await
+}
+
+/// Waits until the channel accepts a call.
+pub(crate) async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {
     let mut grpc = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
     let ready = grpc.ready().await;
     ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    let path = PathAndQuery::from_static(method);
-    grpc.unary(request, path, BytesCodec).await
+    Ok(grpc)
 }
 
 /// Adds the token and the common metadata to the request that opens a stream.
@@ -396,7 +418,7 @@ impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
             .field("addresses", &self.addresses().collect::<Vec<_>>())
-            .field("token", &self.settings.token)
+            .field("token", &self.token())
             .field("deadline", &self.settings.deadline)
             .finish_non_exhaustive()
     }

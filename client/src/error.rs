@@ -36,6 +36,9 @@ pub enum ErrorKind {
     /// The call succeeded and its response was wrapped. See
     /// [`Client::take_wrap_info`](crate::Client::take_wrap_info).
     Wrapped,
+    /// A [`Handle`](crate::Handle)'s credential has expired or was revoked, and has not been
+    /// replaced yet.
+    Expired,
 }
 
 /// Whether a failed call may have been applied.
@@ -79,10 +82,20 @@ impl Error {
         self.0.reason.as_deref()
     }
 
-    /// Returns whether the events that a watch requested have been deleted. If so, list the leases
-    /// and watch from after the first page's revision.
+    /// Returns whether the events that a watch requested have been deleted. If so, start a new kv
+    /// watch without a revision, or list the leases and watch from after the first page's revision.
     pub fn is_compacted(&self) -> bool {
         self.reason() == Some("COMPACTED")
+    }
+
+    /// Returns whether a kv watch failed because the server, the cluster version or the path does
+    /// not support watching. If so, poll instead.
+    pub fn is_watch_unsupported(&self) -> bool {
+        self.code() == Code::Unimplemented
+            || matches!(
+                self.reason(),
+                Some("CLUSTER_VERSION_TOO_LOW" | "NOT_WATCHABLE")
+            )
     }
 
     /// Returns whether the call may succeed later or on another node: the cluster is unreachable,
@@ -148,18 +161,49 @@ impl Error {
 
     /// Creates the error for an attempt or a call that timed out after `waited`.
     pub(crate) fn deadline(waited: Duration, address: &str) -> Self {
-        let message = format!(
-            "timed out after {} ms: the node may be unreachable, overloaded or without a quorum",
-            waited.as_millis()
-        );
         let mut error = Self::local(
             ErrorKind::Deadline,
             Code::DeadlineExceeded,
-            message,
+            timeout_message(waited),
             Applied::Maybe,
         );
         error.0.address = Some(address.to_owned());
         error
+    }
+
+    /// Makes the timeout of a call's last attempt report the limit of the whole call. Returns other
+    /// errors unchanged.
+    pub(crate) fn with_time_limit(mut self, limit: Duration) -> Self {
+        if self.kind() == ErrorKind::Deadline {
+            self.0.message = timeout_message(limit);
+        }
+        self
+    }
+
+    /// Returns whether the request itself is unacceptable, as opposed to a fault of the cluster.
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(
+            self.code(),
+            Code::NotFound
+                | Code::PermissionDenied
+                | Code::InvalidArgument
+                | Code::FailedPrecondition
+        )
+    }
+
+    pub(crate) fn maybe_applied(mut self) -> Self {
+        self.0.applied = Applied::Maybe;
+        self
+    }
+
+    /// Creates the error for an invalid credential. `cause` is why it could not be replaced.
+    pub(crate) fn expired(cause: Option<&Error>) -> Self {
+        let mut message = "the credential has expired or was revoked".to_owned();
+        match cause {
+            Some(cause) => message += &format!(", and replacing it failed: {cause}"),
+            None => message += ", and has not been replaced yet",
+        }
+        Self::local(ErrorKind::Expired, Code::Unavailable, message, Applied::No)
     }
 
     fn local(kind: ErrorKind, code: Code, message: impl Into<String>, applied: Applied) -> Self {
@@ -240,6 +284,13 @@ impl fmt::Display for Error {
 }
 
 impl StdError for Error {}
+
+fn timeout_message(waited: Duration) -> String {
+    format!(
+        "timed out after {} ms: the node may be unreachable, overloaded or without a quorum",
+        waited.as_millis()
+    )
+}
 
 /// Returns whether the server uses this code only before it has changed anything.
 fn had_no_effect(code: Code) -> bool {

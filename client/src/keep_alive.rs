@@ -141,7 +141,7 @@ impl KeepAlive {
             let next = Instant::now() + backoff(failures);
             failures += 1;
             if next >= retry_cutoff {
-                return Err(error);
+                return Err(error.with_time_limit(deadline));
             }
             sleep_until(next).await;
         }

@@ -28,7 +28,23 @@
 //! # }
 //! ```
 //!
-//! [`Client::login`] gets a token from an auth method:
+//! A [`Session`] stays logged in, and its [`Handle`]s always hold the current secret or a valid
+//! credential:
+//!
+//! ```no_run
+//! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
+//! use tenure_client::AuthMethod;
+//!
+//! let session = client.session(AuthMethod::kubernetes("orders")).await?;
+//! let settings = session.track_secret("secret", "orders/settings").await?;
+//! println!("version {}", settings.current()?.version);
+//! let database = session.maintain_database_credential("database", "orders").await?;
+//! println!("connecting as {}", database.current()?.username);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Client::login`] gets a token from an auth method once:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -90,10 +106,13 @@ mod backup;
 mod builder;
 mod call;
 mod cluster;
+mod credentials;
 mod error;
 mod health;
 mod keep_alive;
 mod keys;
+mod kv;
+mod kv_watch;
 mod leases;
 mod limits;
 mod mounts;
@@ -106,8 +125,11 @@ mod retry;
 mod seal;
 mod secret;
 mod secrets;
+mod session;
+mod stream;
 mod token_roles;
 mod tokens;
+mod transit;
 mod watch;
 mod wrapping;
 
@@ -119,12 +141,14 @@ pub use cluster::{JoinToken, Peer};
 pub use error::{Applied, Error, ErrorKind, INVALID_TOKEN};
 pub use health::Health;
 pub use keep_alive::KeepAlive;
+pub use kv_watch::KvWatch;
 pub use limits::{CONNECT_TIMEOUT_MS, DEADLINE_MS, READ_ATTEMPT_MS, RENEWER_LEASES_MAX};
 pub use policies::CapabilitiesOf;
 pub use relay::{APPLIED_HEADER, REQUEST_ID_HEADER, Relayed, remove_connection_headers};
 pub use renewer::{LeaseTerms, Renewable, RenewableKey, RenewalEvent, Renewer};
 pub use seal::InitKeys;
 pub use secret::Secret;
+pub use session::{AuthMethod, AwsCredential, DatabaseCredential, Handle, Session};
 /// gRPC status codes.
 pub use tonic::Code;
 pub use watch::Watch;

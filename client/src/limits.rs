@@ -45,6 +45,18 @@ pub const RENEWAL_RETRY_NEAR_EXPIRY_MS: u64 = 250;
 /// A token or lease that is capped by its max TTL is not renewed again once it has this little time
 /// left.
 pub const RENEWAL_CUTOFF_MS: u64 = 2_000;
+/// The minimum time between two logins of a session, or two credentials of a handle.
+pub const REPLACEMENT_INTERVAL_MS_MIN: u64 = 1_000;
+/// The backoff after the first failure of a session's or a handle's background call.
+pub const SESSION_RETRY_FIRST_MS: u64 = 250;
+/// The maximum backoff of a background call while the cluster is unavailable.
+pub const SESSION_RETRY_MS_MAX: u64 = 5_000;
+/// The maximum backoff of a background call that the server rejects.
+pub const SESSION_REJECTED_RETRY_MS_MAX: u64 = 30_000;
+/// The maximum time between two reads of a secret that cannot be watched.
+pub const SECRET_POLL_MS_MAX: u64 = 10_000;
+/// The number of revoked lease IDs that wait for a handle to read them.
+pub const REVOCATIONS_QUEUED: usize = 256;
 /// The deadline for saving or restoring a snapshot.
 pub const SNAPSHOT_DEADLINE_MS: u64 = 6 * 3_600_000;
 /// The chunk size of a snapshot upload.

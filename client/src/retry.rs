@@ -49,7 +49,7 @@ pub(crate) fn may_retry(idempotency: Idempotency, error: &Error) -> bool {
             Code::DeadlineExceeded => idempotency == Idempotency::Repeatable,
             _ => false,
         },
-        ErrorKind::Config | ErrorKind::Protocol | ErrorKind::Wrapped => false,
+        ErrorKind::Config | ErrorKind::Protocol | ErrorKind::Wrapped | ErrorKind::Expired => false,
     }
 }
 
@@ -86,6 +86,14 @@ pub(crate) fn random_u64() -> u64 {
 /// Returns a new unique request ID.
 pub(crate) fn request_id() -> String {
     format!("{:016x}{:016x}", random_u64(), random_u64())
+}
+
+/// Fills in an empty request ID, which makes the request safe to retry.
+pub(crate) fn ensure_request_id(id: &mut String) -> Idempotency {
+    if id.is_empty() {
+        *id = request_id();
+    }
+    Idempotency::Repeatable
 }
 
 #[cfg(test)]

@@ -240,6 +240,50 @@ async fn deadline_applies_to_reads_writes_and_dead_addresses() {
 }
 
 #[tokio::test]
+async fn timeout_reports_the_deadline_of_the_whole_call() {
+    let server = Fake::new().serve().await;
+    for _ in 0..10 {
+        server.fake.push(Step::Delay(Duration::from_secs(60)));
+    }
+    let client = Client::builder()
+        .address(server.url())
+        .token(Secret::new("t"))
+        .read_attempt(Duration::from_millis(100))
+        .deadline(Duration::from_millis(450));
+    let error = client.build().unwrap().lookup_self().await.unwrap_err();
+    assert!(
+        error.message().starts_with("timed out after 450 ms"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn rejected_retry_of_a_possibly_applied_write_is_still_possibly_applied() {
+    let server = Fake::new().serve().await;
+    for (code, reason, applied) in [
+        (Code::Unavailable, "ACTIVE_NODE_LOST", "maybe"),
+        (Code::Unavailable, "NO_ACTIVE_NODE", "no"),
+        (Code::PermissionDenied, "PERMISSION_DENIED", "no"),
+    ] {
+        server
+            .fake
+            .push(Step::Fail(error_status(code, reason, Some(applied))));
+    }
+    let request = proto::CreateTokenRequest {
+        request_id: "2f0c".into(),
+        ..request()
+    };
+    let error = client([server.url()])
+        .create_token(request)
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (error.code(), error.applied()),
+        (Code::PermissionDenied, Applied::Maybe)
+    );
+}
+
+#[tokio::test]
 async fn read_fails_over_from_a_hung_node() {
     let hanging = Fake::new().serve().await;
     let other = Fake::new().serve().await;

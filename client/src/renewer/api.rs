@@ -173,7 +173,7 @@ fn has_served(response: &v1::KeepAliveResponse) -> bool {
 }
 
 /// Converts a protobuf duration, capped at protobuf's maximum. A negative one becomes zero.
-pub(super) fn to_std_duration(duration: prost_types::Duration) -> Duration {
+pub(crate) fn to_std_duration(duration: prost_types::Duration) -> Duration {
     let max = Duration::from_secs(DURATION_SECONDS_MAX);
     Duration::try_from(duration).unwrap_or_default().min(max)
 }

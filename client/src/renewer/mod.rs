@@ -1,10 +1,10 @@
 //! Renews tokens and leases in the background and reports the results. The background tasks stop
 //! when their [`Renewer`] is dropped.
 
-mod api;
+pub(crate) mod api;
 mod event;
 mod key;
-mod plan;
+pub(crate) mod plan;
 mod state;
 mod tasks;
 #[cfg(test)]

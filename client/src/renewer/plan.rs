@@ -14,7 +14,7 @@ use crate::limits::{
 
 /// The renewal schedule of one token or lease.
 #[derive(Debug)]
-pub(super) struct RenewalPlan {
+pub(crate) struct RenewalPlan {
     /// The expiry time, if known.
     ends_at: Option<Instant>,
     /// The TTL that the last successful renewal granted.
@@ -37,7 +37,7 @@ struct RenewalWindow {
 
 /// The state of a plan at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PlanStatus {
+pub(crate) enum PlanStatus {
     /// The TTL has run out.
     Expired,
     /// The renewal is due.
@@ -50,7 +50,7 @@ pub(super) enum PlanStatus {
 
 /// The outcome of a successful renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RenewalOutcome {
+pub(crate) enum RenewalOutcome {
     /// The token or lease can be renewed again.
     Renewed,
     /// The max TTL has been reached. This is reported again after an intervening failure.
@@ -75,7 +75,7 @@ impl RenewalPlan {
     }
 
     /// Creates a plan for a token or lease that was issued at `at` with this TTL.
-    pub(super) fn from_ttl(at: Instant, ttl: Duration, random: u64) -> Self {
+    pub(crate) fn from_ttl(at: Instant, ttl: Duration, random: u64) -> Self {
         let mut plan = Self::new(at);
         plan.record_success(at, ttl, random);
         plan
@@ -90,12 +90,12 @@ impl RenewalPlan {
         });
     }
 
-    pub(super) fn ends_at(&self) -> Option<Instant> {
+    pub(crate) fn ends_at(&self) -> Option<Instant> {
         self.ends_at
     }
 
     /// Returns the state of the plan at `now`.
-    pub(super) fn status_at(&self, now: Instant) -> PlanStatus {
+    pub(crate) fn status_at(&self, now: Instant) -> PlanStatus {
         if self.ends_at.is_some_and(|expiry| expiry <= now) {
             return PlanStatus::Expired;
         }
@@ -112,7 +112,7 @@ impl RenewalPlan {
     /// A shorter TTL than before means that the max TTL capped it. That is reported at once, while
     /// there is time to log in again. Renewal still continues, because an operator may only have
     /// lowered the TTL, in which case the next renewal grants the same TTL again.
-    pub(super) fn record_success(
+    pub(crate) fn record_success(
         &mut self,
         sent_at: Instant,
         ttl: Duration,
@@ -148,7 +148,7 @@ impl RenewalPlan {
 
     /// Records a retryable failure. The backoff grows exponentially, and is capped in proportion to
     /// the remaining TTL.
-    pub(super) fn record_failure(&mut self, now: Instant, random: u64) {
+    pub(crate) fn record_failure(&mut self, now: Instant, random: u64) {
         let max = Duration::from_millis(RENEWAL_RETRY_MS_MAX);
         let cap = self.remaining(now).map_or(max, |remaining| {
             (remaining / 8).clamp(Duration::from_millis(RENEWAL_RETRY_NEAR_EXPIRY_MS), max)
@@ -165,7 +165,7 @@ impl RenewalPlan {
     }
 
     /// Stops renewing, and sets the expiry time if it is known.
-    pub(super) fn stop_renewing(&mut self, ends_at: Option<Instant>) {
+    pub(crate) fn stop_renewing(&mut self, ends_at: Option<Instant>) {
         self.ends_at = ends_at;
         self.next_renewal = None;
     }
@@ -176,14 +176,14 @@ impl RenewalPlan {
     }
 
     /// Returns the remaining TTL, if it is known.
-    pub(super) fn remaining(&self, now: Instant) -> Option<Duration> {
+    pub(crate) fn remaining(&self, now: Instant) -> Option<Duration> {
         let expiry = self.ends_at?;
         Some(expiry.saturating_duration_since(now))
     }
 }
 
 /// Returns the timeout of one attempt, which leaves time for retries within the remaining TTL.
-pub(super) fn attempt_timeout(remaining: Option<Duration>) -> Duration {
+pub(crate) fn attempt_timeout(remaining: Option<Duration>) -> Duration {
     let max = Duration::from_millis(RENEWAL_ATTEMPT_MS_MAX);
     let min = Duration::from_millis(RENEWAL_ATTEMPT_MS_MIN);
     remaining.map_or(max, |remaining| (remaining / 3).clamp(min, max))
@@ -201,7 +201,7 @@ fn renewal_delay(ttl: Duration) -> Duration {
 
 /// Returns a random duration up to the given one, so that clients that started together do not
 /// renew together.
-fn jitter(max: Duration, random: u64) -> Duration {
+pub(crate) fn jitter(max: Duration, random: u64) -> Duration {
     let nanos = u64::try_from(max.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(random % nanos.saturating_add(1).max(1))
 }

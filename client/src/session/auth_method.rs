@@ -1,0 +1,155 @@
+//! The ways in which a session logs in.
+
+use std::{error::Error as StdError, fmt, path::PathBuf, pin::Pin, sync::Arc};
+
+use tenure_proto::v1;
+
+use crate::{auth::Login, call::Client, error::Error, secret::Secret};
+
+/// The file in which Kubernetes mounts a pod's service account token.
+const SERVICE_ACCOUNT_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+
+type BoxError = Box<dyn StdError + Send + Sync>;
+type LoginFuture = Pin<Box<dyn Future<Output = Result<Login, BoxError>> + Send>>;
+
+/// How a [`Session`](crate::Session) obtains its tokens.
+#[derive(Clone)]
+pub struct AuthMethod {
+    /// The auth method's path below `auth/`, or empty for its default.
+    mount: String,
+    credentials: Credentials,
+}
+
+#[derive(Clone)]
+enum Credentials {
+    AppRole { role_id: String, secret_id: Secret },
+    Userpass { username: String, password: Secret },
+    Kubernetes { role: String, token_file: PathBuf },
+    Token(Secret),
+    Custom(Arc<dyn Fn(Client) -> LoginFuture + Send + Sync>),
+}
+
+impl AuthMethod {
+    /// Logs in with an AppRole. Every login spends one use of the secret ID.
+    pub fn approle(role_id: impl Into<String>, secret_id: Secret) -> Self {
+        let role_id = role_id.into();
+        Self::new(Credentials::AppRole { role_id, secret_id })
+    }
+
+    /// Logs in with a username and password.
+    pub fn userpass(username: impl Into<String>, password: Secret) -> Self {
+        let username = username.into();
+        Self::new(Credentials::Userpass { username, password })
+    }
+
+    /// Logs in with the pod's Kubernetes service account token.
+    pub fn kubernetes(role: impl Into<String>) -> Self {
+        Self::kubernetes_with_token_file(role, SERVICE_ACCOUNT_TOKEN)
+    }
+
+    /// Logs in with the Kubernetes service account token in a file, which is read at every login.
+    pub fn kubernetes_with_token_file(role: impl Into<String>, file: impl Into<PathBuf>) -> Self {
+        let (role, token_file) = (role.into(), file.into());
+        Self::new(Credentials::Kubernetes { role, token_file })
+    }
+
+    /// Uses an existing token. The session renews it, but cannot replace it.
+    pub fn token(token: Secret) -> Self {
+        Self::new(Credentials::Token(token))
+    }
+
+    /// Calls `login` for every login, with a client that has no token. Use it for other auth
+    /// methods, and for credentials that change.
+    pub fn custom<F>(login: impl Fn(Client) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Login, Box<dyn StdError + Send + Sync>>> + Send + 'static,
+    {
+        let login = move |client| -> LoginFuture { Box::pin(login(client)) };
+        Self::new(Credentials::Custom(Arc::new(login)))
+    }
+
+    /// Sets the auth method's path below `auth/`, if it is not the default. [`AuthMethod::token`]
+    /// and [`AuthMethod::custom`] have no mount, and fail to log in if one is set.
+    #[must_use]
+    pub fn mount(mut self, mount: impl Into<String>) -> Self {
+        self.mount = mount.into();
+        self
+    }
+
+    fn new(credentials: Credentials) -> Self {
+        let mount = String::new();
+        Self { mount, credentials }
+    }
+
+    /// Returns whether another login yields another token.
+    pub(super) fn issues_tokens(&self) -> bool {
+        !matches!(self.credentials, Credentials::Token(_))
+    }
+
+    pub(super) async fn log_in(&self, client: &Client) -> Result<Login, Error> {
+        let mount = self.mount.clone();
+        match &self.credentials {
+            Credentials::AppRole { role_id, secret_id } => {
+                let request = v1::LoginAppRoleRequest {
+                    mount,
+                    role_id: role_id.clone(),
+                    secret_id: secret_id.expose().to_owned(),
+                };
+                client.login_approle(request).await
+            }
+            Credentials::Userpass { username, password } => {
+                let request = v1::LoginUserpassRequest {
+                    mount,
+                    username: username.clone(),
+                    password: password.expose().to_owned(),
+                };
+                client.login_userpass(request).await
+            }
+            Credentials::Kubernetes { role, token_file } => {
+                let jwt = tokio::fs::read_to_string(token_file)
+                    .await
+                    .map_err(|error| {
+                        let file = token_file.display();
+                        Error::config(format!(
+                            "failed to read the service account token {file}: {error}"
+                        ))
+                    })?;
+                let request = v1::LoginKubernetesRequest {
+                    mount,
+                    role: role.clone(),
+                    jwt: Secret::new(jwt).expose().trim().to_owned(),
+                };
+                client.login_kubernetes(request).await
+            }
+            _ if !mount.is_empty() => Err(Error::config(
+                "a mount cannot be set for a token or a custom login",
+            )),
+            Credentials::Token(token) => {
+                let client = client.with_token(token.clone())?;
+                let info = client.lookup_self().await?;
+                let auth = v1::Auth {
+                    accessor: info.accessor,
+                    lease_duration: info.ttl,
+                    renewable: info.renewable,
+                    num_uses: info.num_uses,
+                    ..v1::Auth::default()
+                };
+                Ok(Login { client, auth })
+            }
+            Credentials::Custom(login) => {
+                (login(client.clone()).await).map_err(|error| match error.downcast::<Error>() {
+                    Ok(error) => *error,
+                    Err(error) => Error::config(format!("the custom login failed: {error}")),
+                })
+            }
+        }
+    }
+}
+
+impl fmt::Debug for AuthMethod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AuthMethod")
+            .field("mount", &self.mount)
+            .finish_non_exhaustive()
+    }
+}

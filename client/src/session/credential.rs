@@ -1,0 +1,270 @@
+//! Handles that hold a valid leased credential.
+
+use std::{convert::Infallible, future::pending, sync::Arc};
+
+use tenure_proto::v1;
+use tokio::{sync::broadcast, time::Instant};
+
+use super::{
+    Session,
+    handle::{Handle, Publisher},
+    lifetime::Lifetime,
+    task::Backoff,
+    token::Token,
+};
+use crate::{
+    call::Client,
+    error::{Error, INVALID_TOKEN},
+    renewer::api::to_std_duration,
+    secret::Secret,
+};
+
+/// A database user.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DatabaseCredential {
+    /// The user's name.
+    pub username: String,
+    /// The user's password.
+    pub password: Secret,
+    /// The lease ID, or `None` for a static role.
+    pub lease_id: Option<String>,
+}
+
+impl PartialEq for DatabaseCredential {
+    fn eq(&self, other: &Self) -> bool {
+        self.username == other.username
+            && self.password.expose() == other.password.expose()
+            && self.lease_id == other.lease_id
+    }
+}
+
+/// AWS credentials.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct AwsCredential {
+    /// The access key ID.
+    pub access_key: String,
+    /// The secret access key.
+    pub secret_key: Secret,
+    /// The session token of temporary credentials, or `None` for an IAM user.
+    pub session_token: Option<Secret>,
+    /// The lease ID.
+    pub lease_id: String,
+}
+
+/// A request for a leased credential.
+trait Issuer: Send + Sync + 'static {
+    type Credential: Send + Sync + 'static;
+
+    fn issue(
+        &self,
+        client: &Client,
+    ) -> impl Future<Output = Result<(Self::Credential, v1::CredentialLease), Error>> + Send;
+}
+
+struct DatabaseRole {
+    mount: String,
+    role: String,
+}
+
+impl Issuer for DatabaseRole {
+    type Credential = DatabaseCredential;
+
+    async fn issue(
+        &self,
+        client: &Client,
+    ) -> Result<(DatabaseCredential, v1::CredentialLease), Error> {
+        let response = client
+            .issue_database_credential(&self.mount, &self.role)
+            .await?;
+        let lease = require_lease(response.lease)?;
+        let credential = DatabaseCredential {
+            username: response.username,
+            password: Secret::new(response.password),
+            lease_id: Some(lease.lease_id.clone()),
+        };
+        Ok((credential, lease))
+    }
+}
+
+impl Issuer for v1::IssueAwsCredentialRequest {
+    type Credential = AwsCredential;
+
+    async fn issue(&self, client: &Client) -> Result<(AwsCredential, v1::CredentialLease), Error> {
+        let response = client.issue_aws_credential(self.clone()).await?;
+        let lease = require_lease(response.lease)?;
+        let session_token = Secret::new(response.session_token);
+        let credential = AwsCredential {
+            access_key: response.access_key,
+            secret_key: Secret::new(response.secret_key),
+            session_token: (!session_token.is_empty()).then_some(session_token),
+            lease_id: lease.lease_id.clone(),
+        };
+        Ok((credential, lease))
+    }
+}
+
+fn require_lease(lease: Option<v1::CredentialLease>) -> Result<v1::CredentialLease, Error> {
+    lease.ok_or_else(|| Error::protocol("the server's response has no lease"))
+}
+
+impl Session {
+    /// Creates a database user, and returns a handle that always holds a valid one.
+    ///
+    /// The lease is renewed, and the user is replaced before its max TTL, when the session logs in
+    /// again, and after a revocation. Unless it was revoked, the previous user stays valid for about
+    /// a third of the lease's or the token's TTL, whichever is shorter. Reconnect within that time.
+    ///
+    /// # Errors
+    /// Fails if the first user cannot be created. Replacements are retried until they succeed.
+    pub async fn maintain_database_credential(
+        &self,
+        mount: &str,
+        role: &str,
+    ) -> Result<Handle<DatabaseCredential>, Error> {
+        let (mount, role) = (mount.to_owned(), role.to_owned());
+        self.maintain(DatabaseRole { mount, role }).await
+    }
+
+    /// Like [`Session::maintain_database_credential`], for AWS credentials. The request is sent for
+    /// every replacement, so it cannot have a `request_id` or an `mfa_code`.
+    pub async fn maintain_aws_credential(
+        &self,
+        request: v1::IssueAwsCredentialRequest,
+    ) -> Result<Handle<AwsCredential>, Error> {
+        if !request.request_id.is_empty() || !request.mfa_code.is_empty() {
+            return Err(Error::config(
+                "a request_id or an mfa_code is valid only once, so it cannot be used to maintain \
+                 a credential",
+            ));
+        }
+        self.maintain(request).await
+    }
+
+    async fn maintain<I: Issuer>(&self, issuer: I) -> Result<Handle<I::Credential>, Error> {
+        let (credential, lease) = Lease::obtain(&issuer, self.token()).await?;
+        Ok(Handle::start(
+            self,
+            credential,
+            lease.lifetimes(),
+            |publisher| keep_valid(self.clone(), issuer, lease, publisher),
+        ))
+    }
+}
+
+/// The lease of a handle's credential.
+struct Lease {
+    id: String,
+    lifetime: Arc<Lifetime>,
+    owner: Arc<Token>,
+    invalid_leases: broadcast::Receiver<String>,
+}
+
+impl Lease {
+    async fn obtain<I: Issuer>(
+        issuer: &I,
+        owner: Arc<Token>,
+    ) -> Result<(I::Credential, Self), Error> {
+        let (requested_at, invalid_leases) = (Instant::now(), owner.invalid_leases.subscribe());
+        let issued = issuer.issue(&owner.client).await;
+        let (credential, lease) = issued.inspect_err(|error| owner.check_error(error))?;
+        let ttl = lease.lease_duration.map(to_std_duration);
+        let lease = Self {
+            id: lease.lease_id,
+            lifetime: Arc::new(Lifetime::new(requested_at, ttl, lease.renewable)),
+            owner,
+            invalid_leases,
+        };
+        Ok((credential, lease))
+    }
+
+    fn lifetimes(&self) -> Vec<Arc<Lifetime>> {
+        vec![Arc::clone(&self.lifetime), Arc::clone(&self.owner.lifetime)]
+    }
+
+    /// Renews the lease, and watches for its revocation.
+    async fn maintain(&mut self) -> Infallible {
+        let (id, owner) = (&self.id, &self.owner);
+        let renewals = self.lifetime.keep_renewed(|timeout| async move {
+            let renewed = owner
+                .client
+                .with_deadline(timeout)
+                .renew_lease(id, None)
+                .await;
+            let renewed = renewed.inspect_err(|error| owner.check_error(error))?;
+            Ok(renewed
+                .lease_duration
+                .map(to_std_duration)
+                .unwrap_or_default())
+        });
+        let revocation = async {
+            // The owner holds the sender, so an error only means that IDs were skipped.
+            while self.invalid_leases.recv().await.ok().as_ref() != Some(id) {}
+            self.lifetime.invalidate();
+        };
+        tokio::join!(renewals, revocation);
+        pending().await
+    }
+}
+
+/// Keeps a valid credential in the handle until the task is aborted.
+async fn keep_valid<I: Issuer>(
+    session: Session,
+    issuer: I,
+    mut lease: Lease,
+    publisher: Publisher<I::Credential>,
+) {
+    loop {
+        let (lifetime, owner) = (Arc::clone(&lease.lifetime), Arc::clone(&lease.owner));
+        let replacement = async {
+            tokio::select! {
+                () = lifetime.needs_replacement() => {}
+                () = session.replaced(&owner) => {}
+                // Without a new token the attempt fails, which reports the cause to the handle.
+                () = owner.lifetime.invalid() => {}
+            }
+            obtain_replacement(&session, &issuer, &publisher).await
+        };
+        // The current lease is maintained for as long as its replacement takes.
+        let (credential, next) = tokio::select! {
+            replacement = replacement => replacement,
+            never = lease.maintain() => match never {},
+        };
+        tracing::info!(
+            previous = lease.id,
+            lease = next.id,
+            "replaced a credential"
+        );
+        publisher.publish(credential, next.lifetimes());
+        lease = next;
+    }
+}
+
+/// Requests a credential with the session's latest token, retrying until that succeeds.
+async fn obtain_replacement<I: Issuer>(
+    session: &Session,
+    issuer: &I,
+    publisher: &Publisher<I::Credential>,
+) -> (I::Credential, Lease) {
+    let mut backoff = Backoff::default();
+    loop {
+        let token = session.token();
+        let error = if token.lifetime.is_valid() {
+            match Lease::obtain(issuer, Arc::clone(&token)).await {
+                Ok(replacement) => return replacement,
+                Err(error) => error,
+            }
+        } else {
+            let logging_in =
+                || Error::from_reason(INVALID_TOKEN, "the session is logging in again");
+            session.last_error().unwrap_or_else(logging_in)
+        };
+        tracing::warn!(%error, "failed to replace a credential");
+        publisher.report(&error);
+        tokio::select! {
+            () = backoff.wait_after(&error) => {}
+            () = session.replaced(&token) => {}
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Stays logged in, and keeps secrets and credentials current, in background tasks.
+//!
+//! A token or lease is renewed until the server grants less time than before, which means that its
+//! max TTL is near. At least a third of a TTL is left then, and it is replaced at once. A lease is
+//! revoked with its token, so every new token also replaces the credentials of the old one. Nothing
+//! is revoked early: the application has the remaining time to switch.
+
+mod auth_method;
+mod credential;
+mod handle;
+mod lifetime;
+mod secret;
+mod task;
+mod token;
+
+use std::{fmt, sync::Arc};
+
+use tokio::sync::watch;
+
+pub use self::{
+    auth_method::AuthMethod,
+    credential::{AwsCredential, DatabaseCredential},
+    handle::Handle,
+};
+use self::{
+    task::Task,
+    token::{LoginState, Token},
+};
+use crate::{call::Client, error::Error, secret::Secret};
+
+/// A login that renews its token, and logs in again before the token's max TTL or after its
+/// revocation. See [`Client::session`].
+///
+/// Clones are cheap. The session runs until it, its clients and its handles are all dropped. Its
+/// token then expires at the end of its TTL.
+#[derive(Clone)]
+pub struct Session {
+    state: watch::Receiver<LoginState>,
+    task: Arc<Task>,
+}
+
+/// The origin of the token that a client sends.
+#[derive(Clone)]
+pub(crate) enum TokenSource {
+    Fixed(Arc<Secret>),
+    Session(Session),
+}
+
+impl TokenSource {
+    pub(crate) fn current(&self) -> Arc<Secret> {
+        match self {
+            Self::Fixed(token) => Arc::clone(token),
+            Self::Session(session) => Arc::clone(&session.token().secret),
+        }
+    }
+}
+
+impl Client {
+    /// Logs in, and returns a session that stays logged in. Must be called within a Tokio runtime.
+    ///
+    /// # Errors
+    /// Fails if the first login does. Later logins are retried until they succeed.
+    pub async fn session(&self, method: AuthMethod) -> Result<Session, Error> {
+        let client = self.without_token();
+        let token = Token::log_in(&client, &method).await?;
+        let (sender, state) = watch::channel(LoginState { token, error: None });
+        let task = Task::spawn(token::stay_logged_in(client, method, sender));
+        Ok(Session { state, task })
+    }
+}
+
+impl Session {
+    /// Returns a client that always sends the session's current token. A lease that the client
+    /// obtains belongs to that token, and is revoked when the token expires.
+    pub fn client(&self) -> Client {
+        let mut client = self.token().client.clone();
+        client.settings.token = Some(TokenSource::Session(self.clone()));
+        client
+    }
+
+    /// Returns why the session could not log in again, or `None` if its last login succeeded.
+    pub fn last_error(&self) -> Option<Error> {
+        self.state.borrow().error.clone()
+    }
+
+    /// Stops the session and its handles, and revokes the current token with its leases. If the
+    /// session has just logged in again, the previous token expires by itself.
+    pub async fn logout(&self) -> Result<(), Error> {
+        self.task.abort();
+        self.stopped().await;
+        let token = self.token();
+        token.lifetime.invalidate();
+        token.client.revoke_self().await.map(drop)
+    }
+
+    fn token(&self) -> Arc<Token> {
+        Arc::clone(&self.state.borrow().token)
+    }
+
+    /// Waits until `token` is no longer the session's current token.
+    async fn replaced(&self, token: &Arc<Token>) {
+        let mut state = self.state.clone();
+        let is_replaced = |state: &LoginState| !Arc::ptr_eq(&state.token, token);
+        let is_stopped = state.wait_for(is_replaced).await.is_err();
+        if is_stopped {
+            std::future::pending().await
+        }
+    }
+
+    /// Waits until the session's task has stopped.
+    async fn stopped(&self) {
+        let mut state = self.state.clone();
+        while state.changed().await.is_ok() {}
+    }
+
+    /// Runs a handle's task until the session stops.
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Arc<Task> {
+        let session = self.clone();
+        Task::spawn(async move {
+            tokio::select! {
+                () = work => {}
+                () = session.stopped() => {}
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session")
+            .field("client", &self.token().client)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,161 @@
+//! A session's task: renews the token, watches for revocations, and logs in again.
+
+use std::{convert::Infallible, future::pending, sync::Arc};
+
+use tenure_proto::v1::{self, lease_event::Subject};
+use tokio::{
+    sync::{broadcast, watch},
+    time::Instant,
+};
+
+use super::{auth_method::AuthMethod, lifetime::Lifetime, task::Backoff};
+use crate::{
+    call::Client,
+    error::{Error, INVALID_TOKEN},
+    limits::{REVOCATIONS_QUEUED, SESSION_REJECTED_RETRY_MS_MAX},
+    renewer::api::to_std_duration,
+    secret::Secret,
+};
+
+/// A session's latest token, and why it could not be replaced.
+pub(super) struct LoginState {
+    pub(super) token: Arc<Token>,
+    pub(super) error: Option<Error>,
+}
+
+/// The token from one login.
+pub(super) struct Token {
+    pub(super) secret: Arc<Secret>,
+    /// A client that always sends this token.
+    pub(super) client: Client,
+    pub(super) lifetime: Arc<Lifetime>,
+    /// Publishes the IDs of the token's leases as they expire or are revoked.
+    pub(super) invalid_leases: broadcast::Sender<String>,
+    accessor: String,
+}
+
+impl Token {
+    pub(super) async fn log_in(client: &Client, method: &AuthMethod) -> Result<Arc<Self>, Error> {
+        let requested_at = Instant::now();
+        let login = method.log_in(client).await?;
+        let (client, auth) = (login.client, login.auth);
+        let secret = client.token();
+        let secret = secret.ok_or_else(|| Error::config("the login's client has no token"))?;
+        if auth.num_uses.is_some() {
+            return Err(Error::config(
+                "a session cannot use a token with a use limit, because its background calls \
+                 would spend the uses; set token_num_uses=0",
+            ));
+        }
+        for warning in &auth.warnings {
+            tracing::warn!(warning, "the server returned a warning for the login");
+        }
+        let ttl = auth.lease_duration.map(to_std_duration);
+        Ok(Arc::new(Self {
+            secret,
+            client,
+            lifetime: Arc::new(Lifetime::new(requested_at, ttl, auth.renewable)),
+            invalid_leases: broadcast::Sender::new(REVOCATIONS_QUEUED),
+            accessor: auth.accessor,
+        }))
+    }
+
+    /// Starts the next login if `error`, from a call with this token, shows that it is invalid.
+    pub(super) fn check_error(&self, error: &Error) {
+        if error.reason() == Some(INVALID_TOKEN) {
+            self.lifetime.invalidate();
+        }
+    }
+
+    async fn maintain(&self) -> Infallible {
+        let renewals = self.lifetime.keep_renewed(|timeout| async move {
+            let auth = self.client.with_deadline(timeout).renew_self(None).await?;
+            Ok(auth.lease_duration.map(to_std_duration).unwrap_or_default())
+        });
+        tokio::join!(renewals, self.watch_revocations());
+        pending().await
+    }
+
+    /// Reports the revocation of the token and of its leases. Without this watch, the next renewal
+    /// finds it.
+    async fn watch_revocations(&self) {
+        let request = v1::WatchRequest {
+            accessor: self.accessor.clone(),
+            ends_only: true,
+            ..v1::WatchRequest::default()
+        };
+        let mut watch = self.client.watch(request.clone());
+        let mut backoff = Backoff::default();
+        loop {
+            match watch.next().await {
+                Ok(message) => {
+                    backoff = Backoff::default();
+                    for event in message.events {
+                        if let Some(Subject::LeaseId(id)) = event.subject {
+                            // Fails only if no handle has a lease.
+                            let _ = self.invalid_leases.send(id);
+                        }
+                    }
+                    continue;
+                }
+                Err(error) if error.is_compacted() => watch = self.client.watch(request.clone()),
+                Err(error) if error.is_transient() => {}
+                Err(error) => {
+                    tracing::debug!(%error, "stopped watching the token for revocations");
+                    return self.check_error(&error);
+                }
+            }
+            backoff.wait_at_most(SESSION_REJECTED_RETRY_MS_MAX).await;
+        }
+    }
+}
+
+/// Keeps a valid token in `state` until the task is aborted.
+pub(super) async fn stay_logged_in(
+    client: Client,
+    method: AuthMethod,
+    state: watch::Sender<LoginState>,
+) {
+    loop {
+        let current = Arc::clone(&state.borrow().token);
+        let replacement = async {
+            current.lifetime.needs_replacement().await;
+            log_in_again(&client, &method, &state).await
+        };
+        // The current token is maintained for as long as the next login takes.
+        let token = tokio::select! {
+            token = replacement => token,
+            never = current.maintain() => match never {},
+        };
+        tracing::info!(accessor = token.accessor, "logged in again");
+        state.send_replace(LoginState { token, error: None });
+    }
+}
+
+/// Logs in, retrying until that succeeds.
+async fn log_in_again(
+    client: &Client,
+    method: &AuthMethod,
+    state: &watch::Sender<LoginState>,
+) -> Arc<Token> {
+    let report = |error: &Error| {
+        tracing::warn!(%error, "failed to log in again");
+        state.send_modify(|state| state.error = Some(error.clone()));
+    };
+    if !method.issues_tokens() {
+        report(&Error::config(
+            "the token cannot be extended, and the session has no auth method to replace it",
+        ));
+        return pending().await;
+    }
+    let mut backoff = Backoff::default();
+    loop {
+        match Token::log_in(client, method).await {
+            Ok(token) => return token,
+            Err(error) => {
+                report(&error);
+                backoff.wait_after(&error).await;
+            }
+        }
+    }
+}

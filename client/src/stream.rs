@@ -1,0 +1,129 @@
+//! A server stream that is reopened on any node after a failure. The lease watch and the kv watch
+//! build on it, and supply the request that resumes them.
+
+use std::{sync::Arc, time::Duration};
+
+use http::uri::PathAndQuery;
+use prost::bytes::Bytes;
+use tenure_proto::{BytesCodec, Rpc};
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::{Code, Status, Streaming};
+
+use crate::{
+    call::{Client, decode, encode, ready},
+    error::{Error, INVALID_TOKEN},
+    limits::WATCH_IDLE_TIMEOUT_MS,
+    retry::{Idempotency, backoff, may_retry},
+    secret::Secret,
+};
+
+pub(crate) struct ResumingStream {
+    client: Client,
+    open: Option<OpenStream>,
+    /// The client's token when the stream was last opened.
+    token: Option<Arc<Secret>>,
+}
+
+struct OpenStream {
+    messages: Streaming<Bytes>,
+    address: String,
+    has_delivered: bool,
+}
+
+/// A message of a [`ResumingStream`].
+pub(crate) struct Received<M> {
+    pub(crate) message: M,
+    /// Whether this is the first message since the stream was opened or reopened.
+    pub(crate) is_first: bool,
+}
+
+impl ResumingStream {
+    pub(crate) fn new(client: Client) -> Self {
+        Self {
+            client,
+            open: None,
+            token: None,
+        }
+    }
+
+    /// Returns the next message. If the stream is not open or breaks, it is opened with `request`,
+    /// within the client's deadline. This method is cancel safe.
+    pub(crate) async fn next<R: Rpc>(&mut self, request: &R) -> Result<Received<R::Answer>, Error> {
+        let deadline = self.client.deadline();
+        let mut retry_cutoff = Instant::now() + deadline;
+        let mut failures = 0;
+        loop {
+            let is_first = !self.open.as_ref().is_some_and(|open| open.has_delivered);
+            let error = match self.receive(request).await.and_then(decode) {
+                Ok(message) => return Ok(Received { message, is_first }),
+                Err(error) => error,
+            };
+            self.open = None;
+            if !is_first {
+                // Waiting on a working stream does not count against the time to resume it.
+                retry_cutoff = Instant::now() + deadline;
+            }
+            if error.reason() == Some(INVALID_TOKEN) && self.has_new_token() {
+                continue;
+            }
+            if !may_retry(Idempotency::Repeatable, &error) {
+                return Err(error);
+            }
+            self.client.fail_over_after(&error);
+            // A node closes all its streams at once, so even the first retry has jitter.
+            let next = Instant::now() + backoff(failures);
+            failures += 1;
+            if next >= retry_cutoff {
+                return Err(error.with_time_limit(deadline));
+            }
+            sleep_until(next).await;
+        }
+    }
+
+    /// Returns whether the client's session has logged in again since the stream was opened.
+    fn has_new_token(&self) -> bool {
+        let tokens = self.token.as_ref().zip(self.client.token());
+        tokens.is_some_and(|(used, current)| !Arc::ptr_eq(used, &current))
+    }
+
+    async fn receive<R: Rpc>(&mut self, request: &R) -> Result<Bytes, Error> {
+        if let Some(stream) = &mut self.open {
+            return stream.receive().await;
+        }
+        self.token = self.client.token();
+        let opened = self.client.open_stream(|channel, stream_metadata| {
+            let request = stream_metadata.request(encode(request));
+            async move {
+                let path = PathAndQuery::from_static(R::METHOD);
+                let mut grpc = ready(channel).await?;
+                grpc.server_streaming(request?, path, BytesCodec).await
+            }
+        });
+        let (messages, address) = opened.await?;
+        let stream = OpenStream {
+            messages,
+            address,
+            has_delivered: false,
+        };
+        self.open.insert(stream).receive().await
+    }
+}
+
+impl OpenStream {
+    async fn receive(&mut self) -> Result<Bytes, Error> {
+        let idle_timeout = Duration::from_millis(WATCH_IDLE_TIMEOUT_MS);
+        match timeout(idle_timeout, self.messages.message()).await {
+            Ok(Ok(Some(message))) => {
+                self.has_delivered = true;
+                Ok(message)
+            }
+            // The server always closes with a status, so a clean close means that the node is gone.
+            Ok(Ok(None)) => {
+                let closed = Status::new(Code::Unavailable, "the server closed the stream");
+                Err(Error::from_status(&closed, &self.address))
+            }
+            Ok(Err(status)) => Err(Error::from_status(&status, &self.address)),
+            Err(_) => Err(Error::deadline(idle_timeout, &self.address)),
+        }
+    }
+}
