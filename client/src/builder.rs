@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use tenure_url::HttpUrl;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
@@ -180,47 +181,21 @@ impl Builder {
     }
 
     fn build_node(&self, address: &str) -> Result<Node, Error> {
-        let invalid =
-            |reason: &str| Error::config(format!("invalid address {address:?}: {reason}"));
-        let uri: http::Uri = address
-            .parse()
-            .map_err(|_| invalid("must be a URL such as https://host:port"))?;
-        if uri.host().is_none_or(str::is_empty) {
-            return Err(invalid("the host is missing"));
-        }
-        if uri
-            .path_and_query()
-            .is_some_and(|path| path.as_str() != "/")
-        {
-            return Err(invalid("must not have a path"));
-        }
-        // Credentials in a URL are never used, and would leak into error messages.
-        if uri
-            .authority()
-            .is_some_and(|authority| authority.as_str().contains('@'))
-        {
-            return Err(Error::config(
-                "invalid address: must not contain credentials",
-            ));
-        }
-        // The `http` crate accepts any text as a port, and then reports that there is none.
-        let has_no_port = uri.authority().map(|authority| authority.as_str()) == uri.host();
-        if !has_no_port && uri.port_u16().is_none() {
-            return Err(invalid("the port must be a number up to 65535"));
-        }
-        let tls = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err(invalid("must start with https:// or http://")),
+        // Credentials in a URL must not leak into the error message.
+        let invalid = |reason: &str| match address.contains('@') {
+            true => Error::config(format!("invalid address: {reason}")),
+            false => Error::config(format!("invalid address {address:?}: {reason}")),
         };
-        let mut endpoint = Endpoint::from(uri)
+        let url = HttpUrl::parse(address).and_then(HttpUrl::require_no_path);
+        let url = url.map_err(invalid)?;
+        let mut endpoint = Endpoint::from(url.uri().clone())
             .user_agent(USER_AGENT)
             .map_err(|error| invalid(&error.to_string()))?
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_millis(KEEP_ALIVE_INTERVAL_MS))
             .keep_alive_timeout(Duration::from_millis(KEEP_ALIVE_TIMEOUT_MS));
-        if tls {
+        if url.is_tls() {
             endpoint = endpoint
                 .tls_config(self.tls_config()?)
                 .map_err(|error| invalid(&format_error_chain(&error)))?;

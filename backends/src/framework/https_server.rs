@@ -1,10 +1,9 @@
 //! Validates the URL and CA certificates of an external HTTPS server in a backend's configuration.
 
 use tenure_core::request_error::RequestError;
+use tenure_url::HttpUrl;
 
 use super::fields::Field;
-
-const SCHEME: &str = "https://";
 
 /// Returns the server's base URL, without a trailing slash. A bare host is accepted too.
 ///
@@ -12,26 +11,11 @@ const SCHEME: &str = "https://";
 /// Fails if `text` is neither a host nor an HTTPS URL without a query.
 pub fn url(field: &Field, text: &str) -> Result<String, RequestError> {
     let invalid = |problem| Err(RequestError::argument(field.name, problem));
-    let rest = match text.split_once("://") {
-        None => text,
-        Some(("https", rest)) => rest,
-        Some(_) => return invalid("must start with https://"),
-    };
-    let rest = rest.trim_end_matches('/');
-    let authority = rest.split('/').next().unwrap_or_default();
-    let (host, port) = match authority.strip_prefix('[') {
-        Some(authority) => authority.split_once(']').unwrap_or_default(),
-        None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
-    };
-    let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
-    let number = port.strip_prefix(':').map(str::parse::<u16>);
-    let has_port = port.is_empty() || matches!(number, Some(Ok(1..)));
-    let has_path = rest
-        .chars()
-        .all(|c| c.is_ascii_graphic() && !"?#\\\"<>^`{|}".contains(c));
-    match !host.is_empty() && host.chars().all(is_host) && has_port && has_path {
-        true => Ok(format!("{SCHEME}{rest}")),
-        false => invalid("must be a host or a URL without a query"),
+    match HttpUrl::parse_or_https(text) {
+        Err(problem) => invalid(problem),
+        Ok(url) if !url.is_tls() => invalid("must start with https://"),
+        Ok(url) if url.uri().query().is_some() => invalid("must not have a query"),
+        Ok(url) => Ok(url.base()),
     }
 }
 

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use tenure_core::types::duration::{self, DurationError};
+use tenure_url::HttpUrl;
 
 /// The maximum duration of any setting: 100 years.
 const DURATION_MAX: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
@@ -86,46 +87,10 @@ impl HostPort {
     /// Parses `host:port`, `[IPv6]:port`, or Vault's URL form `https://host:port`. The scheme is
     /// ignored, because nodes always use mutual TLS.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, String> {
-        let authority = text
-            .strip_prefix("https://")
-            .or_else(|| text.strip_prefix("http://"))
-            .unwrap_or(text);
-        Self::parse_authority(
-            authority.strip_suffix('/').unwrap_or(authority),
-            default_port,
-        )
-    }
-
-    fn parse_authority(authority: &str, default_port: Option<u16>) -> Result<Self, String> {
-        let (host, port) = if let Some(rest) = authority.strip_prefix('[') {
-            let (host, tail) = rest
-                .split_once(']')
-                .ok_or_else(|| format!("{authority:?} is missing a closing ]"))?;
-            if host.parse::<Ipv6Addr>().is_err() {
-                return Err(format!("{host:?} is not an IPv6 address"));
-            }
-            match tail.strip_prefix(':') {
-                Some(port) => (host, Some(port)),
-                None if tail.is_empty() => (host, None),
-                None => return Err(format!("{authority:?} is not host:port")),
-            }
-        } else {
-            match authority.rsplit_once(':') {
-                Some((host, _)) if host.contains(':') => {
-                    return Err(format!(
-                        "{authority:?}: an IPv6 address must be in brackets"
-                    ));
-                }
-                Some((host, port)) => (host, Some(port)),
-                None => (authority, None),
-            }
-        };
-        let port = match (port, default_port) {
-            (Some(port), _) => port_number(port)?,
-            (None, Some(port)) => port,
-            (None, None) => return Err(format!("{authority:?} is missing a port")),
-        };
-        Self::new(host, port)
+        let url = HttpUrl::parse_or_https(text).and_then(HttpUrl::require_no_path)?;
+        let port = url.uri().port_u16().or(default_port);
+        let port = port.ok_or_else(|| format!("{text:?} is missing a port"))?;
+        Self::new(url.host(), port)
     }
 
     /// Returns the host name or IP address, without brackets.
@@ -179,19 +144,8 @@ impl ApiUrl {
 
     /// Parses `https://host:port` or `http://host:port`. The port defaults to 443 or 80.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (tls, rest) = if let Some(rest) = text.strip_prefix("https://") {
-            (true, rest)
-        } else if let Some(rest) = text.strip_prefix("http://") {
-            (false, rest)
-        } else {
-            return Err(format!("{text:?} must begin with https:// or http://"));
-        };
-        let rest = rest.strip_suffix('/').unwrap_or(rest);
-        if rest.contains(['/', '?', '#', '@']) {
-            return Err("must contain only a scheme, host and port".into());
-        }
-        let host_port = HostPort::parse_authority(rest, Some(if tls { 443 } else { 80 }))?;
-        Ok(Self { tls, host_port })
+        let url = HttpUrl::parse(text).and_then(HttpUrl::require_no_path)?;
+        Ok(Self::new(url.is_tls(), HostPort::new(url.host(), url.port())?))
     }
 
     /// Returns the host and port.

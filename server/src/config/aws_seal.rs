@@ -1,5 +1,6 @@
 //! The `seal "awskms"` stanza: auto-unseal with an AWS KMS key that encrypts the root key.
 
+use tenure_url::HttpUrl;
 use tenure_backends::aws::AwsKeys;
 use tenure_edge::config::{ConfigError, Section, as_string};
 
@@ -46,14 +47,9 @@ pub(super) fn read(
         )
     })?;
     let endpoint = endpoint.map(|setting| setting.value);
-    let is_address = |url: &String| url.starts_with("https://") || url.starts_with("http://");
-    if !endpoint.as_ref().is_none_or(is_address) {
-        return Err(section.error("endpoint", "must begin with https:// or http://"));
-    }
-    if endpoint
-        .as_ref()
-        .is_some_and(|url| url.starts_with("http://"))
-    {
+    let url = endpoint.as_deref().map(HttpUrl::parse).transpose();
+    let url = url.map_err(|problem| section.error("endpoint", problem))?;
+    if url.is_some_and(|url| !url.is_tls()) {
         warnings.push(
             "seal \"awskms\": endpoint: TLS is not used, so the root key crosses the \
              network in plain text"

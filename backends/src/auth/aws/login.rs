@@ -10,6 +10,7 @@ use tenure_core::{
     token::{TokenError, TokenPrecondition},
     types::{Meta, Secret},
 };
+use tenure_url::HttpUrl;
 
 use super::{config::ClientConfig, principal::Principal, role::Role};
 use crate::{
@@ -93,20 +94,16 @@ fn decode_base64_field(request: &Request<'_>, field: &Field) -> Result<String, R
     text.ok_or_else(|| RequestError::argument(field.name, "must be base64-encoded UTF-8"))
 }
 
-/// Returns the host of a URL that has no path.
-fn host(url: &str) -> Option<&str> {
-    let rest = url
-        .strip_prefix("https://")
-        .or(url.strip_prefix("http://"))?;
-    let host = rest.strip_suffix('/').unwrap_or(rest);
-    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte);
-    (!host.is_empty() && host.bytes().all(is_valid)).then_some(host)
+/// Returns the host and port of a URL that has no path.
+fn host(url: &str) -> Option<String> {
+    let url = HttpUrl::parse(url).and_then(HttpUrl::require_no_path);
+    url.ok().map(|url| url.authority().to_owned())
 }
 
 /// Returns whether `host` is the configured STS endpoint or one of AWS's own. The request always
 /// goes to the endpoint in `config/client`, but a proxy may route it by its `Host` header.
 fn is_sts_host(host: &str, configured: &str) -> bool {
-    if self::host(configured) == Some(host) || host == "sts.amazonaws.com" {
+    if self::host(configured).as_deref() == Some(host) || host == "sts.amazonaws.com" {
         return true;
     }
     let region = host.strip_prefix("sts.").and_then(|rest| {
@@ -229,7 +226,7 @@ fn signed_request(
     }
     let host_header = client_headers
         .entry("host".to_owned())
-        .or_insert_with(|| Secret::new(host.to_owned()));
+        .or_insert_with(|| Secret::new(host));
     if !is_sts_host(host_header.expose(), &sts) {
         return Err(invalid("the Host header is not an STS endpoint"));
     }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tenure_core::{request_error::RequestError, types::Ttl};
+use tenure_url::HttpUrl;
 
 use super::{
     creds,
@@ -226,27 +227,15 @@ pub(crate) fn update_endpoint(
     let Some(url) = request.text(field)? else {
         return Ok(None);
     };
-    // A bare host means HTTPS, as in the AWS SDKs.
-    let url = match url.is_empty() || url.contains("://") {
-        true => url,
-        false => format!("https://{url}"),
-    };
-    let is_plain_http = url.starts_with("http://");
-    let host = url.strip_prefix("https://").or(url.strip_prefix("http://"));
-    let host = host.map(|rest| rest.strip_suffix('/').unwrap_or(rest));
-    let is_host = |host: &str| {
-        let is_valid = |c: char| c.is_ascii_alphanumeric() || "-.:[]_".contains(c);
-        !host.is_empty() && host.chars().all(is_valid)
-    };
-    if !url.is_empty() && !host.is_some_and(is_host) {
-        let problem =
-            "must be a URL with only a host and an optional port, such as https://host:443";
-        return Err(RequestError::argument(field.name, problem));
+    if url.is_empty() {
+        stored.clear();
+        return Ok(None);
     }
-    let address = host.and_then(|host| host.parse::<std::net::SocketAddr>().ok());
-    let is_local = address.is_some_and(|address| address.ip().is_loopback());
-    *stored = url;
-    Ok((is_plain_http && !is_local).then(|| {
+    // A bare host means HTTPS, as in the AWS SDKs.
+    let parsed = HttpUrl::parse_or_https(&url).and_then(HttpUrl::require_no_path);
+    let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
+    *stored = parsed.base();
+    Ok((!parsed.is_tls() && !parsed.is_loopback()).then(|| {
         format!(
             "{}: the endpoint does not use TLS, so anyone on the network path can read and \
              forge its responses",

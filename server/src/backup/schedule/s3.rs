@@ -1,8 +1,6 @@
 //! Stores snapshots in an S3 bucket, one part at a time. An object appears only when its upload is
 //! complete, and is deleted again if it fails verification.
 
-use std::net::IpAddr;
-
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use tenure_outbound::{
@@ -13,6 +11,7 @@ use tenure_outbound::{
     },
     limits::S3_RESPONSE_BYTES_MAX,
 };
+use tenure_url::HttpUrl;
 use tokio::runtime::Handle;
 
 use super::destination::{Content, Destination, Verifier, blocking};
@@ -168,15 +167,13 @@ impl Destination for S3 {
 /// can be resolved and matches a wildcard certificate.
 fn bucket_endpoint(config: &S3Storage, region: &str) -> AwsEndpoint {
     let mut endpoint = AwsEndpoint::s3(region, config.endpoint.as_deref().unwrap_or_default());
-    let service = endpoint.url.trim_end_matches('/');
-    let (scheme, authority) = service.split_once("://").unwrap_or(("https", service));
-    let host = authority.split(':').next().unwrap_or_default();
-    let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
     let bucket = &config.bucket;
     let is_label = (bucket.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
-    endpoint.url = match config.force_path_style || is_address || !is_label {
-        true => format!("{service}/{bucket}/"),
-        false => format!("{scheme}://{bucket}.{authority}/"),
+    endpoint.url = match HttpUrl::parse(&endpoint.url) {
+        Ok(url) if !config.force_path_style && url.ip().is_none() && is_label => {
+            format!("{}://{bucket}.{}/", url.scheme(), url.authority())
+        }
+        _ => format!("{}/{bucket}/", endpoint.url.trim_end_matches('/')),
     };
     endpoint
 }

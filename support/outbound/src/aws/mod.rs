@@ -12,9 +12,9 @@ use aws_sigv4::{
     http_request::{SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
 };
-use http::Uri;
 pub use login::login;
 pub use tenure_aws_types::{AwsEndpoint, AwsKeys};
+use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
 /// The credential provider name that the signing library requires. It is not sent.
@@ -42,10 +42,7 @@ fn sign_request(
     body: &[u8],
 ) -> Result<Vec<(String, Zeroizing<String>)>, String> {
     // The signing library assumes that the URL has a host.
-    let uri = endpoint.url.parse::<Uri>().ok();
-    if uri.is_none_or(|uri| uri.host().is_none_or(str::is_empty)) {
-        return Err("the endpoint is not a valid URL".to_owned());
-    }
+    HttpUrl::parse(&endpoint.url).map_err(|problem| format!("invalid endpoint: {problem}"))?;
     let token = keys.session_token.as_ref();
     let identity = Credentials::new(
         &keys.id,

@@ -6,13 +6,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use http::Uri;
 use serde::Deserialize;
 use tenure_aws_types::{AwsEndpoint, AwsKeys};
 use tenure_core::{
     outbound::HttpsRequest,
     types::{Secret, UnixMillis},
 };
+use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
 use super::{CredentialChain, ResolvedKeys};
@@ -201,13 +201,10 @@ impl CredentialChain {
 
 /// Returns whether credentials may be fetched from `url`: it must use TLS or be a local endpoint.
 fn is_trusted_endpoint(url: &str) -> bool {
-    let Ok(uri) = url.parse::<Uri>() else {
-        return false;
-    };
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_local =
-        |address: IpAddr| address.is_loopback() || PLAIN_HTTP_ADDRESSES.contains(&address);
-    uri.scheme_str() == Some("https") || host == "localhost" || host.parse().is_ok_and(is_local)
+    let is_container_endpoint = |ip: IpAddr| PLAIN_HTTP_ADDRESSES.contains(&ip);
+    HttpUrl::parse(url).is_ok_and(|url| {
+        url.is_tls() || url.is_loopback() || url.ip().is_some_and(is_container_endpoint)
+    })
 }
 
 #[cfg(test)]
