@@ -2,8 +2,9 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use tenure_tls::ServerVerifier;
 use tenure_url::HttpUrl;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
     call::{Client, Settings, authorization},
@@ -197,7 +198,7 @@ impl Builder {
             .keep_alive_timeout(Duration::from_millis(KEEP_ALIVE_TIMEOUT_MS));
         if url.is_tls() {
             endpoint = endpoint
-                .tls_config(self.tls_config()?)
+                .tls_config_with_verifier(self.tls_config()?, Arc::new(self.verifier()?))
                 .map_err(|error| invalid(&format_error_chain(&error)))?;
         }
         Ok(Node::new(
@@ -206,20 +207,18 @@ impl Builder {
         ))
     }
 
+    fn verifier(&self) -> Result<ServerVerifier, Error> {
+        match self.ca_pem.as_deref() {
+            Some(pem) if !is_pem(pem, b"CERTIFICATE") => Err(Error::config(
+                "the CA file contains no PEM certificate (BEGIN CERTIFICATE)",
+            )),
+            pem => ServerVerifier::new(pem.unwrap_or_default()).map_err(Error::config),
+        }
+    }
+
     fn tls_config(&self) -> Result<ClientTlsConfig, Error> {
         // `connect_timeout` covers only the TCP connection.
         let mut config = ClientTlsConfig::new().timeout(self.connect_timeout);
-        config = match &self.ca_pem {
-            Some(pem) => {
-                if !is_pem(pem, b"CERTIFICATE") {
-                    return Err(Error::config(
-                        "the CA file contains no PEM certificate (BEGIN CERTIFICATE)",
-                    ));
-                }
-                config.ca_certificate(Certificate::from_pem(pem))
-            }
-            None => config.with_native_roots(),
-        };
         if let Some((certificate, key)) = &self.client_identity {
             if !is_pem(certificate, b"CERTIFICATE")
                 || !is_pem(key.expose().as_bytes(), b"PRIVATE KEY")
@@ -239,6 +238,7 @@ impl Builder {
 
 /// Returns whether `text` contains a PEM block of this kind.
 fn is_pem(text: &[u8], kind: &[u8]) -> bool {
+    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let mut kinds =
         lines.filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));

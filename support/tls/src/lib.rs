@@ -1,0 +1,175 @@
+//! Verifies TLS servers for the SDK, outbound HTTP requests and database connections.
+
+#![forbid(unsafe_code)]
+
+use std::sync::Arc;
+
+use rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme,
+    client::{
+        WantsClientCert, WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
+    crypto::aws_lc_rs::default_provider,
+    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    server::ParsedCertificate,
+};
+
+/// Verifies a server's certificate chain and name. Like OpenSSL and Go, and unlike rustls, it also
+/// accepts a server that presents one of the trusted CA certificates as its own, which is what
+/// `openssl req -x509` produces.
+#[derive(Debug)]
+pub struct ServerVerifier {
+    standard: Arc<WebPkiServerVerifier>,
+    trusted: Vec<CertificateDer<'static>>,
+    verifies_name: bool,
+}
+
+impl ServerVerifier {
+    /// Creates a verifier that trusts the CA certificates in `pem`, or the system's if it is empty.
+    ///
+    /// # Errors
+    /// There is no usable certificate.
+    pub fn new(pem: &[u8]) -> Result<Self, String> {
+        let trusted = match pem {
+            [] => rustls_native_certs::load_native_certs().certs,
+            pem => CertificateDer::pem_slice_iter(pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem))
+                .collect::<Result<_, _>>()
+                .map_err(|error| format!("invalid CA certificate: {error}"))?,
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        let provider = Arc::new(default_provider());
+        let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        let standard = standard.build().map_err(|_| match pem {
+            [] => "no CA certificates are available to verify the server",
+            _ => "invalid CA certificate: the PEM text contains no usable certificate",
+        })?;
+        Ok(Self {
+            standard,
+            trusted,
+            verifies_name: true,
+        })
+    }
+
+    /// Accepts a certificate for any name. Use this only with a private CA.
+    pub fn without_name_check(self) -> Self {
+        Self {
+            verifies_name: false,
+            ..self
+        }
+    }
+}
+
+/// Starts a TLS client configuration. The caller adds a client certificate, if any.
+///
+/// # Errors
+/// The cryptography provider supports no TLS version.
+pub fn client_config_builder(
+    verifier: ServerVerifier,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier)))
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let standard = &self.standard;
+        let verified = standard.verify_server_cert(certificate, intermediates, name, ocsp, now);
+        match &verified {
+            // webpki verifies the name after the chain, so a name error implies that the chain is
+            // valid.
+            Err(Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            )) if !self.verifies_name => Ok(ServerCertVerified::assertion()),
+            // webpki verifies the validity period before the CA flag, so this error implies that
+            // the certificate is within its validity period.
+            Err(Error::InvalidCertificate(CertificateError::Other(cause)))
+                if matches!(
+                    cause.0.downcast_ref(),
+                    Some(webpki::Error::CaUsedAsEndEntity)
+                ) && self.trusted.iter().any(|trusted| trusted == certificate) =>
+            {
+                if self.verifies_name {
+                    verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+                }
+                Ok(ServerCertVerified::assertion())
+            }
+            _ => verified,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.standard
+            .verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.standard
+            .verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.standard.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// Returns a certificate for `server.test` like those of `openssl req -x509`.
+    fn self_signed(expiry_year: i32) -> Certificate {
+        let mut params = CertificateParams::new(["server.test".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = date_time_ymd(expiry_year, 1, 1);
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap()
+    }
+
+    fn accepts(pem: &str, presented: &Certificate, name: &'static str) -> bool {
+        let verifier = ServerVerifier::new(pem.as_bytes()).unwrap();
+        let name = ServerName::try_from(name).unwrap();
+        let verified = verifier.verify_server_cert(presented.der(), &[], &name, &[], UnixTime::now());
+        verified.is_ok()
+    }
+
+    #[test]
+    fn a_self_signed_certificate_must_be_trusted_unexpired_and_for_the_name() {
+        let (valid, other, expired) = (self_signed(4000), self_signed(4000), self_signed(2000));
+        let bundle = format!("\u{feff}{}{}", valid.pem(), expired.pem());
+        assert!(accepts(&bundle, &valid, "server.test"));
+        assert!(!accepts(&bundle, &valid, "other.test"));
+        assert!(!accepts(&bundle, &other, "server.test"));
+        assert!(!accepts(&bundle, &expired, "server.test"));
+    }
+
+    #[test]
+    fn text_without_certificates_does_not_select_the_system_store() {
+        assert!(ServerVerifier::new(b"/etc/ca.crt").is_err());
+    }
+}
