@@ -150,8 +150,6 @@ pub const ATTEMPT_IDLE_MS_MAX: u64 = 3_600_000;
 pub const UNAUTHENTICATED_ATTEMPT_MS_MAX: u64 = 900_000;
 /// Total timeout for a request to the seal provider.
 pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
-/// Maximum size of the seal provider's response, which holds a key and some metadata.
-pub const SEAL_RESPONSE_BYTES_MAX: usize = 1 << 20;
 pub use tenure_outbound::limits::OUTBOUND_REQUEST_MS_MAX;
 /// Time limit for logging in at one address of a database host, unless `connect_timeout` sets another.
 pub const DATABASE_CONNECT_MS_MAX: u64 = 5_000;

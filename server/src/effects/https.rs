@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_backends::external_call::{ExternalResult, HttpsRequest};
 pub use tenure_outbound::https::{
-    EgressPolicy, SendError, is_allowed_address, request, root_store,
+    Delivery, EgressPolicy, SendError, is_allowed_address, request,
 };
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use crate::limits::OUTBOUND_REQUEST_MS_MAX;
 pub async fn send(https_request: &HttpsRequest, deadline: Instant) -> ExternalResult {
     let remaining = deadline.saturating_duration_since(Instant::now());
     let timeout = remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX));
-    match request(https_request, EgressPolicy::HTTPS_ONLY, timeout).await {
+    match request(https_request, EgressPolicy::HttpsOnly, Delivery::Repeatable, timeout).await {
         Ok((status, body)) => ExternalResult::Https(status, body),
         Err(SendError { problem, .. }) => {
             tracing::warn!(problem, "request to an external system failed");

@@ -12,4 +12,3 @@ pub mod registry;
 pub mod service_account;
 pub mod session_pool;
 
-pub use tenure_outbound::http_client;

@@ -1,58 +1,54 @@
-//! Sends requests to external services, with time and size limits. Requests that unauthenticated
-//! clients can trigger must use HTTPS. Cloud metadata addresses are blocked to prevent SSRF.
+//! Sends requests to external services, with time and size limits. Redirects are not followed.
+//!
+//! Requests and responses are never logged. Buffers owned by this module are zeroized; those of the
+//! HTTP and TLS libraries are only freed with the connection.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::{Mutex, PoisonError},
-    time::Duration,
+    collections::HashMap,
+    error::Error,
+    sync::{Arc, LazyLock, Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
-use bytes::Bytes;
-use http::{Request, Uri, header::HOST};
-use http_body_util::Full;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
+use bytes::{Buf, Bytes};
+use http::{HeaderValue, Request, Response, header::PROXY_AUTHORIZATION};
+use http_body_util::{BodyExt, Collected, Full, Limited};
+use hyper_util::{
+    client::legacy::{Client, connect::capture_connection},
+    rt::{TokioExecutor, TokioTimer},
 };
+use rustls::ClientConfig;
 use tenure_core::outbound::HttpsRequest;
-use tokio::{net::lookup_host, time::Instant};
+use tenure_tls::{ServerVerifier, client_config_builder};
+use tenure_url::HttpUrl;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
 
-use crate::http_client::{HttpError, HttpTarget, client_config_builder, exchange, system_roots};
-use crate::limits::OUTBOUND_RESPONSE_BYTES_MAX;
+pub use crate::egress::{EgressPolicy, is_allowed_address};
+use crate::{
+    connector::{Connector, resolve},
+    limits::{
+        OUTBOUND_RESPONSE_BYTES_MAX, POOL_ACK_MS_MAX, POOL_AGE_MS_MAX, POOL_IDLE_CONNECTIONS_MAX,
+        POOL_IDLE_MS_MAX,
+    },
+    proxy::proxy_for,
+};
 
-/// How long the system's CA certificates are cached.
-const SYSTEM_ROOTS_CACHE_TTL: Duration = Duration::from_secs(60);
-const HTTPS_PORT: u16 = 443;
-const HTTP_PORT: u16 = 80;
+#[cfg(test)]
+mod tests;
 
-/// Restricts where a request may be sent.
-#[derive(Clone, Copy)]
-pub struct EgressPolicy {
-    /// Whether plain HTTP is allowed.
-    allow_http: bool,
-    /// Whether link-local and cloud metadata addresses are allowed.
-    allow_metadata: bool,
-}
-
-impl EgressPolicy {
-    /// HTTPS only, and no metadata addresses.
-    pub const HTTPS_ONLY: Self = Self {
-        allow_http: false,
-        allow_metadata: false,
-    };
-    /// Also allows plain HTTP, for URLs that an operator configured.
-    pub const ALLOW_HTTP: Self = Self {
-        allow_http: true,
-        allow_metadata: false,
-    };
-    /// Allows plain HTTP and metadata addresses, for fetching the node's own credentials.
-    pub const ALLOW_METADATA: Self = Self {
-        allow_http: true,
-        allow_metadata: true,
-    };
+/// Whether a request may use a pooled connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Delivery {
+    /// The request gets a connection of its own, and is never sent twice.
+    AtMostOnce,
+    /// The request is harmless to repeat, so it may use a pooled connection. The server may have
+    /// closed that connection, so if it breaks, the request is sent once more on a new one.
+    Repeatable,
 }
 
 /// A request failed without a response.
+#[derive(Debug)]
 pub struct SendError {
     /// The error message. It never quotes the request.
     pub problem: String,
@@ -69,186 +65,196 @@ impl From<String> for SendError {
     }
 }
 
-impl From<&str> for SendError {
-    fn from(problem: &str) -> Self {
-        problem.to_owned().into()
-    }
-}
+/// The status and body of a response.
+pub type StatusAndBody = (u16, Zeroizing<Vec<u8>>);
 
-/// Sends a request and returns the response's status and body, whatever the status. A `Host` header
-/// in the request overrides the one derived from the URL.
+/// Sends a request and returns the response, whatever its status. A `Host` header in the request
+/// overrides the one derived from the URL.
 ///
 /// # Errors
 /// The URL is invalid or not allowed by `policy`, or no complete response arrived.
 pub async fn request(
     outgoing: &HttpsRequest,
     policy: EgressPolicy,
+    delivery: Delivery,
     time_limit: Duration,
-) -> Result<(u16, zeroize::Zeroizing<Vec<u8>>), SendError> {
-    let Resolved { target, host, path } =
-        resolve(&outgoing.url, &outgoing.ca_certs, policy, time_limit).await?;
-    let mut request = Request::builder().method(outgoing.method).uri(path);
-    let is_host = |(name, _): &(String, _)| name.eq_ignore_ascii_case(HOST.as_str());
-    if !outgoing.headers.iter().any(is_host) {
-        request = request.header(HOST, host);
-    }
-    for (header, value) in &outgoing.headers {
-        request = request.header(header, value.as_str());
-    }
-    let body = Full::new(Bytes::from_owner(outgoing.body.clone()));
-    let request = request
-        .body(body)
-        .map_err(|_| "failed to build the request: invalid method, path or header")?;
-    let response = exchange(target, request, OUTBOUND_RESPONSE_BYTES_MAX, time_limit).await;
-    let (status, body) = response.map_err(|error| SendError {
-        problem: error.to_string(),
-        was_sent: !matches!(error, HttpError::Connect(..)),
-    })?;
-    Ok((status.as_u16(), body))
+) -> Result<StatusAndBody, SendError> {
+    let client = HttpClient::shared(&outgoing.url, &outgoing.ca_certs, policy)?;
+    client.request(outgoing, delivery, time_limit).await
 }
 
-/// Where and how to send a request for a URL.
-pub(crate) struct Resolved {
-    pub target: HttpTarget,
-    /// The value of the `Host` header.
-    pub host: String,
-    /// The path and query.
-    pub path: String,
+/// A client for one server.
+#[derive(Clone)]
+pub struct HttpClient {
+    /// The server, and its proxy if any, for error messages.
+    name: String,
+    /// The credentials for the proxy of a plain HTTP server, which every request carries.
+    proxy_credentials: Option<HeaderValue>,
+    pooled: Client<Connector, Full<Bytes>>,
+    unpooled: Client<Connector, Full<Bytes>>,
 }
 
-/// Resolves a URL to the addresses that `policy` allows.
-pub(crate) async fn resolve(
+impl HttpClient {
+    /// Creates a client for the server of `url`, with its own TLS settings. `server_name` is the
+    /// name that the certificate must have, if it is not the URL's host.
+    ///
+    /// # Errors
+    /// The URL or the proxy is invalid or not allowed, or `tls` fails.
+    pub fn new(
+        url: &HttpUrl,
+        policy: EgressPolicy,
+        tls: impl FnOnce() -> Result<ClientConfig, String>,
+        server_name: Option<String>,
+    ) -> Result<Self, String> {
+        if policy == EgressPolicy::HttpsOnly && !url.is_tls() {
+            return Err("the URL must start with https://".to_owned());
+        }
+        let connector = Connector {
+            policy,
+            proxy: match policy {
+                EgressPolicy::Metadata => None,
+                _ => proxy_for(url, |name| std::env::var(name).ok())?,
+            },
+            tls: url.is_tls().then(tls).transpose()?.map(Arc::new),
+            server_name,
+            ack_timeout: None,
+            resolve,
+        };
+        Ok(Self::with_connector(url, connector))
+    }
+
+    fn with_connector(url: &HttpUrl, connector: Connector) -> Self {
+        let proxy = connector.proxy.as_ref();
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(Duration::from_millis(POOL_IDLE_MS_MAX))
+            .pool_max_idle_per_host(POOL_IDLE_CONNECTIONS_MAX);
+        Self {
+            name: match proxy {
+                Some(proxy) => format!("{} through the proxy {}", url.authority(), proxy.uri()),
+                None => url.authority().to_owned(),
+            },
+            proxy_credentials: (proxy.filter(|_| !url.is_tls()))
+                .and_then(|proxy| proxy.basic_auth().cloned()),
+            pooled: builder.build(Connector {
+                ack_timeout: Some(Duration::from_millis(POOL_ACK_MS_MAX)),
+                ..connector.clone()
+            }),
+            unpooled: builder.pool_max_idle_per_host(0).build(connector),
+        }
+    }
+
+    /// Returns the process's client for the server of `url`. It trusts the CA certificates in
+    /// `ca_certs`, or the system's if that is empty.
+    pub(crate) fn shared(url: &str, ca_certs: &str, policy: EgressPolicy) -> Result<Self, String> {
+        type Clients = HashMap<(String, String, EgressPolicy), (Instant, HttpClient)>;
+        static CLIENTS: LazyLock<Mutex<Clients>> = LazyLock::new(Mutex::default);
+        let url = HttpUrl::parse(url).map_err(|problem| format!("invalid URL: {problem}"))?;
+        let server = format!("{}://{}", url.scheme(), url.authority());
+        let key = (server, ca_certs.to_owned(), policy);
+        let mut clients = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let age_max = Duration::from_millis(POOL_AGE_MS_MAX);
+        clients.retain(|_, (created, _)| created.elapsed() < age_max);
+        if let Some((_, client)) = clients.get(&key) {
+            return Ok(client.clone());
+        }
+        let tls = || {
+            let verifier = ServerVerifier::new(ca_certs.as_bytes())?;
+            Ok(client_config_builder(verifier)?.with_no_client_auth())
+        };
+        let client = Self::new(&url, policy, tls, None)?;
+        clients.insert(key, (Instant::now(), client.clone()));
+        Ok(client)
+    }
+
+    /// Like [`request`], but with this client's TLS settings.
+    ///
+    /// # Errors
+    /// A header is invalid, or no complete response arrived.
+    pub async fn request(
+        &self,
+        outgoing: &HttpsRequest,
+        delivery: Delivery,
+        time_limit: Duration,
+    ) -> Result<StatusAndBody, SendError> {
+        let body = Bytes::from_owner(outgoing.body.clone());
+        let request = build_request(outgoing.method, &outgoing.url, &outgoing.headers, body)?;
+        let response = self.send(request, delivery, OUTBOUND_RESPONSE_BYTES_MAX, time_limit);
+        let (head, body) = response.await?.into_parts();
+        let mut body = body.aggregate();
+        let mut bytes = Zeroizing::new(vec![0; body.remaining()]);
+        body.copy_to_slice(&mut bytes);
+        Ok((head.status.as_u16(), bytes))
+    }
+
+    /// Sends a request and reads a response of at most `body_max` bytes, all within `time_limit`.
+    pub(crate) async fn send(
+        &self,
+        mut request: Request<Full<Bytes>>,
+        delivery: Delivery,
+        body_max: usize,
+        time_limit: Duration,
+    ) -> Result<Response<Collected<Bytes>>, SendError> {
+        if let Some(credentials) = self.proxy_credentials.clone() {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials);
+        }
+        let (client, repeat) = match delivery {
+            Delivery::AtMostOnce => (&self.unpooled, None),
+            Delivery::Repeatable => (&self.pooled, Some(request.clone())),
+        };
+        let connection = capture_connection(&mut request);
+        let round_trip = async {
+            let response = match (client.request(request).await, repeat) {
+                (Err(error), Some(repeat)) if !error.is_connect() => {
+                    self.unpooled.request(repeat).await
+                }
+                (response, _) => response,
+            };
+            // The client's own error names only the stage that failed.
+            let response = response.map_err(|error| describe(error.source().unwrap_or(&error)));
+            let (head, body) = response?.into_parts();
+            let body = Limited::new(body, body_max).collect().await;
+            let body = body.map_err(|error| {
+                let cause = describe(&*error);
+                format!("failed to read a response of up to {body_max} bytes: {cause}")
+            })?;
+            Ok::<_, String>(Response::from_parts(head, body))
+        };
+        let cause = match timeout(time_limit, round_trip).await {
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(cause)) => cause,
+            Err(_) => format!("timed out after {} ms", time_limit.as_millis()),
+        };
+        let was_sent = connection.connection_metadata().is_some();
+        let problem = match was_sent {
+            true => format!("the request to {} failed: {cause}", self.name),
+            false => format!("failed to connect to {}: {cause}", self.name),
+        };
+        Err(SendError { problem, was_sent })
+    }
+}
+
+pub(crate) fn build_request(
+    method: &str,
     url: &str,
-    ca_certs: &str,
-    policy: EgressPolicy,
-    time_limit: Duration,
-) -> Result<Resolved, SendError> {
-    let uri: Uri = url.parse().map_err(|_| "the address is not a valid URL")?;
-    let (is_tls, default_port) = match uri.scheme_str() {
-        Some("https") => (true, HTTPS_PORT),
-        Some("http") if policy.allow_http => (false, HTTP_PORT),
-        _ => return Err("the URL must start with https://".into()),
-    };
-    let url_host = uri.host().ok_or("the URL has no host")?;
-    let port = uri.port_u16().unwrap_or(default_port);
-    let host_header = match port == default_port {
-        true => url_host.to_owned(),
-        false => format!("{url_host}:{port}"),
-    };
-    let host = url_host.trim_matches(['[', ']']).to_owned();
-    let name = format!("{host}:{port}");
-    let resolved = tokio::time::timeout(time_limit, lookup_host((host.as_str(), port))).await;
-    let resolved = resolved.map_err(|_| "DNS lookup timed out")?;
-    let resolved = resolved.map_err(|error| format!("failed to resolve {name}: {error}"))?;
-    let addresses: Vec<_> = resolved
-        .filter(|resolved| policy.allow_metadata || is_allowed_address(resolved.ip()))
-        .collect();
-    if addresses.is_empty() {
-        return Err(format!(
-            "{name} has no permitted address: link-local, unspecified and cloud metadata \
-             addresses are blocked"
-        )
-        .into());
+    headers: &[(String, Zeroizing<String>)],
+    body: Bytes,
+) -> Result<Request<Full<Bytes>>, String> {
+    let mut request = Request::builder().method(method).uri(url);
+    for (name, value) in headers {
+        let value = HeaderValue::from_maybe_shared(Bytes::from_owner(value.clone()));
+        let mut value = value.map_err(|_| format!("the {name} header has invalid characters"))?;
+        value.set_sensitive(true);
+        request = request.header(name, value);
     }
-    let tls = match is_tls {
-        true => {
-            let server = ServerName::try_from(host)
-                .map_err(|_| "the host is not a valid TLS server name")?;
-            Some((tls_config(ca_certs)?, server))
-        }
-        false => None,
-    };
-    let target = HttpTarget {
-        name,
-        addresses,
-        tls,
-    };
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    Ok(Resolved {
-        target,
-        host: host_header,
-        path: path.to_owned(),
-    })
+    let request = request.body(Full::new(body));
+    request.map_err(|error| format!("failed to build the request: {error}"))
 }
 
-/// Returns a TLS configuration that trusts the CA certificates in `pem`, or the system's if it is
-/// empty. The system's are cached, because unauthenticated clients can trigger requests.
-fn tls_config(pem: &str) -> Result<ClientConfig, String> {
-    static SYSTEM: Mutex<Option<(Instant, ClientConfig)>> = Mutex::new(None);
-    let build = || Ok::<_, String>(client_config_builder(root_store(pem)?)?.with_no_client_auth());
-    if !pem.is_empty() {
-        return build();
-    }
-    let mut cached = SYSTEM.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((loaded_at, config)) = cached.as_ref()
-        && loaded_at.elapsed() < SYSTEM_ROOTS_CACHE_TTL
-    {
-        return Ok(config.clone());
-    }
-    let config = build()?;
-    *cached = Some((Instant::now(), config.clone()));
-    Ok(config)
-}
-
-/// Parses the CA certificates in `pem`, or loads the system's if it is empty.
-///
-/// # Errors
-/// A certificate is invalid.
-pub fn root_store(pem: &str) -> Result<RootCertStore, String> {
-    if pem.is_empty() {
-        return Ok(system_roots());
-    }
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate =
-            certificate.map_err(|error| format!("invalid CA certificate: {error}"))?;
-        let added = roots.add(certificate);
-        added.map_err(|error| format!("invalid CA certificate: {error}"))?;
-    }
-    Ok(roots)
-}
-
-/// Cloud metadata addresses that are not link-local: AWS and Google over IPv6, Azure, and Alibaba.
-const METADATA_ADDRESSES: [IpAddr; 4] = [
-    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
-    IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
-    IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)),
-    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
-];
-
-/// Returns whether external requests may go to `address`. Loopback is allowed, because the service
-/// may run on the same host.
-pub fn is_allowed_address(address: IpAddr) -> bool {
-    let address = address.to_canonical();
-    let is_link_local = match address {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    };
-    !is_link_local && !address.is_unspecified() && !METADATA_ADDRESSES.contains(&address)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn metadata_addresses_are_blocked() {
-        for (address, allowed) in [
-            ("169.254.169.254", false),
-            ("::ffff:169.254.169.254", false),
-            ("fe80::1", false),
-            ("fd00:ec2::254", false),
-            ("168.63.129.16", false),
-            ("0.0.0.0", false),
-            ("10.0.0.1", true),
-            ("127.0.0.1", true),
-            ("2001:db8::1", true),
-        ] {
-            assert_eq!(
-                is_allowed_address(address.parse().unwrap()),
-                allowed,
-                "{address}"
-            );
-        }
-    }
+/// Returns the messages of an error and its causes.
+fn describe(error: &(dyn Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    let messages: Vec<_> = causes.map(ToString::to_string).collect();
+    messages.join(": ")
 }

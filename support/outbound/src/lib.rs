@@ -3,6 +3,9 @@
 //! or quoted in errors.
 
 pub mod aws;
-pub mod http_client;
+mod connector;
+mod egress;
 pub mod https;
 pub mod limits;
+mod proxy;
+pub mod retry;

@@ -22,7 +22,7 @@ use self::{
     keys::CredentialChain,
     query::{AwsError, parse_response, send_action},
 };
-use super::https::{EgressPolicy, request};
+use super::https::{Delivery, EgressPolicy, request};
 use crate::limits::{AWS_NEW_KEYS_POLL_MS, OUTBOUND_REQUEST_MS_MAX};
 
 /// The AWS client.
@@ -123,7 +123,7 @@ async fn caller_identity(
     };
     let (status, body) = request(
         &https_request,
-        EgressPolicy::ALLOW_HTTP,
+        EgressPolicy::AllowHttp, Delivery::AtMostOnce,
         request_timeout(deadline),
     )
     .await?;

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{AwsSession, request_timeout, signature};
 use crate::{
-    effects::https::{EgressPolicy, request},
+    effects::https::{Delivery, EgressPolicy, request},
     limits::AWS_RETRY_MS_MIN,
 };
 
@@ -76,7 +76,7 @@ async fn send_action_once(
     };
     let (status, body) = request(
         &https_request,
-        EgressPolicy::ALLOW_HTTP,
+        EgressPolicy::AllowHttp, Delivery::AtMostOnce,
         request_timeout(deadline),
     )
     .await?;

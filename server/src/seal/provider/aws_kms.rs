@@ -17,7 +17,7 @@ use crate::{
     config::AwsKmsSeal,
     effects::{
         aws::{keys::CredentialChain, signature},
-        https::{EgressPolicy, request},
+        https::{Delivery, EgressPolicy, request},
     },
     limits::SEAL_REQUEST_MS_MAX,
 };
@@ -158,7 +158,7 @@ impl AwsKms {
             ca_certs: String::new(),
         };
         let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-        let response = request(&https_request, EgressPolicy::ALLOW_HTTP, timeout).await;
+        let response = request(&https_request, EgressPolicy::AllowHttp, Delivery::AtMostOnce, timeout).await;
         let (status, body) = response.map_err(|error| provider_error(error.problem))?;
         if status != 200 {
             let KmsError { code, message } = serde_json::from_slice(&body).unwrap_or_default();

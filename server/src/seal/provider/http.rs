@@ -1,37 +1,25 @@
 //! Sends JSON requests to the server that holds the transit seal's key.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
-use bytes::Bytes;
-use http::{HeaderValue, Method, Request, StatusCode, header};
-use http_body_util::Full;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
+use http::StatusCode;
+use rustls::ClientConfig;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use serde::Deserialize;
-use tokio::net::lookup_host;
+use tenure_core::outbound::HttpsRequest;
+use tenure_outbound::https::{Delivery, EgressPolicy, HttpClient};
+use tenure_tls::{ServerVerifier, client_config_builder};
+use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
-use crate::{
-    config::TransitSeal,
-    effects::http_client::{self, HttpTarget, client_config_builder, exchange, system_roots},
-    limits::{SEAL_REQUEST_MS_MAX, SEAL_RESPONSE_BYTES_MAX},
-};
+use crate::{config::TransitSeal, limits::SEAL_REQUEST_MS_MAX};
 
 /// Why a request failed. It never quotes what was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// No complete response was received.
-    #[error(transparent)]
-    Exchange(#[from] http_client::HttpError),
-    /// The server's host name could not be resolved.
-    #[error("failed to resolve {0}: {1}")]
-    Resolve(String, std::io::Error),
-    /// TLS could not be set up.
-    #[error("TLS: {0}")]
-    Tls(String),
-    /// The token cannot be read, or is not a valid header value.
-    #[error("token: {0}")]
-    Token(String),
+    /// The request could not be built, or no complete response was received.
+    #[error("{0}")]
+    NoResponse(String),
     /// The server rejected the request. The string holds the `errors` of its response.
     #[error("the server responded {0}: {1}")]
     Status(StatusCode, String),
@@ -59,92 +47,65 @@ fn redacted_errors(body: &[u8], secrets: [&str; 2]) -> String {
 /// of `body` that must not appear in an error.
 pub async fn send(
     config: &TransitSeal,
-    method: Method,
+    method: &'static str,
     path: &str,
     body: Zeroizing<Vec<u8>>,
     secret: &str,
 ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
-    let host_port = config.address.host_port();
-    let name = format!("{}:{}", host_port.host(), host_port.port());
-    let host = host_port
-        .host()
-        .trim_start_matches('[')
-        .trim_end_matches(']');
-    let token = config.token.text().map_err(HttpError::Token)?;
-    let request = build_request(config, method, path, &name, token.expose(), body)?;
-    let tls = match config.address.is_tls() {
-        false => None,
-        true => {
-            let server = config.tls_server_name.as_deref().unwrap_or(host).to_owned();
-            let server = ServerName::try_from(server);
-            let server = server.map_err(|error| HttpError::Tls(error.to_string()))?;
-            Some((tls_config(config).map_err(HttpError::Tls)?, server))
-        }
+    let token = config.token.text();
+    let token = token.map_err(|problem| HttpError::NoResponse(format!("token: {problem}")))?;
+    let headers = [
+        ("content-type", Some("application/json")),
+        ("x-vault-request", Some("true")),
+        ("x-vault-token", Some(token.expose().as_str())),
+        ("x-vault-namespace", config.namespace.as_deref()),
+    ];
+    let headers = (headers.into_iter())
+        .filter_map(|(name, value)| Some((name.to_owned(), Zeroizing::new(value?.to_owned()))));
+    let request = HttpsRequest {
+        method,
+        url: format!("{}/v1/{path}", config.address),
+        headers: headers.collect(),
+        body,
+        ca_certs: String::new(),
     };
-    let found = lookup_host((host, host_port.port())).await;
-    let target = HttpTarget {
-        addresses: found
-            .map_err(|error| HttpError::Resolve(name.clone(), error))?
-            .collect(),
-        name,
-        tls,
-    };
+    // A new client reads the TLS files again, and leaves no buffer with the root key in a pool.
+    let client = new_client(config).map_err(HttpError::NoResponse)?;
     let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-    let (status, body) = exchange(target, request, SEAL_RESPONSE_BYTES_MAX, timeout).await?;
-    match status.is_success() {
-        true => Ok(body),
-        false => Err(HttpError::Status(
+    let response = client.request(&request, Delivery::AtMostOnce, timeout).await;
+    let (status, body) = response.map_err(|error| HttpError::NoResponse(error.problem))?;
+    match StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY) {
+        status if status.is_success() => Ok(body),
+        status => Err(HttpError::Status(
             status,
             redacted_errors(&body, [token.expose(), secret]),
         )),
     }
 }
 
-fn build_request(
-    config: &TransitSeal,
-    method: Method,
-    path: &str,
-    host: &str,
-    token: &str,
-    body: Zeroizing<Vec<u8>>,
-) -> Result<Request<Full<Bytes>>, HttpError> {
-    let token = Zeroizing::new(token.as_bytes().to_vec());
-    let mut token = HeaderValue::from_maybe_shared(Bytes::from_owner(token))
-        .map_err(|_| HttpError::Token("contains invalid characters".to_owned()))?;
-    token.set_sensitive(true);
-    let mut request = Request::builder()
-        .method(method)
-        .uri(format!("/v1/{path}"))
-        .header(header::HOST, host)
-        .header(header::CONTENT_TYPE, "application/json")
-        .header("x-vault-request", "true")
-        .header("x-vault-token", token);
-    if let Some(namespace) = &config.namespace {
-        request = request.header("x-vault-namespace", namespace);
-    }
-    request
-        .body(Full::new(Bytes::from_owner(body)))
-        .map_err(|_| http_client::HttpError::Interrupted.into())
+fn new_client(seal: &TransitSeal) -> Result<HttpClient, String> {
+    let url = HttpUrl::parse(&seal.address.to_string())?;
+    let tls = || tls_config(seal).map_err(|problem| format!("TLS: {problem}"));
+    HttpClient::new(&url, EgressPolicy::Unrestricted, tls, seal.tls_server_name.clone())
 }
 
 fn tls_config(seal: &TransitSeal) -> Result<ClientConfig, String> {
-    let roots = match &seal.tls_ca_cert {
-        Some(path) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in read_certificates("tls_ca_cert", path)? {
-                let added = roots.add(certificate);
-                added.map_err(|error| format!("tls_ca_cert: {error}"))?;
-            }
-            roots
-        }
-        None => system_roots(),
+    let verifier = match &seal.tls_ca_cert {
+        Some(path) => match std::fs::read(path) {
+            Ok(pem) if pem.is_empty() => Err("the file is empty".to_owned()),
+            Ok(pem) => ServerVerifier::new(&pem),
+            Err(error) => Err(format!("{}: {error}", path.display())),
+        },
+        None => ServerVerifier::new(b""),
     };
-    let config =
-        client_config_builder(roots).map_err(|problem| format!("{problem}: set tls_ca_cert"))?;
+    let verifier = verifier.map_err(|problem| format!("tls_ca_cert: {problem}"))?;
+    let config = client_config_builder(verifier)?;
     match &seal.tls_client {
         None => Ok(config.with_no_client_auth()),
         Some((certificate, key)) => {
-            let chain = read_certificates("tls_client_cert", certificate)?;
+            let chain = CertificateDer::pem_file_iter(certificate)
+                .and_then(Iterator::collect)
+                .map_err(|error| format!("tls_client_cert: {}: {error}", certificate.display()))?;
             let key = PrivateKeyDer::from_pem_file(key)
                 .map_err(|error| format!("tls_client_key: {error}"))?;
             config
@@ -152,11 +113,6 @@ fn tls_config(seal: &TransitSeal) -> Result<ClientConfig, String> {
                 .map_err(|error| error.to_string())
         }
     }
-}
-
-fn read_certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    found.map_err(|error| format!("{name}: {}: {error}", path.display()))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use ::http::{Method, StatusCode};
+use ::http::StatusCode;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
@@ -125,7 +125,7 @@ impl Transit {
         let path = format!("{mount}/{operation}/{key}");
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, request).map_err(provider_error)?;
-        let response = http::send(&self.config, Method::POST, &path, body, secret).await;
+        let response = http::send(&self.config, "POST", &path, body, secret).await;
         parse_response(&response.map_err(|error| provider_error(format!("{path}: {error}")))?)
     }
 
@@ -139,18 +139,18 @@ impl Transit {
 
     async fn call_token_endpoint(
         &self,
-        method: Method,
+        method: &'static str,
         operation: &str,
     ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
         let path = format!("auth/token/{operation}");
-        let body: &[u8] = if method == Method::GET { b"" } else { b"{}" };
+        let body: &[u8] = if method == "GET" { b"" } else { b"{}" };
         let body = Zeroizing::new(body.to_vec());
         http::send(&self.config, method, &path, body, "").await
     }
 
     /// Renews the token and returns its new TTL, or `None` if the token is not renewable.
     async fn renew_token(&self) -> Result<Option<Duration>, ProviderError> {
-        let error = match self.call_token_endpoint(Method::POST, "renew-self").await {
+        let error = match self.call_token_endpoint("POST", "renew-self").await {
             Ok(response) => {
                 let seconds = parse_response::<RenewResponse>(&response)?
                     .auth
@@ -161,7 +161,7 @@ impl Transit {
         };
         // Servers also report transient failures as 400, so look the token up to be sure.
         if matches!(error, HttpError::Status(StatusCode::BAD_REQUEST, _))
-            && let Ok(response) = self.call_token_endpoint(Method::GET, "lookup-self").await
+            && let Ok(response) = self.call_token_endpoint("GET", "lookup-self").await
             && !parse_response::<LookupResponse>(&response)?.data.renewable
         {
             return Ok(None);

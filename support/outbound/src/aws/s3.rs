@@ -8,7 +8,6 @@ use aws_sigv4::http_request::{
 };
 use bytes::Bytes;
 use http::{Response, header};
-use http_body_util::Full;
 use tenure_aws_types::AwsValues;
 use zeroize::Zeroizing;
 
@@ -18,8 +17,7 @@ use super::{
     sign_request,
 };
 use crate::{
-    http_client::round_trip,
-    https::{EgressPolicy, Resolved, resolve},
+    https::{Delivery, EgressPolicy, HttpClient, build_request},
     limits::{OUTBOUND_REQUEST_MS_MAX, S3_ATTEMPTS_MAX, S3_RESPONSE_BYTES_MAX, S3_TRANSFER_MS_MAX},
 };
 
@@ -228,12 +226,9 @@ impl Bucket {
             url: format!("{}{}", self.endpoint.url, call.path_and_query()),
             region: self.endpoint.region.clone(),
         };
-        let mut time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-        let policy = EgressPolicy::ALLOW_HTTP;
-        let Resolved { target, host, path } =
-            resolve(&endpoint.url, &self.ca_certs, policy, time_limit).await?;
-        let host = [("host", host.as_str())];
-        let mut headers: Vec<_> = (host.iter().chain(call.headers))
+        let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp);
+        let client = client.map_err(AwsError::NotSent)?;
+        let mut headers: Vec<_> = (call.headers.iter())
             .map(|&(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())))
             .collect();
         let signed = sign_request(
@@ -244,21 +239,18 @@ impl Bucket {
             &call.body,
         );
         headers.extend(signed.map_err(AwsError::NotSent)?);
-        let mut request = http::Request::builder().method(call.method).uri(path);
-        for (name, value) in &headers {
-            request = request.header(name, value.as_str());
-        }
+        let request = build_request(call.method, &endpoint.url, &headers, call.body.clone());
+        let mut request = request.map_err(AwsError::NotSent)?;
         // Some servers require a length even for an empty body.
         if matches!(call.method, "POST" | "PUT") {
-            request = request.header(header::CONTENT_LENGTH, call.body.len());
+            (request.headers_mut()).insert(header::CONTENT_LENGTH, call.body.len().into());
         }
-        let request = request.body(Full::new(call.body.clone()));
-        let request = request.map_err(|_| AwsError::NotSent("invalid header".to_owned()))?;
-        if call.is_transfer {
-            time_limit = Duration::from_millis(S3_TRANSFER_MS_MAX);
-        }
-        let response = round_trip(target, request, S3_RESPONSE_BYTES_MAX, time_limit).await;
-        let response = response.map_err(|error| AwsError::OutcomeUnknown(error.to_string()))?;
+        let time_limit = Duration::from_millis(match call.is_transfer {
+            true => S3_TRANSFER_MS_MAX,
+            false => OUTBOUND_REQUEST_MS_MAX,
+        });
+        let response = client.send(request, Delivery::Repeatable, S3_RESPONSE_BYTES_MAX, time_limit);
+        let response = response.await?;
         let response = response.map(|body| body.to_bytes());
         if !response.status().is_success() {
             // This returns an error for every status but 200.

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use super::{CredentialChain, ResolvedKeys};
 use crate::{
     aws::query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
-    https::{EgressPolicy, request},
+    https::{Delivery, EgressPolicy, request},
     limits::{AWS_METADATA_MS_MAX, OUTBOUND_REQUEST_MS_MAX},
 };
 
@@ -79,7 +79,7 @@ async fn fetch_metadata(
         ca_certs: String::new(),
     };
     let time_limit = Duration::from_millis(AWS_METADATA_MS_MAX);
-    let result = request(&outgoing, EgressPolicy::ALLOW_METADATA, time_limit).await;
+    let result = request(&outgoing, EgressPolicy::Metadata, Delivery::AtMostOnce, time_limit).await;
     match result.map_err(|error| error.problem)? {
         (200, body) => Ok(body),
         (status, _) => Err(format!("{url} returned status {status}")),
@@ -124,7 +124,7 @@ impl CredentialChain {
             ca_certs: String::new(),
         };
         let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-        let result = request(&outgoing, EgressPolicy::ALLOW_HTTP, time_limit).await;
+        let result = request(&outgoing, EgressPolicy::AllowHttp, Delivery::AtMostOnce, time_limit).await;
         let (status, body) = result.map_err(|unanswered| unanswered.problem)?;
         let values = parse_response(status, &body).map_err(|failed| match failed {
             AwsError::Rejected { code, message, .. } => format!("{code}: {message}"),

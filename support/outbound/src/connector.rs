@@ -1,0 +1,186 @@
+//! Opens connections for the HTTP client: applies the egress policy, then connects directly or
+//! through a proxy, with optional TLS.
+
+use std::{
+    future::ready,
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use http::Uri;
+use hyper_util::{
+    client::{
+        legacy::connect::{Connected, Connection, HttpConnector, dns::Name, proxy::Tunnel},
+        proxy::matcher::Intercept,
+    },
+    rt::TokioIo,
+};
+use rustls::{ClientConfig, pki_types::ServerName};
+use tenure_url::HttpUrl;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::{TcpStream, lookup_host},
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+use tower::{BoxError, Service, ServiceExt, service_fn};
+
+use crate::{
+    egress::EgressPolicy,
+    limits::{CONNECT_ADDRESS_MS_MIN, CONNECT_MS_MAX, OUTBOUND_REQUEST_MS_MAX, PROXY_LOOKUP_MS_MAX},
+};
+
+type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// How to connect to a server.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub policy: EgressPolicy,
+    pub proxy: Option<Intercept>,
+    /// `None` means plain HTTP.
+    pub tls: Option<Arc<ClientConfig>>,
+    /// The name that the certificate must have, if it is not the URL's host.
+    pub server_name: Option<String>,
+    /// How long sent data may stay unacknowledged before the connection counts as broken.
+    pub ack_timeout: Option<Duration>,
+    /// Resolves a host name.
+    pub resolve: fn(String) -> BoxFuture<io::Result<Vec<IpAddr>>>,
+}
+
+/// Resolves a host name with the system's resolver.
+pub(crate) fn resolve(host: String) -> BoxFuture<io::Result<Vec<IpAddr>>> {
+    Box::pin(async move { Ok(lookup_host((host, 0)).await?.map(|at| at.ip()).collect()) })
+}
+
+impl Connector {
+    async fn connect(self, uri: Uri) -> Result<TokioIo<Stream>, BoxError> {
+        let url = HttpUrl::parse(&uri.to_string())?;
+        let tcp = match &self.proxy {
+            None => self.connect_directly(&url).await?,
+            Some(proxy) => self.connect_through(proxy, &url).await?,
+        };
+        let is_proxied = self.proxy.is_some() && self.tls.is_none();
+        let io: Box<dyn Io> = match self.tls {
+            None => Box::new(tcp),
+            Some(config) => {
+                let name = self.server_name.unwrap_or_else(|| url.host().to_owned());
+                let name = ServerName::try_from(name)?;
+                Box::new(TlsConnector::from(config).connect(name, tcp).await?)
+            }
+        };
+        Ok(TokioIo::new(Stream { io, is_proxied }))
+    }
+
+    async fn connect_directly(&self, url: &HttpUrl) -> Result<TcpStream, BoxError> {
+        let mut addresses = (self.resolve)(url.host().to_owned()).await?;
+        addresses.retain(|address| self.policy.allows(*address));
+        if addresses.is_empty() {
+            return Err(BLOCKED.into());
+        }
+        // The connector divides its timeout among the addresses.
+        let timeout_ms = CONNECT_MS_MAX.max(CONNECT_ADDRESS_MS_MIN * addresses.len() as u64);
+        let addresses: Vec<_> = addresses.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect();
+        let resolver =
+            service_fn(move |_: Name| ready(Ok::<_, io::Error>(addresses.clone().into_iter())));
+        let mut tcp = self.configure(HttpConnector::new_with_resolver(resolver));
+        tcp.set_connect_timeout(Some(Duration::from_millis(timeout_ms)));
+        Ok(tcp.call(url.uri().clone()).await?.into_inner())
+    }
+
+    async fn connect_through(&self, proxy: &Intercept, url: &HttpUrl) -> Result<TcpStream, BoxError> {
+        // Behind a proxy, external names often do not resolve.
+        let lookup = (self.resolve)(url.host().to_owned());
+        let found = timeout(Duration::from_millis(PROXY_LOOKUP_MS_MAX), lookup).await;
+        let mut addresses = found.ok().and_then(Result::ok).unwrap_or_default();
+        addresses.extend(url.ip());
+        if !self.policy.allows_through_proxy(url.host(), &addresses) {
+            return Err(BLOCKED.into());
+        }
+        let tcp = self.configure(HttpConnector::new());
+        if !url.is_tls() {
+            return Ok(tcp.oneshot(proxy.uri().clone()).await?.into_inner());
+        }
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+        if let Some(credentials) = proxy.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
+        Ok(tunnel.oneshot(url.uri().clone()).await?.into_inner())
+    }
+
+    fn configure<R>(&self, mut tcp: HttpConnector<R>) -> HttpConnector<R> {
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(Duration::from_millis(CONNECT_MS_MAX)));
+        #[cfg(target_os = "linux")]
+        tcp.set_tcp_user_timeout(self.ack_timeout);
+        tcp
+    }
+}
+
+const BLOCKED: &str = "link-local, unspecified and cloud metadata addresses are blocked";
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Stream>;
+    type Error = BoxError;
+    type Future = BoxFuture<Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        // The pool can finish a connection in the background, beyond its request's time limit.
+        let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
+        let connecting = timeout(time_limit, self.clone().connect(uri));
+        Box::pin(async move { connecting.await? })
+    }
+}
+
+trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+/// A TCP or TLS connection.
+pub(crate) struct Stream {
+    io: Box<dyn Io>,
+    /// Whether the peer is a proxy that expects absolute URLs.
+    is_proxied: bool,
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        Connected::new().proxy(self.is_proxied)
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(context)
+    }
+}
