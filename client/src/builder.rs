@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use tenure_tls::ServerVerifier;
+use tenure_tls::{ServerVerifier, without_byte_order_marks};
 use tenure_url::HttpUrl;
 use tonic::transport::{ClientTlsConfig, Endpoint, Identity};
 
@@ -227,7 +227,7 @@ impl Builder {
                     "the client certificate or its key is not valid PEM",
                 ));
             }
-            config = config.identity(Identity::from_pem(certificate, key.expose()));
+            config = config.identity(Identity::from_pem(without_byte_order_marks(certificate), without_byte_order_marks(key.expose().as_bytes())));
         }
         if let Some(name) = &self.tls_server_name {
             config = config.domain_name(name);
@@ -238,7 +238,7 @@ impl Builder {
 
 /// Returns whether `text` contains a PEM block of this kind.
 fn is_pem(text: &[u8], kind: &[u8]) -> bool {
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
+    let text = without_byte_order_marks(text);
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let mut kinds =
         lines.filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));

@@ -35,7 +35,7 @@ impl ServerVerifier {
     pub fn new(pem: &[u8]) -> Result<Self, String> {
         let trusted = match pem {
             [] => rustls_native_certs::load_native_certs().certs,
-            pem => CertificateDer::pem_slice_iter(pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem))
+            pem => CertificateDer::pem_slice_iter(&without_byte_order_marks(pem))
                 .collect::<Result<_, _>>()
                 .map_err(|error| format!("invalid CA certificate: {error}"))?,
         };
@@ -61,6 +61,12 @@ impl ServerVerifier {
             ..self
         }
     }
+}
+
+/// Removes byte order marks from PEM text. The parser silently skips a block that follows one, and
+/// concatenated files can have several.
+pub fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
+    String::from_utf8_lossy(pem).replace('\u{feff}', "").into_bytes()
 }
 
 /// Starts a TLS client configuration. The caller adds a client certificate, if any.
@@ -161,7 +167,7 @@ mod tests {
     #[test]
     fn a_self_signed_certificate_must_be_trusted_unexpired_and_for_the_name() {
         let (valid, other, expired) = (self_signed(4000), self_signed(4000), self_signed(2000));
-        let bundle = format!("\u{feff}{}{}", valid.pem(), expired.pem());
+        let bundle = format!("\u{feff}{}\u{feff}{}", expired.pem(), valid.pem());
         assert!(accepts(&bundle, &valid, "server.test"));
         assert!(!accepts(&bundle, &valid, "other.test"));
         assert!(!accepts(&bundle, &other, "server.test"));

@@ -1,6 +1,6 @@
 //! Sends JSON requests to the server that holds the transit seal's key.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use http::StatusCode;
 use rustls::ClientConfig;
@@ -8,7 +8,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use serde::Deserialize;
 use tenure_core::outbound::HttpsRequest;
 use tenure_outbound::https::{Delivery, EgressPolicy, HttpClient};
-use tenure_tls::{ServerVerifier, client_config_builder};
+use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
@@ -90,28 +90,31 @@ fn new_client(seal: &TransitSeal) -> Result<HttpClient, String> {
 }
 
 fn tls_config(seal: &TransitSeal) -> Result<ClientConfig, String> {
-    let verifier = match &seal.tls_ca_cert {
-        Some(path) => match std::fs::read(path) {
-            Ok(pem) if pem.is_empty() => Err("the file is empty".to_owned()),
-            Ok(pem) => ServerVerifier::new(&pem),
-            Err(error) => Err(format!("{}: {error}", path.display())),
-        },
-        None => ServerVerifier::new(b""),
+    let ca = match &seal.tls_ca_cert {
+        Some(path) => read_pem("tls_ca_cert", path)?,
+        None => Zeroizing::default(),
     };
-    let verifier = verifier.map_err(|problem| format!("tls_ca_cert: {problem}"))?;
+    let verifier = ServerVerifier::new(&ca).map_err(|problem| format!("tls_ca_cert: {problem}"))?;
     let config = client_config_builder(verifier)?;
-    match &seal.tls_client {
-        None => Ok(config.with_no_client_auth()),
-        Some((certificate, key)) => {
-            let chain = CertificateDer::pem_file_iter(certificate)
-                .and_then(Iterator::collect)
-                .map_err(|error| format!("tls_client_cert: {}: {error}", certificate.display()))?;
-            let key = PrivateKeyDer::from_pem_file(key)
-                .map_err(|error| format!("tls_client_key: {error}"))?;
-            config
-                .with_client_auth_cert(chain, key)
-                .map_err(|error| error.to_string())
-        }
+    let Some((certificate, key)) = &seal.tls_client else {
+        return Ok(config.with_no_client_auth());
+    };
+    let chain = CertificateDer::pem_slice_iter(&read_pem("tls_client_cert", certificate)?)
+        .collect::<Result<_, _>>()
+        .map_err(|error| format!("tls_client_cert: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(&read_pem("tls_client_key", key)?)
+        .map_err(|error| format!("tls_client_key: {error}"))?;
+    config
+        .with_client_auth_cert(chain, key)
+        .map_err(|error| error.to_string())
+}
+
+fn read_pem(setting: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+    let pem = std::fs::read(path).map(Zeroizing::new);
+    let pem = pem.map_err(|error| format!("{setting}: {}: {error}", path.display()))?;
+    match Zeroizing::new(without_byte_order_marks(&pem)) {
+        pem if pem.is_empty() => Err(format!("{setting}: {} is empty", path.display())),
+        pem => Ok(pem),
     }
 }
 
