@@ -1,10 +1,13 @@
 //! Executes calls to external systems. Backends only describe these calls.
 
-pub mod aws;
+mod aws;
 pub mod calls;
+pub mod cloud_driver;
 pub mod credentials;
 pub mod driver;
 pub mod https;
+#[cfg(test)]
+pub(crate) mod mock_server;
 pub mod orphans;
 pub mod passwords;
 pub mod postgres;

@@ -11,7 +11,8 @@ use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome};
 use tokio::time::Instant;
 
 use super::{
-    aws::AwsClient,
+    aws::AwsDriver,
+    cloud_driver::CloudDriver,
     driver::{ClusterId, CreationResult, DatabaseDriver, IsInTime},
 };
 use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
@@ -19,7 +20,7 @@ use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
 /// This node's drivers.
 pub struct Drivers {
     databases: Vec<Box<dyn DatabaseDriver>>,
-    aws: AwsClient,
+    aws: AwsDriver,
 }
 
 impl Default for Drivers {
@@ -27,7 +28,7 @@ impl Default for Drivers {
         Self {
             // Register a new database driver here.
             databases: vec![Box::new(super::postgres::PostgresDriver::default())],
-            aws: AwsClient::default(),
+            aws: AwsDriver::default(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! IAM logins, with signatures that moto verifies.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use tenure_server::effects::aws::{AwsEndpoint, AwsKeys, signature};
+use tenure_outbound::aws::{AwsEndpoint, AwsKeys, signature};
 use zeroize::Zeroizing;
 
 use super::*;

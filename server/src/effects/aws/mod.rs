@@ -5,29 +5,35 @@ mod query;
 mod users;
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::time::Duration;
 
-pub use tenure_backends::aws::{AwsEndpoint, AwsKeys};
 use tenure_backends::{
-    aws::{AwsAccount, AwsAction, AwsCall, AwsOperation, AwsOutcome, AwsValues, SignedRequest},
+    aws::{
+        AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsKeys, AwsOperation,
+        AwsOutcome, AwsUserRevocation, AwsValues, SignedRequest,
+    },
     external_call::HttpsRequest,
 };
-pub use tenure_outbound::aws::{keys, signature};
+use tenure_core::lease::credential::CreationOutcome;
+use tenure_outbound::aws::{keys::CredentialChain, signature};
 use tokio::time::{Instant, sleep, timeout_at};
 use zeroize::Zeroizing;
 
 use self::{
-    keys::CredentialChain,
     query::{AwsError, parse_response, send_action},
 };
-use super::https::{Delivery, EgressPolicy, request};
+use super::{
+    cloud_driver::CloudDriver,
+    driver::{CreationResult, IsInTime},
+    https::{Delivery, EgressPolicy, request},
+};
 use crate::limits::{AWS_NEW_KEYS_POLL_MS, OUTBOUND_REQUEST_MS_MAX};
 
-/// The AWS client.
+/// The AWS driver.
 #[derive(Default)]
-pub struct AwsClient {
+pub struct AwsDriver {
     /// Resolves the node's own AWS credentials, for accounts that have none configured.
     credential_chain: CredentialChain,
 }
@@ -38,9 +44,14 @@ struct AwsSession<'a> {
     keys: AwsKeys,
 }
 
-impl AwsClient {
-    /// Executes a call.
-    pub async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
+#[tonic::async_trait]
+impl CloudDriver for AwsDriver {
+    type Call = AwsCall;
+    type Outcome = AwsOutcome;
+    type Creation = AwsCredentialSteps;
+    type Revocation = AwsUserRevocation;
+
+    async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
         let result = async {
             match &call.operation {
                 AwsOperation::VerifyIdentity(signed) => {
@@ -66,6 +77,21 @@ impl AwsClient {
         }
     }
 
+    async fn create(
+        &self,
+        spec: &AwsCredentialSteps,
+        is_in_time: IsInTime<'_>,
+        deadline: Instant,
+    ) -> (CreationResult, CreationOutcome) {
+        self.run_steps(spec, is_in_time, deadline).await
+    }
+
+    async fn revoke(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
+        self.delete_users(users).await
+    }
+}
+
+impl AwsDriver {
     async fn session<'a>(
         &self,
         account: &'a AwsAccount,

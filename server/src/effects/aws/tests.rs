@@ -1,16 +1,11 @@
 //! Tests AWS credential lookup and IAM user management against local mock servers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use tenure_backends::aws::{AwsCredentialSteps, AwsUserRevocation};
-use tenure_core::lease::credential::CreationOutcome;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
-    sync::Mutex,
-};
+use tenure_outbound::aws::query::encode_form;
 
-use super::{keys::CredentialChain, query::encode_form, *};
+use super::*;
+use crate::effects::mock_server::{Responder, mock_server};
 
 const CREDENTIALS_RESPONSE: &str = r#"{"Code":"Success","AccessKeyId":"A","SecretAccessKey":"S","Token":"T","Expiration":"2999-01-01T00:00:00Z"}"#;
 
@@ -29,38 +24,6 @@ async fn resolve(env: &[(&str, &str)]) -> Result<(String, String, Option<String>
         .as_ref()
         .map(|token| token.expose().clone());
     Ok((keys.id.clone(), keys.secret.expose().clone(), token))
-}
-
-/// Returns a mock server's response body for a request.
-type Responder = fn(&str) -> &'static str;
-
-/// Starts a mock server that passes each request, lowercased, to `respond`. Returns its URL and the
-/// requests received.
-pub(crate) async fn mock_server(respond: Responder) -> (String, Arc<Mutex<Vec<String>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let received: Arc<Mutex<Vec<String>>> = Arc::default();
-    let recorder = Arc::clone(&received);
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut request = vec![0; 8_192];
-            let length = stream.read(&mut request).await.unwrap();
-            let request = String::from_utf8_lossy(&request[..length]).to_lowercase();
-            let body = respond(&request);
-            let status = match &body {
-                body if body.contains("ServiceFailure") => "500 Internal Server Error",
-                body if body.contains("<Error>") => "400 Bad Request",
-                _ => "200 OK",
-            };
-            let respond = format!(
-                "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}",
-                body.len()
-            );
-            stream.write_all(respond.as_bytes()).await.unwrap();
-            recorder.lock().await.push(request);
-        }
-    });
-    (url, received)
 }
 
 fn keys(
@@ -179,6 +142,13 @@ fn response_values_are_read_by_element_name() {
     ));
 }
 
+/// Returns a driver that does not read this process's environment.
+fn driver() -> AwsDriver {
+    AwsDriver {
+        credential_chain: credential_chain(&[]),
+    }
+}
+
 fn account(url: &str) -> AwsAccount {
     AwsAccount {
         keys: Some(AwsKeys::new("A", "S", None)),
@@ -206,7 +176,7 @@ async fn missing_user_counts_as_deleted_only_in_its_own_account() {
     })
     .await;
     let users = [user_to_delete(&url, "1"), user_to_delete(&url, "2")];
-    let results = AwsClient::default().revoke(&users).await.unwrap();
+    let results = driver().revoke(&users).await.unwrap();
     assert_eq!((results.len(), &results[0]), (2, &None));
     let problem = results[1].as_ref().unwrap();
     assert!(problem.contains("account 2"), "{problem}");
@@ -223,14 +193,14 @@ async fn account_wide_errors_are_not_attributed_to_a_user() {
     for respond in responders {
         let (url, _) = mock_server(respond).await;
         assert!(
-            AwsClient::default()
+            driver()
                 .revoke(&[user_to_delete(&url, "1")])
                 .await
                 .is_err()
         );
     }
     let (url, _) = mock_server(|_| "<R><Error><Code>AccessDenied</Code></Error></R>").await;
-    let rejected = AwsClient::default()
+    let rejected = driver()
         .revoke(&[user_to_delete(&url, "1")])
         .await
         .unwrap();
@@ -260,7 +230,7 @@ async fn user_may_exist_after_a_server_error() {
             to_json: |_| None,
         };
         let deadline = Instant::now() + Duration::from_secs(10);
-        let (_, created) = AwsClient::default().create(&spec, &|| true, deadline).await;
+        let (_, created) = driver().create(&spec, &|| true, deadline).await;
         assert_eq!(
             (created, received.lock().await.len()),
             (expected, request_count)

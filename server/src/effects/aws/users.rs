@@ -7,11 +7,11 @@ use tokio::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use super::{
-    AwsClient, AwsSession,
+    AwsDriver, AwsSession,
     query::{AwsError, send_action},
 };
 use crate::{
-    effects::driver::CreationResult,
+    effects::driver::{CreationResult, IsInTime},
     limits::{AWS_CONCURRENT_USER_DELETIONS, AWS_DELETE_USER_MS_MAX},
 };
 
@@ -81,14 +81,12 @@ const SELF_SERVICE_ATTACHMENTS: [Attachment; 5] = [
     ),
 ];
 
-impl AwsClient {
-    /// Runs the actions that create a credential. Stops early if `is_in_time` returns false, which
-    /// means that the time allowed for creating it has passed. Also returns whether any part of the
-    /// credential now exists.
-    pub async fn create(
+impl AwsDriver {
+    /// Runs the actions that create a credential, in order.
+    pub(super) async fn run_steps(
         &self,
         spec: &AwsCredentialSteps,
-        is_in_time: &(dyn Fn() -> bool + Sync),
+        is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (CreationResult, CreationOutcome) {
         let session = match self.session(&spec.account, deadline).await {
@@ -119,12 +117,8 @@ impl AwsClient {
         (secrets.unwrap_or_else(no_keys), created)
     }
 
-    /// Deletes users. Returns one entry per processed user: `None` if it was deleted, or else the
-    /// error.
-    ///
-    /// # Errors
-    /// AWS is unreachable, throttles the request, or rejects the configured credentials.
-    pub async fn revoke(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
+    /// Deletes users, several at a time.
+    pub(super) async fn delete_users(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
         let deletions: Vec<_> = users.iter().map(|user| self.revoke_user(user)).collect();
         let deletions = stream::iter(deletions).buffered(AWS_CONCURRENT_USER_DELETIONS);
         let deletions: Vec<_> = deletions.collect().await;

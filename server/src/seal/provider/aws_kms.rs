@@ -5,22 +5,15 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
-use tenure_backends::{
-    aws::{AwsEndpoint, AwsKeys},
-    external_call::HttpsRequest,
+use tenure_core::{barrier::RootKey, outbound::HttpsRequest, state::StoredRootKey};
+use tenure_outbound::{
+    aws::{AwsEndpoint, AwsKeys, keys::CredentialChain, signature},
+    https::{Delivery, EgressPolicy, request},
 };
-use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use super::interface::{PROBE, ProviderError, SealProvider};
-use crate::{
-    config::AwsKmsSeal,
-    effects::{
-        aws::{keys::CredentialChain, signature},
-        https::{Delivery, EgressPolicy, request},
-    },
-    limits::SEAL_REQUEST_MS_MAX,
-};
+use crate::{config::AwsKmsSeal, limits::SEAL_REQUEST_MS_MAX};
 
 const KIND: &str = "awskms";
 /// The region used if neither the configuration nor the environment sets one, as in Vault.
@@ -214,7 +207,7 @@ mod tests {
     use tenure_core::types::Secret;
 
     use super::*;
-    use crate::{config::KeySource, effects::aws::tests::mock_server};
+    use crate::{config::KeySource, effects::mock_server::mock_server};
 
     /// The stored key ID must be the key's ARN, because the alias can later point to another key.
     #[tokio::test]
