@@ -45,6 +45,8 @@ pub const AWS_RETRIES_DEFAULT: u32 = 3;
 pub const AWS_RETRIES_MAX: u32 = 10;
 /// Maximum length of a role's policy document. AWS has a lower limit, and measures it differently.
 pub const AWS_POLICY_BYTES_MAX: usize = 64 << 10;
+/// The shortest TTL that STS accepts.
+pub const AWS_STS_TTL_S_MIN: u64 = 900;
 /// Default TTL of STS credentials.
 pub const AWS_STS_TTL_S_DEFAULT: u64 = 3_600;
 /// Until this long after its lease was created, a missing IAM user does not count as deleted,

@@ -151,6 +151,8 @@ pub const UNAUTHENTICATED_ATTEMPT_MS_MAX: u64 = 900_000;
 /// Total timeout for a request to the seal provider.
 pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
 pub use tenure_outbound::limits::OUTBOUND_REQUEST_MS_MAX;
+/// Retries of an auth method's HTTPS request after a transient failure.
+pub const HTTPS_RETRIES: u32 = 3;
 /// Time limit for logging in at one address of a database host, unless `connect_timeout` sets another.
 pub const DATABASE_CONNECT_MS_MAX: u64 = 5_000;
 /// Statement timeout, as measured by the database.
@@ -182,8 +184,11 @@ pub const DATABASE_SESSION_DROPPED_USERS_MAX: usize = 512;
 /// Creating an IAM user takes up to two dozen actions. The last must start within this time after
 /// the lease was committed.
 pub const AWS_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
-/// Initial backoff after AWS throttles a request or is unavailable. It doubles on each retry.
-pub const AWS_RETRY_MS_MIN: u64 = 100;
+/// Retries of an action on a new IAM user that IAM does not find yet. They take about eight
+/// seconds.
+pub const AWS_NEW_USER_RETRIES: u32 = 5;
+/// Maximum number of pages of an IAM list.
+pub const AWS_LIST_PAGES_MAX: usize = 100;
 /// Interval for polling whether new AWS access keys have propagated.
 pub const AWS_NEW_KEYS_POLL_MS: u64 = 500;
 /// Timeout for deleting an IAM user and everything attached to it.

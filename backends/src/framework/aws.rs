@@ -1,7 +1,7 @@
 //! Describes calls to AWS IAM and STS. The server resolves credentials, signs the request and
 //! parses the response.
 
-pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues};
+pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues, is_sts_host};
 use tenure_core::types::Secret;
 
 /// A call to AWS. Does not implement `Debug` because it holds secrets.
@@ -30,10 +30,15 @@ pub enum AwsOperation {
 pub struct AwsAccount {
     /// The access key. If `None`, the node uses the default AWS credential chain.
     pub keys: Option<AwsKeys>,
-    /// The IAM endpoint.
-    pub iam: AwsEndpoint,
-    /// The STS endpoint.
-    pub sts: AwsEndpoint,
+    /// The region, which also selects the partition. If empty, the node's region applies.
+    pub region: String,
+    /// The region for STS calls. If empty, `region` applies, except that a client's signed request
+    /// goes to the global endpoint.
+    pub sts_region: String,
+    /// The URL or host of IAM, if it is not AWS's own.
+    pub iam_endpoint: String,
+    /// The URL or host of STS, if it is not AWS's own.
+    pub sts_endpoint: String,
     /// Maximum number of retries after a transient failure, such as throttling.
     pub retries_max: u32,
 }
@@ -149,7 +154,8 @@ pub enum AwsOutcome {
         /// The AWS error message.
         message: String,
     },
-    /// No response arrived, for the given reason. The call may still have taken effect.
+    /// AWS was unreachable, throttled the call or failed, for the given reason. The call may still
+    /// have taken effect.
     Unreachable(String),
 }
 

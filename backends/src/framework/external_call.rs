@@ -39,7 +39,7 @@ pub enum ExternalCall {
         /// The inputs.
         inputs: Vec<Zeroizing<Vec<u8>>>,
     },
-    /// An HTTPS request to an external system.
+    /// An HTTPS request to an external system. It is retried, so it must be harmless to repeat.
     Https(HttpsRequest),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),

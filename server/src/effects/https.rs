@@ -3,22 +3,32 @@
 use std::time::Duration;
 
 use tenure_backends::external_call::{ExternalResult, HttpsRequest};
-pub use tenure_outbound::https::{
-    Delivery, EgressPolicy, SendError, is_allowed_address, request,
-};
+pub use tenure_outbound::https::{Delivery, EgressPolicy, is_allowed_address, request};
+use tenure_outbound::retry::Backoff;
 use tokio::time::Instant;
 
-use crate::limits::OUTBOUND_REQUEST_MS_MAX;
+use crate::limits::{HTTPS_RETRIES, OUTBOUND_REQUEST_MS_MAX};
 
-/// Sends a request. Any HTTP response is a result, whatever its status.
-pub async fn send(https_request: &HttpsRequest, deadline: Instant) -> ExternalResult {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    let timeout = remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX));
-    match request(https_request, EgressPolicy::HttpsOnly, Delivery::Repeatable, timeout).await {
-        Ok((status, body)) => ExternalResult::Https(status, body),
-        Err(SendError { problem, .. }) => {
+/// Sends a request, and retries it if the server is unreachable, overloaded or failing. Any other
+/// HTTP response is a result, whatever its status.
+pub async fn send(outgoing: &HttpsRequest, deadline: Instant) -> ExternalResult {
+    let mut backoff = Backoff::new(HTTPS_RETRIES, deadline);
+    loop {
+        let (policy, timeout) = (EgressPolicy::HttpsOnly, request_timeout(deadline));
+        let problem = match request(outgoing, policy, Delivery::Repeatable, timeout).await {
+            Ok((status @ (408 | 429 | 500..), _)) => format!("the server responded {status}"),
+            Ok((status, body)) => return ExternalResult::Https(status, body),
+            Err(error) => error.problem,
+        };
+        if !backoff.wait().await {
             tracing::warn!(problem, "request to an external system failed");
-            ExternalResult::Unreachable
+            return ExternalResult::Unreachable;
         }
     }
+}
+
+/// Returns the timeout for one request.
+pub(super) fn request_timeout(deadline: Instant) -> Duration {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX))
 }

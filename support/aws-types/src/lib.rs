@@ -5,8 +5,13 @@
 
 use tenure_core::types::Secret;
 
-/// The signing region of the global endpoints, which serve all of AWS except China and GovCloud.
+use self::partition::Partition;
+
+mod partition;
+
+/// The signing region of the global STS endpoint.
 const GLOBAL_REGION: &str = "us-east-1";
+const GLOBAL_STS_HOST: &str = "sts.amazonaws.com";
 
 /// AWS credentials.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,22 +48,14 @@ impl AwsEndpoint {
     /// Returns the IAM endpoint of the partition that contains `region`. A non-empty `url`
     /// overrides the address. `region` may be empty.
     pub fn iam(region: &str, url: &str) -> Self {
-        let (host, signing_region) = match region {
-            region if region.starts_with("cn-") => {
-                ("iam.cn-north-1.amazonaws.com.cn", "cn-north-1")
-            }
-            region if region.starts_with("us-gov-") => {
-                ("iam.us-gov.amazonaws.com", "us-gov-west-1")
-            }
-            _ => ("iam.amazonaws.com", GLOBAL_REGION),
-        };
-        Self::with_default_host(url, host, signing_region)
+        let partition = Partition::for_region(region);
+        Self::with_default_host(url, partition.iam_host, partition.iam_region)
     }
 
     /// Returns the STS endpoint for `region`, or the global one if `region` is empty.
     pub fn sts(region: &str, url: &str) -> Self {
         match region {
-            "" => Self::with_default_host(url, "sts.amazonaws.com", GLOBAL_REGION),
+            "" => Self::with_default_host(url, GLOBAL_STS_HOST, GLOBAL_REGION),
             region => Self::with_default_host(url, &regional_host("sts", region), region),
         }
     }
@@ -77,7 +74,9 @@ impl AwsEndpoint {
         Self {
             url: match url {
                 "" => format!("https://{host}/"),
-                url => url.to_owned(),
+                url if url.contains("://") => url.to_owned(),
+                // A bare host means HTTPS, as in the AWS SDKs.
+                host => format!("https://{host}"),
             },
             region: region.to_owned(),
         }
@@ -85,8 +84,27 @@ impl AwsEndpoint {
 }
 
 fn regional_host(service: &str, region: &str) -> String {
-    let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
-    format!("{service}.{region}.amazonaws.com{suffix}")
+    format!("{service}.{region}.{}", Partition::for_region(region).domain)
+}
+
+/// Returns whether `host` is one of AWS's own STS hosts, including the FIPS and dual-stack ones.
+pub fn is_sts_host(host: &str) -> bool {
+    let regional = host.strip_prefix("sts.").or(host.strip_prefix("sts-fips."));
+    let Some((region, domain)) = regional.and_then(|rest| rest.split_once('.')) else {
+        return false;
+    };
+    let partition = Partition::for_region(region);
+    host == GLOBAL_STS_HOST
+        || is_region(region) && [partition.domain, partition.dual_stack_domain].contains(&domain)
+}
+
+/// Returns whether `text` looks like `eu-west-1`. Anyone can own a host such as
+/// `sts.s3-eu-west-1.amazonaws.com`, which is a bucket.
+fn is_region(text: &str) -> bool {
+    text.rsplit_once('-').is_some_and(|(name, number)| {
+        let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+        is_name && name.contains('-') && number.parse::<u8>().is_ok()
+    })
 }
 
 /// The text values of an AWS response by element name, in document order. They may be secrets.
@@ -97,6 +115,11 @@ impl AwsValues {
     /// Creates the list from name and value pairs.
     pub fn new(values: Vec<(String, Secret<String>)>) -> Self {
         Self(values)
+    }
+
+    /// Appends the values of a further page.
+    pub fn extend(&mut self, page: Self) {
+        self.0.extend(page.0);
     }
 
     /// Returns the first value named `name`.
@@ -117,6 +140,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn sts_hosts_are_recognized() {
+        for (host, expected) in [
+            ("sts.amazonaws.com", true),
+            ("sts.us-gov-west-1.amazonaws.com", true),
+            ("sts-fips.us-east-2.amazonaws.com", true),
+            ("sts.eu-west-1.api.aws", true),
+            ("sts.cn-north-1.amazonaws.com.cn", true),
+            ("sts.eusc-de-east-1.amazonaws.eu", true),
+            ("sts.eu-west-1.amazonaws.eu", false),
+            ("sts.s3.amazonaws.com", false),
+            ("sts-fips.s3-eu-west-1.amazonaws.com", false),
+            ("sts.eu-west-1.amazonaws.com.example", false),
+        ] {
+            assert_eq!(is_sts_host(host), expected, "{host}");
+        }
+    }
+
+    #[test]
     fn endpoints_match_the_aws_documentation() {
         for (endpoint, url, region) in [
             (
@@ -133,6 +174,21 @@ mod tests {
                 AwsEndpoint::iam("us-gov-east-1", ""),
                 "https://iam.us-gov.amazonaws.com/",
                 "us-gov-west-1",
+            ),
+            (
+                AwsEndpoint::iam("eusc-de-east-1", "iam.local"),
+                "https://iam.local",
+                "eusc-de-east-1",
+            ),
+            (
+                AwsEndpoint::iam("us-isob-west-1", ""),
+                "https://iam.us-isob-east-1.sc2s.sgov.gov/",
+                "us-isob-east-1",
+            ),
+            (
+                AwsEndpoint::s3("eusc-de-east-1", ""),
+                "https://s3.eusc-de-east-1.amazonaws.eu/",
+                "eusc-de-east-1",
             ),
             (
                 AwsEndpoint::sts("", ""),

@@ -22,7 +22,7 @@ const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(60);
 pub const AWS: KeyTable = KeyTable {
     stanza: "method \"aws\": config",
     about: "Logs in as an AWS IAM user or role. Credentials are found as the AWS tools find \
-         them: the environment, `~/.aws`, a web identity token, the container endpoint, then \
+         them: the environment, a web identity token, `~/.aws`, the container endpoint, then \
          instance metadata. They sign an identity request; the secret key is never sent.",
     keys: &[
         key(
@@ -36,7 +36,8 @@ pub const AWS: KeyTable = KeyTable {
             "region",
             TEXT,
             no_default,
-            "Region of the STS endpoint, if the server uses a regional one (`sts_region`).",
+            "Region of the STS endpoint, if the server uses a regional one (`sts_region`). \
+             `auto` selects the region of the environment or the instance.",
         ),
         key(
             "header_value",
@@ -163,7 +164,8 @@ impl Aws {
 
     pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
         let keys = self.keys().await?;
-        let data = login(&keys, &self.role, &self.region, &self.header_value);
+        let region = self.credential_chain.login_region(&self.region).await;
+        let data = login(&keys, &self.role, &region, &self.header_value);
         let data =
             data.map_err(|problem| format!("failed to sign the login request: {problem}"))?;
         self.last_key_id = Some(keys.id);

@@ -1,7 +1,7 @@
 //! The AWS client configuration, used to verify logins and to resolve ARNs.
 
 use serde_json::json;
-use tenure_core::{request_error::RequestError, types::Secret};
+use tenure_core::{cluster_version::is_at_least, request_error::RequestError, types::{ClusterVersion, Secret}};
 
 use crate::{
     aws::{AwsAccount, AwsEndpoint, AwsKeys},
@@ -70,7 +70,7 @@ pub(super) struct ClientConfig {
     /// If empty, logins need not sign a server ID.
     #[prost(string, tag = "6")]
     pub server_id: String,
-    /// Header names, in lower case.
+    /// Header names. Before cluster version 3, they are in lower case.
     #[prost(string, repeated, tag = "7")]
     pub allowed_headers: Vec<String>,
     /// If `None`, the default applies.
@@ -88,6 +88,11 @@ impl ClientConfig {
         Ok(scope.get::<Self>("")?.unwrap_or_default())
     }
 
+    /// Returns the URL of the STS endpoint that verifies logins.
+    pub fn sts_url(&self) -> String {
+        AwsEndpoint::sts(&self.sts_region, &self.sts_endpoint).url
+    }
+
     /// Returns the credentials and endpoints for AWS calls.
     pub fn account(&self) -> AwsAccount {
         AwsAccount {
@@ -99,8 +104,10 @@ impl ClientConfig {
                     session_token: None,
                 }),
             },
-            iam: AwsEndpoint::iam(&self.sts_region, &self.iam_endpoint),
-            sts: AwsEndpoint::sts(&self.sts_region, &self.sts_endpoint),
+            region: self.sts_region.clone(),
+            sts_region: self.sts_region.clone(),
+            iam_endpoint: self.iam_endpoint.clone(),
+            sts_endpoint: self.sts_endpoint.clone(),
             retries_max: self.retries_max.unwrap_or(AWS_RETRIES_DEFAULT),
         }
     }
@@ -142,9 +149,11 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(id) = request.text(&SERVER_ID)? {
         client.server_id = id;
     }
-    if let Some(headers) = request.texts(&ALLOWED_HEADERS)? {
-        let headers = headers.into_iter();
-        client.allowed_headers = headers.map(|name| name.to_ascii_lowercase()).collect();
+    if let Some(mut headers) = request.texts(&ALLOWED_HEADERS)? {
+        if !is_at_least(request.context.view, ClusterVersion::V3) {
+            headers.iter_mut().for_each(|name| name.make_ascii_lowercase());
+        }
+        client.allowed_headers = headers;
     }
     if let Some(retries) = parse_max_retries(request)? {
         client.retries_max = retries;

@@ -14,21 +14,24 @@ use tenure_url::HttpUrl;
 
 use super::{config::ClientConfig, principal::Principal, role::Role};
 use crate::{
-    aws::{AwsCall, AwsOperation, AwsOutcome, SignedRequest},
+    aws::{self, AwsCall, AwsOperation, AwsOutcome, SignedRequest},
     backend::{Login, Reply},
     external_call::{ExternalCall, ExternalResult},
     fields::{Field, FieldKind},
     json::base64,
-    refusals::UNREACHABLE,
+    refusals::{LOGIN_DENIED, UNREACHABLE},
     request::Request,
 };
 
 const SERVER_ID_HEADER: &str = "x-vault-aws-iam-server-id";
 const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 /// The headers that a client may sign, in addition to the configured ones.
-const ALLOWED_HEADERS: [&str; 14] = [
+const ALLOWED_HEADERS: [&str; 17] = [
     "accept",
     "accept-encoding",
+    "amz-sdk-invocation-id",
+    "amz-sdk-request",
+    "amz-sdk-retry",
     "content-length",
     "content-type",
     "host",
@@ -103,15 +106,7 @@ fn host(url: &str) -> Option<String> {
 /// Returns whether `host` is the configured STS endpoint or one of AWS's own. The request always
 /// goes to the endpoint in `config/client`, but a proxy may route it by its `Host` header.
 fn is_sts_host(host: &str, configured: &str) -> bool {
-    if self::host(configured).as_deref() == Some(host) || host == "sts.amazonaws.com" {
-        return true;
-    }
-    let region = host.strip_prefix("sts.").and_then(|rest| {
-        let rest = rest.strip_suffix(".cn").unwrap_or(rest);
-        rest.strip_suffix(".amazonaws.com")
-    });
-    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    region.is_some_and(|region| !region.is_empty() && region.bytes().all(is_valid))
+    self::host(configured).as_deref() == Some(host) || aws::is_sts_host(host)
 }
 
 /// Returns whether the body is exactly a `GetCallerIdentity` request.
@@ -181,7 +176,7 @@ fn signed_request(
         return Err(RequestError::argument(METHOD.name, "must be POST"));
     }
     let url = decode_base64_field(request, &URL)?;
-    let sts = client.account().sts.url;
+    let sts = client.sts_url();
     let host = host(&url).filter(|host| is_sts_host(host, &sts));
     let host = host.ok_or_else(|| {
         RequestError::argument(
@@ -207,7 +202,7 @@ fn signed_request(
     })?;
     let is_allowed = |name: &&str| {
         ALLOWED_HEADERS.contains(name)
-            || client.allowed_headers.iter().any(|allowed| allowed == name)
+            || client.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
     };
     if !signed.iter().all(is_allowed) {
         return Err(invalid(
@@ -257,7 +252,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let values = match request.call_external(ExternalCall::Aws(Box::new(call)))? {
         ExternalResult::Aws(AwsOutcome::Done(values)) => values,
         ExternalResult::Aws(AwsOutcome::Refused { .. }) => {
-            return Err(TokenError::WrongCredentials.into());
+            return Err(LOGIN_DENIED.with_cause("STS rejected the signed request"));
         }
         _ => return Err(UNREACHABLE),
     };
@@ -266,7 +261,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = values.get("UserId").unwrap_or_default();
     let id = id.split(':').next().unwrap_or_default();
     let principal = Principal::parse(arn).filter(|_| !id.is_empty());
-    let principal = principal.ok_or(TokenError::WrongCredentials)?;
+    let principal = principal.ok_or(LOGIN_DENIED.with_cause("the signer is not an IAM user or role"))?;
     let role = request.text(&ROLE)?.filter(|role| !role.is_empty());
     let renewal = Renewal {
         role: role.unwrap_or_else(|| principal.name.clone()),
@@ -275,7 +270,10 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let login = authorize_principal(request, &client, &principal, renewal)?;
     Ok(Reply {
-        login: Some(login.ok_or(TokenError::WrongCredentials)?),
+        login: Some(login.ok_or(LOGIN_DENIED.with_cause(
+            "the AWS auth role does not exist, or does not allow this principal; to match a role \
+             path in another account, config/sts must have that account",
+        ))?),
         ..Reply::default()
     })
 }

@@ -3,8 +3,10 @@
 
 mod config;
 mod login;
+mod lookup;
 mod principal;
 mod role;
+mod sts_role;
 
 #[cfg(test)]
 mod tests;
@@ -97,6 +99,35 @@ pub static BACKEND: Backend = Backend {
             "config/client",
             config::delete,
             "Delete the AWS client configuration and return to the defaults.",
+        ),
+        Endpoint::new(
+            Verb::List,
+            "config/sts",
+            sts_role::list,
+            "List the AWS accounts in which Tenure assumes a role.",
+        ),
+        Endpoint::new(
+            Verb::Read,
+            "config/sts/{account_id}",
+            sts_role::read,
+            "Read the role that Tenure assumes in an AWS account.",
+        ),
+        Endpoint {
+            fields: sts_role::FIELDS,
+            exists: Some(sts_role::exists),
+            ..Endpoint::new(
+                Verb::Write,
+                "config/sts/{account_id}",
+                sts_role::write,
+                "Set the role that Tenure assumes to look up the users and roles of another \
+                 AWS account. Omitted fields keep their values.",
+            )
+        },
+        Endpoint::new(
+            Verb::Delete,
+            "config/sts/{account_id}",
+            sts_role::delete,
+            "Stop assuming a role in an AWS account.",
         ),
         Endpoint::new(Verb::List, "role", role::list, "List all roles."),
         Endpoint::new(Verb::List, "roles", role::list, "List all roles."),

@@ -5,15 +5,13 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tenure_core::request_error::RequestError;
 
-use super::{config::ClientConfig, principal::Principal};
+use super::{config::ClientConfig, lookup::look_up, principal::Principal};
 use crate::{
     auth::token_fields::TokenFields,
-    aws::{AwsAction, AwsCall, AwsOperation, AwsValues},
     backend::Reply,
     fields::{Field, FieldKind},
     records::Record,
-    refusals::NOT_FOUND,
-    refusals::external_unreachable,
+    refusals::{NOT_FOUND, UNREACHABLE, external_unreachable},
     request::{Request, Scope},
 };
 
@@ -58,27 +56,6 @@ impl Record for Role {
     const KIND: u8 = 1;
 }
 
-/// Looks up an IAM user or role in the client's own account. Returns `None` if the principal
-/// belongs to another account.
-pub(super) fn look_up<'a>(
-    request: &Request<'a>,
-    client: &ClientConfig,
-    principal: &Principal,
-) -> Result<Option<&'a AwsValues>, RequestError> {
-    let action = match principal.is_role {
-        true => AwsAction::iam("GetRole").with("RoleName", principal.name.clone()),
-        false => AwsAction::iam("GetUser").with("UserName", principal.name.clone()),
-    };
-    let values = request.call_aws(AwsCall {
-        account: client.account(),
-        operation: AwsOperation::Action(action),
-    })?;
-    // IAM looks up the name in the client's account, which may not be the principal's.
-    let found = values.get("Arn").and_then(Principal::parse);
-    let is_same = found.is_some_and(|found| found.canonical() == principal.canonical());
-    Ok(is_same.then_some(values))
-}
-
 impl Role {
     /// Returns whether the principal may log in with this role.
     pub fn allows(
@@ -112,20 +89,26 @@ impl Role {
         if !principal.is_role {
             return Ok(matches_prefix(arn));
         }
-        // An assumed-role ARN omits the role's path, so the role must be looked up.
         let role_arn_prefix = format!(
             "arn:{}:iam::{}:role/",
             principal.partition, principal.account
         );
-        let may_match = |prefix: &&str| {
-            prefix.starts_with(&role_arn_prefix) || role_arn_prefix.starts_with(*prefix)
-        };
-        if !patterns.iter().any(may_match) {
+        if matches_prefix(&role_arn_prefix) {
+            return Ok(true);
+        }
+        if !patterns.iter().any(|prefix| prefix.starts_with(&role_arn_prefix)) {
             return Ok(false);
         }
+        // An assumed-role ARN omits the role's path, so the role must be looked up. AWS's error is
+        // about Tenure's credentials, and is not for the caller to see.
+        let role = look_up(request, client, principal).map_err(|error| match error.reason {
+            "SYSTEM_REFUSED" | "SYSTEM_UNREACHABLE" => UNREACHABLE.with_cause(
+                "failed to look up the IAM role; check config/client and config/sts",
+            ),
+            _ => error,
+        })?;
         // Compare the unique IDs: since the session was issued, the role may have been deleted and
         // another created with the same name.
-        let role = look_up(request, client, principal)?;
         let role = role.filter(|role| role.get("RoleId") == Some(id));
         Ok(role
             .and_then(|role| role.get("Arn"))
@@ -188,8 +171,9 @@ impl Role {
                 continue;
             };
             let values = look_up(request, &client, &principal)?.ok_or_else(|| {
-                let problem = "cannot be resolved, because it is in a different account than the \
-                     credentials in config/client; set resolve_aws_unique_ids=false";
+                let problem = "cannot be resolved: IAM has no such principal. For another account than \
+                     that of config/client, write config/sts/<account_id>, or set \
+                     resolve_aws_unique_ids=false";
                 RequestError::argument(PRINCIPALS.name, problem)
             })?;
             let id = values.get(if principal.is_role {

@@ -4,7 +4,9 @@
 use std::{cell::RefCell, rc::Rc};
 
 use ::base64::{Engine, engine::general_purpose::STANDARD};
-use tenure_core::types::Secret;
+use tenure_core::types::{ClusterVersion, Secret};
+
+mod accounts;
 
 use super::*;
 use crate::{
@@ -14,6 +16,14 @@ use crate::{
 
 const LOGIN: &str = "auth/aws/login";
 const SIGNED_HEADERS: &str = "host;x-amz-date";
+const OTHER_ACCOUNT: &str = "999999999999";
+
+fn rejection(code: &str) -> AwsOutcome {
+    AwsOutcome::Refused {
+        code: code.to_owned(),
+        message: "internal details".to_owned(),
+    }
+}
 
 /// A mock of AWS, with the signer's identity and the unique ID of each ARN.
 #[derive(Clone, Default)]
@@ -36,13 +46,28 @@ impl MockAws {
                 let (arn, id) = self.caller.borrow().clone();
                 values(vec![("Arn", arn), ("UserId", id)])
             }
+            AwsOperation::Action(action) if action.name == "AssumeRole" => {
+                let external_id = ("ExternalId".to_owned(), "shared".to_owned());
+                match action.parameters.contains(&external_id) {
+                    true => values(vec![
+                        ("AccessKeyId", OTHER_ACCOUNT.to_owned()),
+                        ("SecretAccessKey", "s".to_owned()),
+                    ]),
+                    false => rejection("AccessDenied"),
+                }
+            }
             AwsOperation::Action(action) => {
                 let (parameter, name) = &action.parameters[0];
+                // In this mock, the ID of an assumed role's key is its account.
+                let keys = call.account.keys.as_ref();
+                let account = keys.map_or("123456789012", |keys| keys.id.as_str());
                 let ids = self.ids.borrow();
                 let found = ids
                     .iter()
-                    .find(|(arn, _)| arn.ends_with(&format!("/{name}")));
-                let (arn, id) = found.expect("the principal exists in the mock").clone();
+                    .find(|(arn, _)| arn.contains(account) && arn.ends_with(&format!("/{name}")));
+                let Some((arn, id)) = found.cloned() else {
+                    return rejection("NoSuchEntity");
+                };
                 let id_name = if parameter == "RoleName" {
                     "RoleId"
                 } else {

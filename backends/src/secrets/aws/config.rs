@@ -1,7 +1,7 @@
 //! `config/root` and `config/lease`: the root credentials, AWS endpoints and lease settings.
 
 use serde_json::json;
-use tenure_core::{request_error::RequestError, types::Ttl};
+use tenure_core::{cluster_version::is_at_least, request_error::RequestError, types::{ClusterVersion, Ttl}};
 use tenure_url::HttpUrl;
 
 use super::{
@@ -34,7 +34,8 @@ const SECRET_KEY: Field = Field::new(
 const REGION: Field = Field::new(
     "region",
     FieldKind::Text,
-    "AWS region for API calls. It also selects the AWS partition.",
+    "AWS region for API calls. It also selects the AWS partition. Defaults to the region in the \
+     node's environment or AWS profile.",
 );
 pub(crate) const IAM_ENDPOINT: Field = Field::new(
     "iam_endpoint",
@@ -234,7 +235,11 @@ pub(crate) fn update_endpoint(
     // A bare host means HTTPS, as in the AWS SDKs.
     let parsed = HttpUrl::parse_or_https(&url).and_then(HttpUrl::require_no_path);
     let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
-    *stored = parsed.base();
+    // Nodes before version 3 need the scheme.
+    *stored = match url.contains("://") || is_at_least(request.context.view, ClusterVersion::V3) {
+        true => url,
+        false => parsed.base(),
+    };
     Ok((!parsed.is_tls() && !parsed.is_loopback()).then(|| {
         format!(
             "{}: the endpoint does not use TLS, so anyone on the network path can read and \

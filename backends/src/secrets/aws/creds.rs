@@ -20,14 +20,14 @@ use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
     hooks::CredentialRevocation,
-    limits::{AWS_STS_TTL_S_DEFAULT, AWS_USER_CREATION_GRACE_MS},
+    limits::{AWS_STS_TTL_S_DEFAULT, AWS_STS_TTL_S_MIN, AWS_USER_CREATION_GRACE_MS},
     name_template,
     refusals::external_unreachable,
     request::{Request, Scope},
 };
 
 /// The values of `.Type` in a template.
-const IAM_USER_NAME_TYPE: &str = "IAM User";
+const IAM_USER_NAME_TYPE: &str = "IAM";
 const STS_NAME_TYPE: &str = "STS";
 /// The connection name under which all of a mount's credentials are stored, since a mount has one
 /// account.
@@ -303,6 +303,13 @@ fn session_ttl(request: &Request<'_>, role: &Role) -> Result<Ttl, RequestError> 
     let ttl = requested.or(role.default_ttl()).unwrap_or(default_ttl);
     let max_ttl = request.mount.effective_ttls(request.context.ttl).max_ttl();
     let max_ttl = role.max_ttl().map_or(max_ttl, |max| max.min(max_ttl));
+    if ttl.min(max_ttl).as_seconds() < AWS_STS_TTL_S_MIN {
+        let problem = format!(
+            "STS requires at least {AWS_STS_TTL_S_MIN} seconds; also check the role's \
+             max_sts_ttl and the mount's maximum TTL"
+        );
+        return Err(RequestError::argument(TTL.name, problem));
+    }
     Ok(ttl.min(max_ttl))
 }
 

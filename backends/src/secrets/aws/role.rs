@@ -9,7 +9,7 @@ use super::stored_config::optional_ttl;
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
-    limits::AWS_POLICY_BYTES_MAX,
+    limits::{AWS_POLICY_BYTES_MAX, AWS_STS_TTL_S_MIN},
     records::Record,
     refusals::NOT_FOUND,
     request::{Request, Scope},
@@ -206,7 +206,11 @@ impl Role {
         let has_policy = !self.policy_arns.is_empty() || !self.document.is_empty();
         let (is_iam_user, is_assumed_role) = (self.kind == IAM_USER, self.kind == ASSUMED_ROLE);
         let only_for = |kind: &str| format!("is valid only for credential_type {kind}");
+        let is_too_short = |seconds| !is_iam_user && (1..AWS_STS_TTL_S_MIN).contains(&seconds);
+        let too_short = format!("must be at least {AWS_STS_TTL_S_MIN} seconds, which STS requires");
         let checks = [
+            (&DEFAULT_TTL, is_too_short(self.default_ttl_s), too_short.clone()),
+            (&MAX_TTL, is_too_short(self.max_ttl_s), too_short),
             (
                 &ROLE_ARNS,
                 !self.role_arns.is_empty() && !is_assumed_role,

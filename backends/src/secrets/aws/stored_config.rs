@@ -6,7 +6,7 @@ use tenure_core::{
 };
 
 use crate::{
-    aws::{AwsAccount, AwsEndpoint, AwsKeys},
+    aws::{AwsAccount, AwsKeys},
     limits::AWS_RETRIES_DEFAULT,
     records::Record,
     request::Scope,
@@ -67,10 +67,6 @@ impl RootConfig {
 
     /// Returns the credentials and endpoints for AWS calls.
     pub fn account(&self) -> AwsAccount {
-        let sts_region = match self.sts_region.as_str() {
-            "" => &self.region,
-            region => region,
-        };
         AwsAccount {
             keys: match self.access_key.as_str() {
                 "" => None,
@@ -80,8 +76,10 @@ impl RootConfig {
                     session_token: None,
                 }),
             },
-            iam: AwsEndpoint::iam(&self.region, &self.iam_endpoint),
-            sts: AwsEndpoint::sts(sts_region, &self.sts_endpoint),
+            region: self.region.clone(),
+            sts_region: self.sts_region.clone(),
+            iam_endpoint: self.iam_endpoint.clone(),
+            sts_endpoint: self.sts_endpoint.clone(),
             retries_max: self.retries_max.unwrap_or(AWS_RETRIES_DEFAULT),
         }
     }

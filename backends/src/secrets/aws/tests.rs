@@ -130,7 +130,7 @@ fn config_read_omits_secret_key() {
             "{error}"
         );
     }
-    for (given, stored) in [("localhost", "https://localhost"), ("", "")] {
+    for (given, stored) in [("localhost", "localhost"), ("https://a/", "https://a/"), ("", "")] {
         let change = json!({"iam_endpoint": given, "max_retries": 1});
         cluster.write("aws/config/root", change).unwrap();
         assert_eq!(
@@ -421,4 +421,29 @@ fn failed_rotation_deletes_no_unrelated_key() {
     cluster.advance_seconds(301);
     cluster.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K0", "other"]);
+}
+
+#[test]
+fn ttls_below_the_sts_minimum_are_rejected() {
+    let (mut cluster, _) = aws_cluster();
+    for field in ["default_sts_ttl", "max_sts_ttl"] {
+        let role = json!({"credential_type": "session_token", field: 899});
+        let error = cluster.write("aws/roles/short", role).unwrap_err();
+        assert!(error.to_string().starts_with(&format!("{field}: must be at least 900")), "{error}");
+    }
+    let role = json!({"credential_type": "session_token", "max_sts_ttl": 900});
+    cluster.write("aws/roles/short", role).unwrap();
+    let error = cluster.write("aws/sts/short", json!({"ttl": 899})).unwrap_err();
+    assert!(error.to_string().starts_with("ttl: STS requires"), "{error}");
+}
+
+/// The template yields an invalid name for any other type.
+#[test]
+fn templates_get_the_same_types_as_in_vault() {
+    let (mut cluster, _) = aws_cluster();
+    let template =
+        r#"{{ if eq .Type "IAM" }}a{{ else if eq .Type "STS" }}b{{ else }}!{{ end }}{{ random 20 }}"#;
+    let config = json!({"username_template": template});
+    cluster.write("aws/config/root", config).unwrap();
+    assert_eq!(cluster.read("aws/config/root").unwrap()["username_template"], template);
 }

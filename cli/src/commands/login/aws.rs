@@ -13,7 +13,7 @@ pub(super) const HELP: &str = "\
 Usage: tenure login -method=aws [role=NAME] [header_value=TEXT] [region=REGION]
 
   Logs in as an IAM user or role. Credentials come from the standard AWS chain: the environment
-  (AWS_ACCESS_KEY_ID and others), ~/.aws, a web identity token, and container or instance metadata.
+  (AWS_ACCESS_KEY_ID and others), a web identity token, ~/.aws, and container or instance metadata.
   They sign an identity request. The secret key is never sent.
 
       $ tenure login -method=aws role=app
@@ -23,6 +23,7 @@ Parameters:
   role                     Role of the auth method. Default: the name of your IAM user or role.
   header_value             Value of the server ID header (iam_server_id_header_value).
   region                   Region to sign for, if the server uses regional STS (sts_region).
+                           With auto, the region of the environment or the instance.
   aws_access_key_id, aws_secret_access_key, aws_security_token
                            Credentials to use instead of the chain. Other users of this machine can
                            see arguments, so prefer environment variables.";
@@ -42,7 +43,8 @@ pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredenti
     let keys = resolve_credentials(&params)
         .await
         .map_err(|error| Failure::local(format!("Error: {error}")))?;
-    let data = login(&keys, text("role"), text("region"), text("header_value"));
+    let region = CredentialChain::default().login_region(text("region")).await;
+    let data = login(&keys, text("role"), &region, text("header_value"));
     let data =
         data.map_err(|error| Failure::local(format!("Error signing the AWS request: {error}")))?;
     Ok(LoginCredentials {

@@ -80,7 +80,7 @@ impl S3 {
         let ca_certs = match &self.config.ca_file {
             Some(path) => (tokio::fs::read_to_string(path).await)
                 .map_err(|error| format!("failed to read {}: {error}", path.display()))?,
-            None => String::new(),
+            None => self.credential_chain.ca_certs().await?,
         };
         Ok(Bucket {
             endpoint: bucket_endpoint(&self.config, region.as_deref().unwrap_or(DEFAULT_REGION)),

@@ -9,39 +9,26 @@ mod tests;
 
 use std::time::Duration;
 
-use tenure_backends::{
-    aws::{
-        AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsKeys, AwsOperation,
-        AwsOutcome, AwsUserRevocation, AwsValues, SignedRequest,
-    },
-    external_call::HttpsRequest,
+use tenure_backends::aws::{
+    AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsOperation, AwsOutcome,
+    AwsUserRevocation, AwsValues,
 };
 use tenure_core::lease::credential::CreationOutcome;
-use tenure_outbound::aws::{keys::CredentialChain, signature};
+use tenure_outbound::aws::{keys::CredentialChain, query::AwsError};
 use tokio::time::{Instant, sleep, timeout_at};
-use zeroize::Zeroizing;
 
-use self::{
-    query::{AwsError, parse_response, send_action},
-};
+use self::query::{AwsSession, send_action, verify_identity};
 use super::{
     cloud_driver::CloudDriver,
     driver::{CreationResult, IsInTime},
-    https::{Delivery, EgressPolicy, request},
 };
-use crate::limits::{AWS_NEW_KEYS_POLL_MS, OUTBOUND_REQUEST_MS_MAX};
+use crate::limits::AWS_NEW_KEYS_POLL_MS;
 
 /// The AWS driver.
 #[derive(Default)]
 pub struct AwsDriver {
     /// Resolves the node's own AWS credentials, for accounts that have none configured.
     credential_chain: CredentialChain,
-}
-
-/// An account with its resolved credentials.
-struct AwsSession<'a> {
-    account: &'a AwsAccount,
-    keys: AwsKeys,
 }
 
 #[tonic::async_trait]
@@ -55,7 +42,9 @@ impl CloudDriver for AwsDriver {
         let result = async {
             match &call.operation {
                 AwsOperation::VerifyIdentity(signed) => {
-                    caller_identity(&call.account.sts, signed, deadline).await
+                    let ca_certs = self.credential_chain.ca_certs().await;
+                    let ca_certs = ca_certs.map_err(AwsError::NotSent)?;
+                    verify_identity(&call.account, signed, &ca_certs, deadline).await
                 }
                 AwsOperation::Action(action) => {
                     let session = self.session(&call.account, deadline).await?;
@@ -69,11 +58,7 @@ impl CloudDriver for AwsDriver {
         };
         match result.await {
             Ok(values) => AwsOutcome::Done(values),
-            Err(AwsError::Rejected { code, message, .. }) => AwsOutcome::Refused { code, message },
-            Err(AwsError::NotSent(problem) | AwsError::OutcomeUnknown(problem)) => {
-                tracing::warn!(problem, "AWS request failed");
-                AwsOutcome::Unreachable(problem)
-            }
+            Err(error) => failure(error),
         }
     }
 
@@ -92,11 +77,7 @@ impl CloudDriver for AwsDriver {
 }
 
 impl AwsDriver {
-    async fn session<'a>(
-        &self,
-        account: &'a AwsAccount,
-        deadline: Instant,
-    ) -> Result<AwsSession<'a>, AwsError> {
+    async fn session(&self, account: &AwsAccount, deadline: Instant) -> Result<AwsSession, AwsError> {
         let keys = match &account.keys {
             Some(keys) => keys.clone(),
             None => {
@@ -109,55 +90,54 @@ impl AwsDriver {
                 found.map_err(timed_out)?.map_err(AwsError::NotSent)?
             }
         };
-        Ok(AwsSession { account, keys })
+        let region = match account.region.as_str() {
+            "" => self.credential_chain.region().await.unwrap_or_default(),
+            region => region.to_owned(),
+        };
+        let sts_region = match account.sts_region.as_str() {
+            "" => region.as_str(),
+            sts_region => sts_region,
+        };
+        Ok(AwsSession {
+            keys,
+            iam: AwsEndpoint::iam(&region, &account.iam_endpoint),
+            sts: AwsEndpoint::sts(sts_region, &account.sts_endpoint),
+            ca_certs: (self.credential_chain.ca_certs().await).map_err(AwsError::NotSent)?,
+            retries_max: account.retries_max,
+        })
+    }
+}
+
+/// Logs a failed call, and returns its outcome.
+fn failure(error: AwsError) -> AwsOutcome {
+    let is_transient = error.is_transient();
+    match error {
+        // The message is not logged: for a wrong signature, it quotes the session token.
+        AwsError::Rejected { code, message, .. } if !is_transient => {
+            tracing::info!(code, "AWS rejected a request");
+            AwsOutcome::Refused { code, message }
+        }
+        error => {
+            let problem = error.into_message();
+            tracing::warn!(problem, "AWS request failed");
+            AwsOutcome::Unreachable(problem)
+        }
     }
 }
 
 /// Waits until newly created access keys have propagated within AWS.
 async fn wait_for_new_keys(
-    session: &AwsSession<'_>,
+    session: &AwsSession,
     deadline: Instant,
 ) -> Result<AwsValues, AwsError> {
     let action = AwsAction::sts("GetCallerIdentity");
     loop {
         let result = send_action(session, &action, deadline).await;
-        let is_key_unknown = matches!(&result, Err(AwsError::Rejected { code, .. }) if code == "InvalidClientTokenId");
+        let is_key_unknown = matches!(&result, Err(error) if error.has_code("InvalidClientTokenId"));
         let wait = Duration::from_millis(AWS_NEW_KEYS_POLL_MS);
         if !is_key_unknown || Instant::now() + wait >= deadline {
             return result;
         }
         sleep(wait).await;
     }
-}
-
-/// Sends a client's signed `GetCallerIdentity` request to STS. It always goes to the configured
-/// endpoint, whatever host it was signed for.
-async fn caller_identity(
-    sts: &AwsEndpoint,
-    signed: &SignedRequest,
-    deadline: Instant,
-) -> Result<AwsValues, AwsError> {
-    let headers = signed.headers.iter();
-    let headers =
-        headers.map(|(name, value)| (name.clone(), Zeroizing::new(value.expose().clone())));
-    let https_request = HttpsRequest {
-        method: "POST",
-        url: format!("{}/", sts.url.trim_end_matches('/')),
-        headers: headers.collect(),
-        body: Zeroizing::new(signed.body.clone().into_bytes()),
-        ca_certs: String::new(),
-    };
-    let (status, body) = request(
-        &https_request,
-        EgressPolicy::AllowHttp, Delivery::AtMostOnce,
-        request_timeout(deadline),
-    )
-    .await?;
-    parse_response(status, &body)
-}
-
-/// Returns the timeout for one request.
-fn request_timeout(deadline: Instant) -> Duration {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX))
 }

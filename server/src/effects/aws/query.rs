@@ -1,54 +1,109 @@
 //! Sends IAM and STS actions with the AWS Query protocol: form-encoded parameters and XML
 //! responses.
 
-use std::time::Duration;
-
 use tenure_backends::{
-    aws::{AwsAction, AwsService, AwsValues},
+    aws::{AwsAccount, AwsAction, AwsEndpoint, AwsKeys, AwsService, AwsValues, SignedRequest},
     external_call::HttpsRequest,
 };
-pub(super) use tenure_outbound::aws::query::{
-    AwsError, FORM_CONTENT_TYPE, encode_form, parse_response,
+use tenure_outbound::{
+    aws::{
+        query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
+        signature,
+    },
+    retry::Backoff,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::{AwsSession, request_timeout, signature};
 use crate::{
-    effects::https::{Delivery, EgressPolicy, request},
-    limits::AWS_RETRY_MS_MIN,
+    effects::https::{Delivery, EgressPolicy, request, request_timeout},
+    limits::AWS_LIST_PAGES_MAX,
 };
 
-/// Executes an action, and retries it if AWS throttles it or its outcome is unknown.
-pub(super) async fn send_action(
-    session: &AwsSession<'_>,
-    action: &AwsAction,
-    deadline: Instant,
-) -> Result<AwsValues, AwsError> {
-    // Repeating a create action whose outcome is unknown could create a duplicate.
-    let is_create = action.name.starts_with("Create");
-    let mut backoff = Duration::from_millis(AWS_RETRY_MS_MIN);
-    for _ in 0..session.account.retries_max {
-        let result = send_action_once(session, action, deadline).await;
-        let is_retryable =
-            |error: &AwsError| error.is_throttled() || !is_create && error.may_have_succeeded();
-        if !result.as_ref().is_err_and(is_retryable) || Instant::now() + backoff >= deadline {
-            return result;
-        }
-        sleep(backoff).await;
-        backoff *= 2;
-    }
-    send_action_once(session, action, deadline).await
+/// An account with its resolved credentials and endpoints.
+pub(super) struct AwsSession {
+    pub keys: AwsKeys,
+    pub iam: AwsEndpoint,
+    pub sts: AwsEndpoint,
+    /// PEM-encoded CA certificates. If empty, the system's trust store is used.
+    pub ca_certs: String,
+    pub retries_max: u32,
 }
 
-async fn send_action_once(
-    session: &AwsSession<'_>,
+/// Executes an action. Returns the values of all pages, because IAM may truncate a list of any
+/// length.
+pub(super) async fn send_action(
+    session: &AwsSession,
     action: &AwsAction,
     deadline: Instant,
 ) -> Result<AwsValues, AwsError> {
+    let (mut values, mut marker) = (AwsValues::default(), String::new());
+    for _ in 0..AWS_LIST_PAGES_MAX {
+        let action = action.clone().with("Marker", marker);
+        let (request, delivery) = sign(session, &action)?;
+        let page = send(&request, delivery, session.retries_max, deadline).await?;
+        let is_truncated = page.get("IsTruncated") == Some("true");
+        marker = page.get("Marker").unwrap_or_default().to_owned();
+        values.extend(page);
+        if !is_truncated {
+            return Ok(values);
+        }
+    }
+    let problem = format!("{} returned more than {AWS_LIST_PAGES_MAX} pages", action.name);
+    Err(AwsError::OutcomeUnknown(problem))
+}
+
+/// Sends a client's signed `GetCallerIdentity` request to STS. It always goes to the configured
+/// endpoint, whatever host it was signed for.
+pub(super) async fn verify_identity(
+    account: &AwsAccount,
+    signed: &SignedRequest,
+    ca_certs: &str,
+    deadline: Instant,
+) -> Result<AwsValues, AwsError> {
+    let sts = AwsEndpoint::sts(&account.sts_region, &account.sts_endpoint);
+    let headers = signed.headers.iter();
+    let headers =
+        headers.map(|(name, value)| (name.clone(), Zeroizing::new(value.expose().clone())));
+    let request = HttpsRequest {
+        method: "POST",
+        url: sts.url,
+        headers: headers.collect(),
+        body: Zeroizing::new(signed.body.clone().into_bytes()),
+        ca_certs: ca_certs.to_owned(),
+    };
+    send(&request, Delivery::Repeatable, account.retries_max, deadline).await
+}
+
+/// Sends a request, and retries it after a transient failure. A request that is not repeatable is
+/// retried only if it had no effect.
+async fn send(
+    outgoing: &HttpsRequest,
+    delivery: Delivery,
+    retries_max: u32,
+    deadline: Instant,
+) -> Result<AwsValues, AwsError> {
+    let is_retryable = |error: &AwsError| {
+        error.is_transient() && (delivery == Delivery::Repeatable || !error.may_have_succeeded())
+    };
+    let mut backoff = Backoff::new(retries_max, deadline);
+    loop {
+        let timeout = request_timeout(deadline);
+        let result = match request(outgoing, EgressPolicy::AllowHttp, delivery, timeout).await {
+            Ok((status, body)) => parse_response(status, &body),
+            Err(error) => Err(error.into()),
+        };
+        if !result.as_ref().is_err_and(is_retryable) || !backoff.wait().await {
+            return result;
+        }
+    }
+}
+
+/// Returns the signed request for an action, and whether it may be repeated.
+fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Delivery), AwsError> {
     let (service, endpoint, version) = match action.service {
-        AwsService::Iam => ("iam", &session.account.iam, "2010-05-08"),
-        AwsService::Sts => ("sts", &session.account.sts, "2011-06-15"),
+        AwsService::Iam => ("iam", &session.iam, "2010-05-08"),
+        AwsService::Sts => ("sts", &session.sts, "2011-06-15"),
     };
     let fixed = [("Action", action.name), ("Version", version)];
     let generated = action.random_parameter.0.as_ref();
@@ -67,18 +122,17 @@ async fn send_action_once(
         body.as_bytes(),
     );
     headers.extend(signed.map_err(AwsError::NotSent)?);
-    let https_request = HttpsRequest {
+    let request = HttpsRequest {
         method: "POST",
         url: endpoint.url.clone(),
         headers,
         body: Zeroizing::new(body.as_bytes().to_vec()),
-        ca_certs: String::new(),
+        ca_certs: session.ca_certs.clone(),
     };
-    let (status, body) = request(
-        &https_request,
-        EgressPolicy::AllowHttp, Delivery::AtMostOnce,
-        request_timeout(deadline),
-    )
-    .await?;
-    parse_response(status, &body)
+    // Repeating a create action could create a duplicate, and AWS accepts an MFA code only once.
+    let has_mfa_code = action.parameters.iter().any(|(name, _)| name == "TokenCode");
+    match action.name.starts_with("Create") || has_mfa_code {
+        true => Ok((request, Delivery::AtMostOnce)),
+        false => Ok((request, Delivery::Repeatable)),
+    }
 }

@@ -1,119 +1,26 @@
-//! Tests AWS credential lookup and IAM user management against local mock servers.
+//! Tests AWS calls and IAM user management against local mock servers.
 
 use std::collections::BTreeMap;
 
-use tenure_outbound::aws::query::encode_form;
+use tenure_backends::aws::{AwsKeys, SignedRequest};
+use tenure_outbound::aws::query::{encode_form, parse_response};
 
 use super::*;
 use crate::effects::mock_server::{Responder, mock_server};
 
-const CREDENTIALS_RESPONSE: &str = r#"{"Code":"Success","AccessKeyId":"A","SecretAccessKey":"S","Token":"T","Expiration":"2999-01-01T00:00:00Z"}"#;
+mod credential_chain;
 
 fn credential_chain(env: &[(&str, &str)]) -> CredentialChain {
     let env = env
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let env: BTreeMap<_, _> = env.collect();
-    CredentialChain::new(move |name| env.get(name).cloned())
-}
-
-async fn resolve(env: &[(&str, &str)]) -> Result<(String, String, Option<String>), String> {
-    let keys = credential_chain(env).find().await?;
-    let token = keys
-        .session_token
-        .as_ref()
-        .map(|token| token.expose().clone());
-    Ok((keys.id.clone(), keys.secret.expose().clone(), token))
-}
-
-fn keys(
-    id: &str,
-    secret: &str,
-    token: Option<&str>,
-) -> Result<(String, String, Option<String>), String> {
-    Ok((id.to_owned(), secret.to_owned(), token.map(str::to_owned)))
-}
-
-#[tokio::test]
-async fn environment_takes_precedence_over_files() {
-    let dir = tempfile::tempdir().unwrap();
-    let home = dir.path().to_str().unwrap();
-    std::fs::create_dir(dir.path().join(".aws")).unwrap();
-    let credentials = "[default]\naws_access_key_id = F\naws_secret_access_key = G\n[other]\naws_access_key_id = O\n";
-    std::fs::write(dir.path().join(".aws/credentials"), credentials).unwrap();
-    let config = "[profile other]\naws_secret_access_key = P\nregion = eu-west-1\n";
-    std::fs::write(dir.path().join(".aws/config"), config).unwrap();
-    let env = [
-        ("HOME", home),
-        ("AWS_ACCESS_KEY_ID", "E"),
-        ("AWS_SECRET_ACCESS_KEY", "S"),
-        ("AWS_SESSION_TOKEN", "T"),
-    ];
-    assert_eq!(resolve(&env).await, keys("E", "S", Some("T")));
-    assert_eq!(resolve(&env[..1]).await, keys("F", "G", None));
-    let other = [("HOME", home), ("AWS_PROFILE", "other")];
-    assert_eq!(resolve(&other).await, keys("O", "P", None));
-    assert_eq!(
-        credential_chain(&other).region().await.as_deref(),
-        Some("eu-west-1")
-    );
-    let missing = resolve(&[("HOME", home), ("AWS_PROFILE", "none")])
-        .await
-        .unwrap_err();
-    assert!(missing.contains("profile none"), "{missing}");
-}
-
-#[tokio::test]
-async fn container_web_identity_and_imds_credentials_are_resolved() {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("token");
-    std::fs::write(&file, "jwt\n").unwrap();
-    let file = file.to_str().unwrap();
-
-    let (url, received) = mock_server(|_| CREDENTIALS_RESPONSE).await;
-    let pod = [
-        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()),
-        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file),
-    ];
-    let pod_chain = credential_chain(&pod);
-    // Unexpired credentials are cached.
-    for _ in 0..2 {
-        assert_eq!(pod_chain.find().await.unwrap().id, "A");
-    }
-    let requests = received.lock().await;
-    assert!(
-        requests.len() == 1 && requests[0].contains("authorization: jwt\r\n"),
-        "{requests:?}"
-    );
-
-    let (url, received) = mock_server(|_| {
-        "<R><Credentials><AccessKeyId>W</AccessKeyId><SecretAccessKey>S</SecretAccessKey>\
-         <SessionToken>T</SessionToken></Credentials></R>"
+    // Never fall back to the real instance metadata service.
+    let has_mock = env.contains_key("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    CredentialChain::new(move |name| match name {
+        "AWS_EC2_METADATA_DISABLED" if !has_mock => Some("true".to_owned()),
+        name => env.get(name).cloned(),
     })
-    .await;
-    let identity = [
-        ("AWS_WEB_IDENTITY_TOKEN_FILE", file),
-        ("AWS_ROLE_ARN", "arn:aws:iam::1:role/a"),
-        ("AWS_ENDPOINT_URL_STS", url.as_str()),
-    ];
-    assert_eq!(resolve(&identity).await, keys("W", "S", Some("T")));
-    let requests = received.lock().await;
-    assert!(requests[0].contains("webidentitytoken=jwt"), "{requests:?}");
-
-    let (url, received) = mock_server(|request| match request {
-        request if request.starts_with("put /latest/api/token") => "session",
-        request if !request.contains("x-aws-ec2-metadata-token: session") => "",
-        request if request.contains("/security-credentials/web ") => CREDENTIALS_RESPONSE,
-        _ => "web\n",
-    })
-    .await;
-    let imds = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str())];
-    assert_eq!(resolve(&imds).await, keys("A", "S", Some("T")));
-    assert_eq!(received.lock().await.len(), 3);
-    let none = resolve(&[("AWS_EC2_METADATA_DISABLED", "true")])
-        .await
-        .unwrap_err();
-    assert!(none.contains("no AWS credentials found"), "{none}");
 }
 
 #[test]
@@ -152,8 +59,10 @@ fn driver() -> AwsDriver {
 fn account(url: &str) -> AwsAccount {
     AwsAccount {
         keys: Some(AwsKeys::new("A", "S", None)),
-        iam: AwsEndpoint::iam("", url),
-        sts: AwsEndpoint::sts("", url),
+        region: String::new(),
+        sts_region: String::new(),
+        iam_endpoint: url.to_owned(),
+        sts_endpoint: url.to_owned(),
         retries_max: 2,
     }
 }
@@ -236,4 +145,104 @@ async fn user_may_exist_after_a_server_error() {
             (expected, request_count)
         );
     }
+}
+
+const THROTTLED: &str = "<R><Error><Code>Throttling</Code></Error></R>";
+const FAILED: &str = "<R><Error><Code>ServiceFailure</Code></Error></R>";
+
+fn deadline() -> Instant {
+    Instant::now() + Duration::from_secs(60)
+}
+
+/// Starts a server that returns these responses in turn, and then repeats the last one.
+async fn respond_in_turn(
+    responses: &'static [&'static str],
+) -> (String, std::sync::Arc<tokio::sync::Mutex<Vec<String>>>) {
+    let mut remaining = responses.iter();
+    mock_server(move |_| remaining.next().or(responses.last()).unwrap()).await
+}
+
+#[tokio::test]
+async fn an_sts_outage_is_retried_and_is_not_a_rejection() {
+    let cases: [(&[&str], _, _); 4] = [
+        (&[THROTTLED, FAILED, "<R/>"], "done", 3),
+        (&[THROTTLED], "unreachable", 3),
+        (&[FAILED], "unreachable", 3),
+        (&["<R><Error><Code>SignatureDoesNotMatch</Code></Error></R>"], "refused", 1),
+    ];
+    for (responses, expected, request_count) in cases {
+        let (url, received) = respond_in_turn(responses).await;
+        let call = AwsCall {
+            account: account(&url),
+            operation: AwsOperation::VerifyIdentity(SignedRequest {
+                headers: Vec::new(),
+                body: String::new(),
+            }),
+        };
+        let outcome = match driver().call(&call, deadline()).await {
+            AwsOutcome::Done(_) => "done",
+            AwsOutcome::Refused { .. } => "refused",
+            AwsOutcome::Unreachable(_) => "unreachable",
+        };
+        assert_eq!((outcome, received.lock().await.len()), (expected, request_count));
+    }
+}
+
+#[tokio::test]
+async fn creation_waits_for_a_new_user_and_reports_throttling_as_an_outage() {
+    let create = async |responses| {
+        let spec = AwsCredentialSteps {
+            account: account(&respond_in_turn(responses).await.0),
+            actions: vec![AwsAction::iam("CreateUser"), AwsAction::iam("CreateAccessKey")],
+            to_json: |values| values.get("AccessKeyId").map(str::to_owned),
+        };
+        driver().create(&spec, &|| true, deadline()).await.0
+    };
+    let eventually: &'static [&'static str] = &[
+        "<R/>",
+        "<R><Error><Code>NoSuchEntity</Code></Error></R>",
+        "<R><Error><Code>ConcurrentModification</Code></Error></R>",
+        "<R><AccessKeyId>K</AccessKeyId></R>",
+    ];
+    assert!(matches!(create(eventually).await, CreationResult::Done(Some(key)) if *key == b"K"));
+    assert!(matches!(create(&[THROTTLED]).await, CreationResult::Unreachable(_)));
+}
+
+#[tokio::test]
+async fn keys_on_later_pages_are_deleted() {
+    let (url, received) = mock_server(|request| match request {
+        request if request.contains("marker=next") => "<R><AccessKeyId>K</AccessKeyId></R>",
+        request if request.contains("listaccesskeys") => {
+            "<R><IsTruncated>true</IsTruncated><Marker>next</Marker></R>"
+        }
+        _ => "<R/>",
+    })
+    .await;
+    assert_eq!(driver().revoke(&[user_to_delete(&url, "1")]).await, Ok(vec![None]));
+    let requests = received.lock().await;
+    assert!(requests.iter().any(|request| request.contains("accesskeyid=k")), "{requests:?}");
+}
+
+#[tokio::test]
+async fn the_region_and_ca_bundle_default_to_the_environment() {
+    let dir = tempfile::tempdir().unwrap();
+    let bundle = dir.path().join("ca.pem");
+    std::fs::write(&bundle, "certificates").unwrap();
+    let env = [("AWS_REGION", "us-gov-east-1"), ("AWS_CA_BUNDLE", bundle.to_str().unwrap())];
+    let driver = AwsDriver {
+        credential_chain: credential_chain(&env),
+    };
+    let session = driver.session(&account(""), deadline()).await.unwrap();
+    assert_eq!(session.iam.url, "https://iam.us-gov.amazonaws.com/");
+    assert_eq!(session.sts.region, "us-gov-east-1");
+    assert_eq!(session.ca_certs, "certificates");
+    let configured = AwsAccount {
+        region: "eu-west-1".to_owned(),
+        ..account("")
+    };
+    let session = driver.session(&configured, deadline()).await.unwrap();
+    assert_eq!(session.sts.region, "eu-west-1");
+    std::fs::remove_file(&bundle).unwrap();
+    let error = driver.session(&configured, deadline()).await.err().unwrap();
+    assert!(error.into_message().contains("CA bundle"));
 }

@@ -1,18 +1,19 @@
 //! Creates IAM users, and deletes them with everything attached to them.
 
 use futures_util::{StreamExt, stream};
-use tenure_backends::aws::{AwsAction, AwsCredentialSteps, AwsUserRevocation};
+use tenure_backends::aws::{AwsAction, AwsCredentialSteps, AwsUserRevocation, AwsValues};
 use tenure_core::lease::credential::CreationOutcome;
+use tenure_outbound::{aws::query::AwsError, retry::Backoff};
 use tokio::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use super::{
-    AwsDriver, AwsSession,
-    query::{AwsError, send_action},
+    AwsDriver,
+    query::{AwsSession, send_action},
 };
 use crate::{
     effects::driver::{CreationResult, IsInTime},
-    limits::{AWS_CONCURRENT_USER_DELETIONS, AWS_DELETE_USER_MS_MAX},
+    limits::{AWS_CONCURRENT_USER_DELETIONS, AWS_DELETE_USER_MS_MAX, AWS_NEW_USER_RETRIES},
 };
 
 /// A kind of resource that must be removed before its user: the list action, the XML element with
@@ -93,13 +94,22 @@ impl AwsDriver {
             Ok(session) => session,
             Err(error) => return (error.into(), CreationOutcome::NotCreated),
         };
-        let (mut created, mut last_response) = (CreationOutcome::NotCreated, None);
+        let (mut created, mut last_response) = (CreationOutcome::NotCreated, None::<AwsValues>);
         for action in &spec.actions {
             if !is_in_time() {
                 let problem = "timed out creating the credential".to_owned();
                 return (CreationResult::Unreachable(problem), created);
             }
-            match send_action(&session, action, deadline).await {
+            let mut backoff = Backoff::new(AWS_NEW_USER_RETRIES, deadline);
+            let result = loop {
+                let result = send_action(&session, action, deadline).await;
+                // IAM is eventually consistent, so it may not find the user that it just created.
+                let is_early = last_response.is_some() && result.as_ref().is_err_and(is_missing);
+                if !is_early || !backoff.wait().await || !is_in_time() {
+                    break result;
+                }
+            };
+            match result {
                 Ok(values) => (created, last_response) = (CreationOutcome::Finished, Some(values)),
                 Err(error) => {
                     if error.may_have_succeeded() {
@@ -156,7 +166,7 @@ impl AwsDriver {
 /// Checks that the credentials belong to the user's account. A user that is missing from another
 /// account has not been deleted.
 async fn check_account(
-    session: &AwsSession<'_>,
+    session: &AwsSession,
     user: &AwsUserRevocation,
     deadline: Instant,
 ) -> Result<(), AwsError> {
@@ -176,14 +186,14 @@ async fn check_account(
 }
 
 async fn delete_user(
-    session: &AwsSession<'_>,
+    session: &AwsSession,
     user: &AwsUserRevocation,
     deadline: Instant,
 ) -> Result<(), AwsError> {
     remove_attachments(session, user, &COMMON_ATTACHMENTS, deadline).await?;
     let delete = AwsAction::iam("DeleteUser").with("UserName", user.name.clone());
     match send_action(session, &delete, deadline).await {
-        Err(AwsError::Rejected { code, .. }) if code == "DeleteConflict" => {
+        Err(error) if error.has_code("DeleteConflict") => {
             remove_attachments(session, user, &SELF_SERVICE_ATTACHMENTS, deadline).await?;
             send_action(session, &delete, deadline).await.map(drop)
         }
@@ -192,11 +202,11 @@ async fn delete_user(
 }
 
 fn is_missing(error: &AwsError) -> bool {
-    matches!(error, AwsError::Rejected { code, .. } if code == "NoSuchEntity")
+    error.has_code("NoSuchEntity")
 }
 
 async fn remove_attachments(
-    session: &AwsSession<'_>,
+    session: &AwsSession,
     user: &AwsUserRevocation,
     attachments: &[Attachment],
     deadline: Instant,
@@ -206,6 +216,16 @@ async fn remove_attachments(
         let found = match send_action(session, &user_action(list), deadline).await {
             // Not every user has a console password.
             Err(error) if list == "GetLoginProfile" && is_missing(&error) => continue,
+            // A missing user has no path, so a policy that names a path does not cover it.
+            Err(AwsError::Rejected { status, code, message })
+                if list == "ListAccessKeys" && code == "AccessDenied" =>
+            {
+                let message = format!(
+                    "{message}; to confirm that a user is deleted, Tenure needs \
+                     iam:ListAccessKeys on the user's name without a path, such as user/vault-*"
+                );
+                return Err(AwsError::Rejected { status, code, message });
+            }
             found => found?,
         };
         for name in found.all(element) {
@@ -225,10 +245,23 @@ async fn remove_attachments(
 
 impl From<AwsError> for CreationResult {
     fn from(error: AwsError) -> Self {
-        match error {
-            AwsError::Rejected { .. } => Self::Rejected(error.into_message()),
-            AwsError::NotSent(_) | AwsError::OutcomeUnknown(_) => {
-                Self::Unreachable(error.into_message())
+        match error.is_transient() {
+            true => Self::Unreachable(error.into_message()),
+            false => Self::Rejected(error.into_message()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documented_policy_allows_every_cleanup_action() {
+        let guide = include_str!("../../../../docs/aws.md");
+        for (list, _, remove, _) in COMMON_ATTACHMENTS.iter().chain(&SELF_SERVICE_ATTACHMENTS) {
+            for action in [list, remove] {
+                assert!(guide.contains(&format!("\"iam:{action}\"")), "{action}");
             }
         }
     }

@@ -148,7 +148,7 @@ impl AwsKms {
             url: endpoint.url,
             headers,
             body,
-            ca_certs: String::new(),
+            ca_certs: self.credential_chain.ca_certs().await.map_err(provider_error)?,
         };
         let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
         let response = request(&https_request, EgressPolicy::AllowHttp, Delivery::AtMostOnce, timeout).await;

@@ -1,5 +1,5 @@
 //! Finds the node's own AWS credentials in the same order as the AWS SDKs: environment variables,
-//! shared files, a web identity token, the container credentials endpoint, and IMDSv2. The first
+//! a web identity token, shared files, the container credentials endpoint, and IMDSv2. The first
 //! source that has credentials wins.
 
 mod files;
@@ -82,18 +82,52 @@ impl CredentialChain {
         let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"];
         match variables.into_iter().find_map(|name| self.env(name)) {
             Some(region) => Some(region),
-            None => self.profile_setting("region").await,
+            None => self.profile().await.get("region"),
+        }
+    }
+
+    /// Returns the region for which a login is signed. `auto` selects the region of the
+    /// environment or the instance, if there is one.
+    pub async fn login_region(&self, configured: &str) -> String {
+        if configured != "auto" {
+            return configured.to_owned();
+        }
+        match self.region().await {
+            Some(region) => region,
+            None => self.instance_region().await.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the CA certificates that `AWS_CA_BUNDLE` or the profile names, or an empty string,
+    /// which selects the system's.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is empty.
+    pub async fn ca_certs(&self) -> Result<String, String> {
+        let path = match self.env("AWS_CA_BUNDLE") {
+            Some(path) => Some(path),
+            None => self.profile().await.get("ca_bundle"),
+        };
+        let Some(path) = path else {
+            return Ok(String::new());
+        };
+        match tokio::fs::read(&path).await {
+            Ok(pem) if pem.is_empty() => Err(format!("the AWS CA bundle {path} is empty")),
+            Ok(pem) => Ok(String::from_utf8_lossy(&pem).into_owned()),
+            Err(error) => Err(format!("failed to read the AWS CA bundle {path}: {error}")),
         }
     }
 
     async fn resolve(&self) -> Result<ResolvedKeys, String> {
-        if let Some(resolved) = self.try_environment() {
+        if let Some(resolved) = self.try_environment()? {
             return Ok(resolved);
         }
-        if let Some(resolved) = self.try_shared_files().await? {
+        let profile = self.profile().await;
+        profile.check()?;
+        if let Some(resolved) = self.try_web_identity(&profile).await? {
             return Ok(resolved);
         }
-        if let Some(resolved) = self.try_web_identity().await? {
+        if let Some(resolved) = profile.keys()? {
             return Ok(resolved);
         }
         if let Some(resolved) = self.try_container().await? {
@@ -112,14 +146,14 @@ impl CredentialChain {
         (self.env)(name).filter(|value| !value.is_empty())
     }
 
-    fn try_environment(&self) -> Option<ResolvedKeys> {
-        let id = self.env("AWS_ACCESS_KEY_ID")?;
-        let secret = self.env("AWS_SECRET_ACCESS_KEY")?;
-        Some(ResolvedKeys::without_expiry(
-            id,
-            secret,
-            self.env("AWS_SESSION_TOKEN"),
-        ))
+    fn try_environment(&self) -> Result<Option<ResolvedKeys>, String> {
+        let Some(id) = self.env("AWS_ACCESS_KEY_ID") else {
+            return Ok(None);
+        };
+        let secret = self.env("AWS_SECRET_ACCESS_KEY");
+        let secret = secret.ok_or("AWS_ACCESS_KEY_ID is set without AWS_SECRET_ACCESS_KEY")?;
+        let token = self.env("AWS_SESSION_TOKEN").or_else(|| self.env("AWS_SECURITY_TOKEN"));
+        Ok(Some(ResolvedKeys::without_expiry(id, secret, token)))
     }
 }
 

@@ -9,6 +9,9 @@ use crate::https::SendError;
 /// The content type of a request.
 pub const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
+/// The error code of a response that has none, such as a proxy's error page.
+const NO_CODE: &str = "HTTP error";
+
 /// An error from an AWS API call.
 #[derive(Debug)]
 pub enum AwsError {
@@ -37,10 +40,29 @@ impl From<SendError> for AwsError {
 }
 
 impl AwsError {
-    /// Returns whether AWS throttled the request, which therefore had no effect.
-    pub fn is_throttled(&self) -> bool {
-        let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded"];
-        matches!(self, Self::Rejected { status: ..500, code, .. } if codes.contains(&code.as_str()))
+    /// Returns whether AWS responded with this error code.
+    pub fn has_code(&self, expected: &str) -> bool {
+        matches!(self, Self::Rejected { code, .. } if code == expected)
+    }
+
+    /// Returns whether the error says nothing about the request itself, so that the same request
+    /// may succeed later.
+    pub fn is_transient(&self) -> bool {
+        let codes = [
+            "ConcurrentModification",
+            "EntityTemporarilyUnmodifiable",
+            "RequestLimitExceeded",
+            "RequestTimeout",
+            "Throttling",
+            "ThrottlingException",
+            NO_CODE,
+        ];
+        match self {
+            Self::Rejected { status, code, .. } => {
+                matches!(status, 429 | 500..) || codes.contains(&code.as_str())
+            }
+            Self::NotSent(_) | Self::OutcomeUnknown(_) => true,
+        }
     }
 
     /// Returns whether the request may have taken effect despite the error.
@@ -59,12 +81,9 @@ impl AwsError {
             "InvalidClientTokenId",
             "SignatureDoesNotMatch",
         ];
-        match self {
-            Self::Rejected { code, .. } => {
-                self.is_throttled() || self.may_have_succeeded() || codes.contains(&code.as_str())
-            }
-            Self::NotSent(_) | Self::OutcomeUnknown(_) => true,
-        }
+        // A conflict, which has status 409, concerns one user.
+        let is_conflict = matches!(self, Self::Rejected { status: 409, .. });
+        self.is_transient() && !is_conflict || codes.iter().any(|code| self.has_code(code))
     }
 
     /// Converts the error to its message.
@@ -125,7 +144,7 @@ pub fn parse_response(status: u16, body: &[u8]) -> Result<AwsValues, AwsError> {
         )),
         status => Err(AwsError::Rejected {
             status,
-            code: values.get("Code").unwrap_or("HTTP error").to_owned(),
+            code: values.get("Code").unwrap_or(NO_CODE).to_owned(),
             message: match values.get("Message") {
                 Some(message) => message.to_owned(),
                 None => format!("status {status}"),

@@ -212,7 +212,7 @@ impl Bucket {
         loop {
             match self.send_once(call).await {
                 Ok(response) => return Ok(response),
-                Err(error) if attempts == S3_ATTEMPTS_MAX || !is_transient(&error) => {
+                Err(error) if attempts == S3_ATTEMPTS_MAX || !error.is_transient() => {
                     return Err(call.error_message(&error.into_message()));
                 }
                 Err(_) => tokio::time::sleep(RETRY_DELAY * attempts).await,
@@ -277,15 +277,6 @@ impl Call<'_> {
 
     fn error_message(&self, problem: &str) -> String {
         format!("S3 {} failed: {problem}", self.action)
-    }
-}
-
-fn is_transient(error: &AwsError) -> bool {
-    match error {
-        AwsError::Rejected { status, code, .. } => {
-            matches!(status, 429 | 500..) || code == "RequestTimeout"
-        }
-        AwsError::NotSent(_) | AwsError::OutcomeUnknown(_) => true,
     }
 }
 

@@ -1,86 +1,124 @@
-//! Reads profiles from the AWS shared `credentials` and `config` files.
+//! Reads a profile from the AWS shared `credentials` and `config` files.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use zeroize::Zeroizing;
 
 use super::{CredentialChain, ResolvedKeys};
 
+/// The settings of an INI section, by lower-case name.
+type Section = BTreeMap<String, Zeroizing<String>>;
+
+/// The selected profile.
+pub(super) struct Profile {
+    name: String,
+    credentials: Option<Section>,
+    config: Option<Section>,
+    /// Whether an environment variable names the profile.
+    is_named: bool,
+}
+
 impl CredentialChain {
-    /// Returns the profile's credentials, if the shared files have any.
-    pub(super) async fn try_shared_files(&self) -> Result<Option<ResolvedKeys>, String> {
-        let id = self.profile_setting("aws_access_key_id").await;
-        let secret = self.profile_setting("aws_secret_access_key").await;
-        match (id, secret) {
-            (Some(id), Some(secret)) => {
-                let token = self.profile_setting("aws_session_token").await;
-                Ok(Some(ResolvedKeys::without_expiry(id, secret, token)))
-            }
-            (None, None) if self.env("AWS_PROFILE").is_none() => Ok(None),
-            _ => {
-                let profile = self.profile();
-                Err(format!(
-                    "AWS profile {profile} needs both aws_access_key_id and \
-                     aws_secret_access_key; profiles that refer to another credential source \
-                     are not supported"
-                ))
-            }
+    /// Reads the selected profile. A file that cannot be read counts as absent.
+    pub(super) async fn profile(&self) -> Profile {
+        let named = self.env("AWS_PROFILE").or_else(|| self.env("AWS_DEFAULT_PROFILE"));
+        let name = named.as_deref().unwrap_or("default");
+        let credentials = self.read("AWS_SHARED_CREDENTIALS_FILE", "credentials").await;
+        let config = self.read("AWS_CONFIG_FILE", "config").await;
+        let unprefixed = || section(&config, name).filter(|_| name == "default");
+        Profile {
+            name: name.to_owned(),
+            credentials: section(&credentials, name),
+            config: section(&config, &format!("profile {name}")).or_else(unprefixed),
+            is_named: named.is_some(),
         }
     }
 
-    /// Returns a profile setting from the `credentials` file, or else from the `config` file.
-    pub(super) async fn profile_setting(&self, setting: &str) -> Option<String> {
-        let profile = self.profile();
-        let files = [
-            (
-                "AWS_SHARED_CREDENTIALS_FILE",
-                "credentials",
-                profile.clone(),
-            ),
-            (
-                "AWS_CONFIG_FILE",
-                "config",
-                match profile.as_str() {
-                    "default" => profile,
-                    profile => format!("profile {profile}"),
-                },
-            ),
-        ];
-        for (variable, name, section) in files {
-            let default_path = || Some(PathBuf::from(self.env("HOME")?).join(".aws").join(name));
-            let Some(path) = self.env(variable).map(PathBuf::from).or_else(default_path) else {
-                continue;
-            };
-            let text = tokio::fs::read_to_string(path).await.map(Zeroizing::new);
-            if let Some(found) = text.ok().and_then(|text| find(&text, &section, setting)) {
-                return Some(found);
-            }
-        }
-        None
-    }
-
-    fn profile(&self) -> String {
-        self.env("AWS_PROFILE")
-            .unwrap_or_else(|| "default".to_owned())
+    async fn read(&self, variable: &str, file: &str) -> Zeroizing<String> {
+        let default_path = || Some(PathBuf::from(self.env("HOME")?).join(".aws").join(file));
+        let Some(path) = self.env(variable).map(PathBuf::from).or_else(default_path) else {
+            return Zeroizing::default();
+        };
+        let bytes = Zeroizing::new(tokio::fs::read(path).await.unwrap_or_default());
+        Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
 
-/// Returns the value of `setting` in an INI `section`.
-fn find(text: &str, section: &str, setting: &str) -> Option<String> {
-    let mut in_section = false;
-    for line in text.lines().map(str::trim) {
-        if let Some(name) = line
-            .strip_prefix('[')
-            .and_then(|rest| rest.split(']').next())
-        {
-            in_section = name.split_whitespace().eq(section.split_whitespace());
-        } else if let Some((name, value)) = line.split_once('=').filter(|_| in_section)
-            && name.trim() == setting
-        {
-            return Some(value.trim().to_owned()).filter(|value| !value.is_empty());
+impl Profile {
+    /// Returns a setting from the `credentials` file, or else from the `config` file.
+    pub fn get(&self, setting: &str) -> Option<String> {
+        let mut sections = self.credentials.iter().chain(&self.config);
+        let value = sections.find_map(|section| section.get(setting));
+        value.map(|value| value.as_str().to_owned())
+    }
+
+    /// Rejects a profile that does not exist or that assumes a role with other credentials.
+    /// Continuing with the next source would yield a different identity than the AWS tools use.
+    pub fn check(&self) -> Result<(), String> {
+        if self.is_named && self.credentials.is_none() && self.config.is_none() {
+            return Err(format!("AWS profile {} does not exist", self.name));
+        }
+        match self.get("web_identity_token_file") {
+            Some(_) => Ok(()),
+            None => self.reject("role_arn"),
         }
     }
-    None
+
+    /// Returns the profile's access key, if it has one.
+    pub fn keys(&self) -> Result<Option<ResolvedKeys>, String> {
+        self.reject("sso_role_name")?;
+        // A process takes precedence over the `config` file, but not over the `credentials` file.
+        if !(self.credentials.iter()).any(|section| section.contains_key("aws_access_key_id")) {
+            self.reject("credential_process")?;
+        }
+        let token = self.get("aws_session_token").or_else(|| self.get("aws_security_token"));
+        match (self.get("aws_access_key_id"), self.get("aws_secret_access_key")) {
+            (Some(id), Some(secret)) => Ok(Some(ResolvedKeys::without_expiry(id, secret, token))),
+            (None, None) => self.reject("login_session").map(|()| None),
+            _ => Err(format!(
+                "AWS profile {} needs both aws_access_key_id and aws_secret_access_key",
+                self.name
+            )),
+        }
+    }
+
+    fn reject(&self, setting: &str) -> Result<(), String> {
+        match self.get(setting) {
+            None => Ok(()),
+            Some(_) => Err(format!(
+                "AWS profile {} sets {setting}, which is not supported; pass its credentials in \
+                 the environment, for example with `aws configure export-credentials`",
+                self.name
+            )),
+        }
+    }
+}
+
+/// Returns the non-empty settings of an INI section, or `None` if there is no such section.
+fn section(text: &str, name: &str) -> Option<Section> {
+    let (mut found, mut in_section) = (None::<Section>, false);
+    // Lines that are indented further than the previous setting belong to its value.
+    let mut setting_indent = usize::MAX;
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        let (indent, line) = (line.len() - line.trim_start().len(), line.trim());
+        if indent > setting_indent || line.starts_with(['#', ';']) {
+            continue;
+        }
+        if let Some((header, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            let words = header.split_whitespace().map(|word| word.trim_matches('"'));
+            (in_section, setting_indent) = (words.eq(name.split_whitespace()), usize::MAX);
+            if in_section {
+                found.get_or_insert_default();
+            }
+        } else if let Some((setting, value)) = line.split_once(['=', ':']) {
+            setting_indent = indent;
+            if in_section && !value.trim().is_empty() {
+                let value = Zeroizing::new(value.trim().to_owned());
+                (found.get_or_insert_default()).insert(setting.trim().to_lowercase(), value);
+            }
+        }
+    }
+    found
 }
 
 #[cfg(test)]
@@ -89,19 +127,21 @@ mod tests {
 
     #[test]
     fn settings_are_scoped_to_their_section() {
-        let text = "# a = 0\na = 1\n[default]\na=2\n b = 3 # c\n[ profile  x ]\na = 4\n[y]\n";
-        for (section, setting, expected) in [
+        let text = "\u{feff}[default]\r\nA=2\r\n# b = 0\ns3 =\n  a = 9\nc: 3\n\
+                    [ profile  x ]\n  a = 4\n  d = 5\n[y]\n";
+        for (name, setting, expected) in [
             ("default", "a", Some("2")),
+            ("default", "b", None),
+            ("default", "c", Some("3")),
             ("profile x", "a", Some("4")),
-            ("profile x", "b", None),
+            ("profile x", "d", Some("5")),
+            ("profile x", "c", None),
             ("y", "a", None),
-            ("z", "a", None),
         ] {
-            assert_eq!(
-                find(text, section, setting).as_deref(),
-                expected,
-                "{section} {setting}"
-            );
+            let section = section(text, name).unwrap();
+            let value = section.get(setting).map(|value| value.as_str());
+            assert_eq!(value, expected, "{name} {setting}");
         }
+        assert!(section(text, "z").is_none());
     }
 }

@@ -15,7 +15,7 @@ use tenure_core::{
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
-use super::{CredentialChain, ResolvedKeys};
+use super::{CredentialChain, ResolvedKeys, files::Profile};
 use crate::{
     aws::query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
     https::{Delivery, EgressPolicy, request},
@@ -33,6 +33,7 @@ const PLAIN_HTTP_ADDRESSES: [IpAddr; 3] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
 ];
 const IMDS_ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
+const IMDS_REGION_PATH: &str = "/latest/meta-data/placement/region";
 
 /// The JSON credentials that the container endpoint and IMDS return.
 #[derive(Deserialize)]
@@ -88,16 +89,19 @@ async fn fetch_metadata(
 
 impl CredentialChain {
     /// Assumes a role with a web identity token from a file, as Kubernetes pods do.
-    pub(super) async fn try_web_identity(&self) -> Result<Option<ResolvedKeys>, String> {
-        let (Some(file), Some(role)) = (
-            self.env("AWS_WEB_IDENTITY_TOKEN_FILE"),
-            self.env("AWS_ROLE_ARN"),
-        ) else {
+    pub(super) async fn try_web_identity(
+        &self,
+        profile: &Profile,
+    ) -> Result<Option<ResolvedKeys>, String> {
+        let setting = |variable, name| self.env(variable).or_else(|| profile.get(name));
+        let Some(file) = setting("AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file") else {
             return Ok(None);
         };
+        let role = setting("AWS_ROLE_ARN", "role_arn");
+        let role = role.ok_or("a web identity token file is set without AWS_ROLE_ARN or role_arn")?;
         let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
         let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
-        let session = self.env("AWS_ROLE_SESSION_NAME");
+        let session = setting("AWS_ROLE_SESSION_NAME", "role_session_name");
         let region = self.region().await.unwrap_or_default();
         let sts = AwsEndpoint::sts(
             &region,
@@ -121,15 +125,12 @@ impl CredentialChain {
                 Zeroizing::new(FORM_CONTENT_TYPE.to_owned()),
             )],
             body: Zeroizing::new(body.as_bytes().to_vec()),
-            ca_certs: String::new(),
+            ca_certs: self.ca_certs().await?,
         };
         let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
         let result = request(&outgoing, EgressPolicy::AllowHttp, Delivery::AtMostOnce, time_limit).await;
         let (status, body) = result.map_err(|unanswered| unanswered.problem)?;
-        let values = parse_response(status, &body).map_err(|failed| match failed {
-            AwsError::Rejected { code, message, .. } => format!("{code}: {message}"),
-            AwsError::NotSent(problem) | AwsError::OutcomeUnknown(problem) => problem,
-        })?;
+        let values = parse_response(status, &body).map_err(AwsError::into_message)?;
         let required_value = |name| {
             values
                 .get(name)
@@ -173,8 +174,22 @@ impl CredentialChain {
         parse_credentials(&fetch_metadata("GET", &url, token).await?).map(Some)
     }
 
-    /// Fetches the instance role's credentials using an IMDSv2 session token.
+    /// Fetches the instance role's credentials.
     pub(super) async fn try_imds(&self) -> Result<ResolvedKeys, String> {
+        let imds = self.imds_session().await?;
+        let roles = imds.get(IMDS_ROLES_PATH).await?;
+        let role = std::str::from_utf8(&roles).unwrap_or_default();
+        let role = role.lines().next().ok_or("the instance has no IAM role")?;
+        parse_credentials(&imds.get(&format!("{IMDS_ROLES_PATH}{role}")).await?)
+    }
+
+    /// Fetches the instance's region.
+    pub(super) async fn instance_region(&self) -> Result<String, String> {
+        let region = self.imds_session().await?.get(IMDS_REGION_PATH).await?;
+        Ok(String::from_utf8_lossy(&region).trim().to_owned())
+    }
+
+    async fn imds_session(&self) -> Result<ImdsSession, String> {
         let disabled = self.env("AWS_EC2_METADATA_DISABLED");
         if disabled.is_some_and(|text| text.eq_ignore_ascii_case("true")) {
             return Err("AWS_EC2_METADATA_DISABLED is set".to_owned());
@@ -189,13 +204,23 @@ impl CredentialChain {
             fetch_metadata("PUT", &format!("{endpoint}/latest/api/token"), Some(ttl)).await?;
         let token =
             std::str::from_utf8(&token).map_err(|_| "the IMDS session token is not valid UTF-8")?;
-        let token = Some(("x-aws-ec2-metadata-token", token));
-        let roles = fetch_metadata("GET", &format!("{endpoint}{IMDS_ROLES_PATH}"), token).await?;
-        let role = std::str::from_utf8(&roles).unwrap_or_default();
-        let role = role.lines().next().ok_or("the instance has no IAM role")?;
-        parse_credentials(
-            &fetch_metadata("GET", &format!("{endpoint}{IMDS_ROLES_PATH}{role}"), token).await?,
-        )
+        Ok(ImdsSession {
+            endpoint: endpoint.to_owned(),
+            token: Zeroizing::new(token.to_owned()),
+        })
+    }
+}
+
+/// An IMDSv2 session.
+struct ImdsSession {
+    endpoint: String,
+    token: Zeroizing<String>,
+}
+
+impl ImdsSession {
+    async fn get(&self, path: &str) -> Result<Zeroizing<Vec<u8>>, String> {
+        let token = Some(("x-aws-ec2-metadata-token", self.token.as_str()));
+        fetch_metadata("GET", &format!("{}{path}", self.endpoint), token).await
     }
 }
 

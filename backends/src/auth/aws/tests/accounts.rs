@@ -1,0 +1,95 @@
+//! Tests of logins from other AWS accounts, and from newer SDKs.
+
+use super::*;
+
+const STS_ROLE: &str = "auth/aws/config/sts/999999999999";
+const LOOKUP_ROLE: &str = "arn:aws:iam::999999999999:role/lookup";
+
+/// Returns a cluster whose caller is the role `/jobs/batch` of the other account.
+fn with_foreign_caller() -> TestCluster {
+    let (cluster, aws) = new_cluster();
+    let arn = format!("arn:aws:iam::{OTHER_ACCOUNT}:role/jobs/batch");
+    aws.ids.borrow_mut().push((arn, "AROA9".to_owned()));
+    let session = format!("arn:aws:sts::{OTHER_ACCOUNT}:assumed-role/batch/i-0");
+    *aws.caller.borrow_mut() = (session, "AROA9:i-0".to_owned());
+    cluster
+}
+
+fn bind(cluster: &mut TestCluster, name: &str, resource: &str) -> Result<(), RequestError> {
+    let role = json!({"bound_iam_principal_arn": format!("arn:aws:iam::{OTHER_ACCOUNT}:{resource}")});
+    cluster.write(&format!("auth/aws/role/{name}"), role).map(drop)
+}
+
+#[test]
+fn a_wildcard_for_every_role_needs_no_lookup() {
+    let mut cluster = with_foreign_caller();
+    for (resource, expected) in [
+        ("role/*", "OK"),
+        ("*", "OK"),
+        ("user/*", "PERMISSION_DENIED"),
+        ("role/jobs/*", "PERMISSION_DENIED"),
+    ] {
+        bind(&mut cluster, "r", resource).unwrap();
+        assert_eq!(reason(cluster.log_in(LOGIN, valid_login("r"))), expected, "{resource}");
+    }
+}
+
+#[test]
+fn principals_of_other_accounts_are_looked_up_through_a_role() {
+    let mut cluster = with_foreign_caller();
+    let error = bind(&mut cluster, "exact", "role/batch").unwrap_err();
+    assert!(error.to_string().contains("config/sts"), "{error}");
+    let config = json!({"sts_role": LOOKUP_ROLE, "external_id": "shared"});
+    cluster.write(STS_ROLE, config.clone()).unwrap();
+    assert_eq!(cluster.read(STS_ROLE).unwrap(), config);
+    assert_eq!(cluster.list("auth/aws/config/sts").unwrap(), [OTHER_ACCOUNT]);
+    for (name, resource, expected) in [
+        ("exact", "role/batch", "OK"),
+        ("path", "role/jobs/*", "OK"),
+        ("other", "role/apps/*", "PERMISSION_DENIED"),
+    ] {
+        bind(&mut cluster, name, resource).unwrap();
+        assert_eq!(reason(cluster.log_in(LOGIN, valid_login(name))), expected, "{name}");
+    }
+
+    // If Tenure may not assume the role, the caller's credentials are not at fault.
+    cluster.write(STS_ROLE, json!({"external_id": "wrong"})).unwrap();
+    let error = cluster.log_in(LOGIN, valid_login("path")).err().unwrap();
+    assert_eq!(error.reason, "SYSTEM_UNREACHABLE");
+    assert!(!error.to_string().contains("internal details"), "{error}");
+
+    cluster.delete(STS_ROLE).unwrap();
+    assert_eq!(reason(cluster.log_in(LOGIN, valid_login("path"))), "PERMISSION_DENIED");
+    assert_eq!(reason(cluster.log_in(LOGIN, valid_login("exact"))), "OK");
+}
+
+#[test]
+fn sts_role_must_be_in_its_account_and_needs_version_3() {
+    let mut cluster = with_foreign_caller();
+    for arn in ["", "arn:aws:iam::123456789012:role/a", "arn:aws:iam::999999999999:user/a"] {
+        let error = cluster.write(STS_ROLE, json!({"sts_role": arn})).unwrap_err();
+        assert!(error.to_string().starts_with("sts_role: "), "{error}");
+    }
+    cluster.store.set_cluster_version(ClusterVersion::V2);
+    let error = cluster.write(STS_ROLE, json!({"sts_role": LOOKUP_ROLE})).unwrap_err();
+    assert!(error.to_string().contains("cluster version"), "{error}");
+    assert!(!cluster.exists(STS_ROLE));
+}
+
+#[test]
+fn sdk_headers_fips_hosts_and_configured_headers_are_accepted() {
+    let mut cluster = with_foreign_caller();
+    bind(&mut cluster, "r", "*").unwrap();
+    let config = json!({"allowed_sts_header_values": ["X-Amz-Own"]});
+    cluster.write("auth/aws/config/client", config.clone()).unwrap();
+    let stored = cluster.read("auth/aws/config/client").unwrap();
+    assert_eq!(stored["allowed_sts_header_values"], config["allowed_sts_header_values"]);
+    let login = login_data(
+        "r",
+        "https://sts-fips.us-east-2.api.aws/",
+        GET_CALLER_IDENTITY_BODY,
+        "amz-sdk-invocation-id;amz-sdk-request;host;x-amz-date;x-amz-own",
+        ("Amz-Sdk-Request", "attempt=1"),
+    );
+    assert_eq!(reason(cluster.log_in(LOGIN, login)), "OK");
+}
