@@ -18,7 +18,8 @@ spec:
     - name: grpc
       port: 8200
       targetPort: grpc
-      appProtocol: grpc
+      # Istio takes "grpc" to mean HTTP/2 without TLS.
+      appProtocol: https
     - name: peers
       port: 8201
       targetPort: peers
@@ -38,4 +39,5 @@ spec:
     - name: grpc
       port: 8200
       targetPort: grpc
-      appProtocol: grpc
+      # Istio takes "grpc" to mean HTTP/2 without TLS.
+      appProtocol: https

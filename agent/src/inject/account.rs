@@ -43,6 +43,13 @@ impl AccountToken {
     }
 }
 
+/// Returns whether `path` is where Kubernetes mounts a pod's own token. Cloud providers mount tokens
+/// for their own audiences at similar paths.
+pub(super) fn is_standard_token_dir(path: &str) -> bool {
+    let path = path.strip_prefix("/var").unwrap_or(path);
+    path.trim_end_matches('/') == "/run/secrets/kubernetes.io/serviceaccount"
+}
+
 /// Finds the token. Returns `None` if the pod has none and the auth method needs none.
 pub(super) fn find(
     pod: &Value,
@@ -72,7 +79,7 @@ pub(super) fn find(
         let dir = mounted.map_or(TOKEN_DIR, |(_, dir)| dir);
         return Ok(Some(AccountToken::new(name, dir, file)));
     }
-    if let Some((name, dir)) = mounts().find(|(_, path)| path.contains("serviceaccount")) {
+    if let Some((name, dir)) = mounts().find(|(_, path)| is_standard_token_dir(path)) {
         return Ok(Some(AccountToken::new(name, dir, "token")));
     }
     if annotations.text(&table::AUTH_TYPE) != KUBERNETES_AUTH {

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use json_patch::{Patch, PatchOperation};
 use serde_json::{Value, json};
 
-use super::account::AccountToken;
+use super::account::{AccountToken, is_standard_token_dir};
 use super::annotation::Annotation;
 use super::secrets::SecretFile;
 use super::spec::{HOME, Role, list};
@@ -19,13 +19,15 @@ const ANNOTATED_VOLUMES: [(&Annotation, &str, &str); 3] = [
     (&table::EXTRA_SECRET, "extra-secrets", "/vault/custom"),
     (&table::TLS_SECRET, "vault-tls-secrets", "/vault/tls"),
 ];
-/// Environment variables of IAM roles for service accounts. `AWS_TOKEN_DIR` identifies the token's
-/// mount.
-const AWS_VARIABLES: [&str; 4] = [
+/// Environment variables of IAM roles for service accounts and of EKS Pod Identity. `AWS_TOKEN_DIR`
+/// identifies their tokens' mounts.
+const AWS_VARIABLES: [&str; 6] = [
     "AWS_ROLE_ARN",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_DEFAULT_REGION",
     "AWS_REGION",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
 ];
 const AWS_TOKEN_DIR: &str = "eks.amazonaws.com";
 
@@ -175,12 +177,18 @@ fn copy_volume_mounts(
         .flatten()
     {
         let path = mount["mountPath"].as_str().unwrap_or_default();
-        let is_mounted = mounts.iter().any(|existing| existing["mountPath"] == path);
-        if !path.to_lowercase().contains("serviceaccount") && !is_mounted {
-            mounts.push(mount.clone());
+        if !is_standard_token_dir(path) {
+            add_mount(mounts, mount);
         }
     }
     Ok(())
+}
+
+/// Adds a mount unless its path is taken, because Kubernetes rejects duplicate paths.
+fn add_mount(mounts: &mut Vec<Value>, mount: &Value) {
+    if !mounts.iter().any(|existing| existing["mountPath"] == mount["mountPath"]) {
+        mounts.push(mount.clone());
+    }
 }
 
 /// Copies the pod's settings for IAM roles for service accounts, which the AWS login uses.
@@ -200,10 +208,8 @@ fn copy_aws_settings(pod: &Value, environment: &mut Vec<Value>, mounts: &mut Vec
         let path = mount["mountPath"].as_str();
         path.is_some_and(|path| path.contains(AWS_TOKEN_DIR))
     };
-    if let Some(token_mount) = container_items("volumeMounts").find(is_aws)
-        && !mounts.contains(token_mount)
-    {
-        mounts.push(token_mount.clone());
+    for mount in container_items("volumeMounts").filter(is_aws) {
+        add_mount(mounts, mount);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests the webhook with variations of `review.json`, an admission request for a Deployment's pod.
 
+mod mounts;
 mod page;
 mod pods;
 mod rejections;

@@ -260,3 +260,20 @@ fn collect_pointers(value: &Value, pointer: String, out: &mut Vec<String>) {
     }
     out.push(pointer);
 }
+
+#[test]
+fn annotations_cannot_start_a_new_log_line() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap());
+    // The error quotes the path that both secrets use.
+    let request = TestReview::with(&[
+        ("agent-inject-secret-a", "secret/a".into()),
+        ("agent-inject-secret-b", "secret/b".into()),
+        ("agent-inject-file-a", "x\nforged".into()),
+        ("agent-inject-file-b", "x\nforged".into()),
+    ]);
+    let result = tracing::subscriber::with_default(subscriber.finish(), || request.send());
+    result.rejection();
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(log.contains("forged") && log.lines().count() == 1, "{log}");
+}

@@ -15,6 +15,9 @@ use crate::{
 /// Phrases in GitHub's errors for too many requests or too many failed logins.
 const RATE_LIMIT_PHRASES: [&str; 3] = ["rate limit", "login attempts", "abuse"];
 
+/// The prefix of fine-grained tokens, for which `user/orgs` is always empty.
+const FINE_GRAINED_PREFIX: &str = "github_pat_";
+
 /// A member of the organization.
 pub struct Member {
     /// The user name, in its original case.
@@ -47,15 +50,29 @@ impl Member {
             return Err(unexpected_response());
         }
         let mut organization = None;
-        for_each_page(|page| {
-            let found = get(&format!("user/orgs?{page}"))?;
-            let mut organizations = found.as_array().ok_or(unexpected_response())?.iter();
-            let has_more = organizations.len() > 0;
-            organization = organizations
-                .find(|one| is_configured_org(one, config))
-                .map(|one| text(&one["login"]));
-            Ok(has_more && organization.is_none())
-        })?;
+        if token.starts_with(FINE_GRAINED_PREFIX) {
+            let path = format!("user/memberships/orgs/{}", config.organization);
+            let membership = fetch(request, config, &path, Some(token))?;
+            let membership = membership.ok_or(LOGIN_DENIED.with_cause(
+                "the user is not a member of the organization, or the fine-grained token does \
+                 not belong to the organization or lacks read access to its members",
+            ))?;
+            // An invited user's membership is pending.
+            let found = &membership["organization"];
+            if membership["state"] == "active" && is_configured_org(found, config) {
+                organization = Some(text(&found["login"]));
+            }
+        } else {
+            for_each_page(|page| {
+                let found = get(&format!("user/orgs?{page}"))?;
+                let mut organizations = found.as_array().ok_or(unexpected_response())?.iter();
+                let has_more = organizations.len() > 0;
+                organization = organizations
+                    .find(|one| is_configured_org(one, config))
+                    .map(|one| text(&one["login"]));
+                Ok(has_more && organization.is_none())
+            })?;
+        }
         let organization = organization
             .ok_or(LOGIN_DENIED.with_cause("the user is not a member of the organization"))?;
         let mut teams = Vec::new();

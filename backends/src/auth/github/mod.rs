@@ -32,7 +32,8 @@ use crate::{
 const TOKEN: Field = Field::new(
     "token",
     FieldKind::Text,
-    "GitHub personal access token with the read:org scope.",
+    "GitHub personal access token: a classic one with the read:org scope, or a fine-grained one \
+     with read access to the organization's members.",
 )
 .required()
 .secret();

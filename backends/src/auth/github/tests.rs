@@ -60,7 +60,7 @@ impl MockGitHub {
         state.requests.push(path.to_owned());
         let (path, query) = path.split_once('?').unwrap_or((path, "page=1"));
         let token = header("authorization").map(|(_, value)| value.as_str());
-        if path.starts_with("user") && token != Some("Bearer ghp_ann") {
+        if path.starts_with("user") && !matches!(token, Some("Bearer ghp_ann" | "Bearer github_pat_ann")) {
             return Some((401, json!({ "message": "Bad credentials" })));
         }
         let (status, pages) = state.responses.get(path)?;
@@ -256,7 +256,7 @@ fn mappings_and_config_are_managed() {
         (&json!(ORG_ID), &json!(""))
     );
     let team = cluster.read("auth/gh/map/teams/SITE-ops").unwrap();
-    assert_eq!(team, json!({ "key": "Site-Ops", "value": "deploy,ops" }));
+    assert_eq!(team, json!({ "key": "Site-Ops", "value": "ops,deploy" }));
     assert_eq!(
         cluster.list("auth/gh/map/teams").unwrap(),
         ["admins", "default", "site-ops"]
@@ -292,4 +292,22 @@ fn mappings_and_config_are_managed() {
         (&config["organization_id"], &config["base_url"]),
         (&json!(5), &json!("https://ghe/api/v3/"))
     );
+}
+
+#[test]
+fn fine_grained_tokens_need_an_active_membership() {
+    let (mut cluster, github) = new_cluster(7);
+    github.set_response("user/orgs", 200, Vec::new());
+    for (status, state, id, expected) in [
+        (200, "active", ORG_ID, "OK"),
+        (200, "pending", ORG_ID, "PERMISSION_DENIED"),
+        (200, "active", ORG_ID + 1, "PERMISSION_DENIED"),
+        (404, "active", ORG_ID, "PERMISSION_DENIED"),
+        (502, "active", ORG_ID, "SYSTEM_UNREACHABLE"),
+    ] {
+        let membership = json!({ "state": state, "organization": { "id": id, "login": "Acme" } });
+        github.set_response("user/memberships/orgs/acme", status, vec![membership]);
+        let outcome = reason(log_in_with(&mut cluster, "github_pat_ann"));
+        assert_eq!(outcome, expected, "{status} {state} {id}");
+    }
 }

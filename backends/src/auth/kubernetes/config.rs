@@ -1,7 +1,7 @@
 //! The Kubernetes auth configuration, which determines how tokens are verified.
 
 use serde_json::json;
-use tenure_core::request_error::RequestError;
+use tenure_core::{cluster_version::is_at_least, request_error::RequestError, types::ClusterVersion};
 
 use super::{claims::Claims, signature};
 use crate::{
@@ -36,7 +36,8 @@ const REVIEWER: Field = Field::new(
 const KEYS: Field = Field::new(
     "pem_keys",
     FieldKind::Texts,
-    "PEM-encoded public keys or certificates. If set, each token must be signed by one of them.",
+    "PEM-encoded public keys or certificates. If set, each token must be signed by one of them. \
+     An entry may hold several.",
 );
 const ISSUER: Field = Field::new(
     "issuer",
@@ -88,6 +89,9 @@ pub(super) struct Config {
     checks_issuer: bool,
     #[prost(bool, tag = "7")]
     pub disable_local_ca_jwt: bool,
+    /// `kubernetes_host` as it was written, if that differs from `host`. Since cluster version 3.
+    #[prost(string, optional, tag = "8")]
+    written_host: Option<String>,
 }
 
 impl Record for Config {
@@ -113,7 +117,7 @@ impl Config {
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = request.get::<Config>("")?.ok_or(NOT_FOUND)?;
     let data = json!({
-        HOST.name: config.host,
+        HOST.name: config.written_host.unwrap_or(config.host),
         CA_CERT.name: config.ca_certificates,
         KEYS.name: config.keys,
         ISSUER.name: config.issuer,
@@ -127,20 +131,21 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let text = |field| Ok::<_, RequestError>(request.text(field)?.unwrap_or_default());
     let keys = request.texts(&KEYS)?.unwrap_or_default();
-    if keys.len() > KUBERNETES_KEYS_MAX {
+    if signature::pem_blocks(&keys).count() > KUBERNETES_KEYS_MAX {
         let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
         return Err(RequestError::argument(KEYS.name, problem));
     }
-    if keys
-        .iter()
+    if signature::pem_blocks(&keys)
         .any(|pem| signature::parse_public_key(pem).is_none())
     {
         let problem =
-            "each entry must be a PEM-encoded RSA, P-256 or P-384 public key or certificate";
+            "must contain only PEM-encoded RSA, P-256 or P-384 public keys or certificates";
         return Err(RequestError::argument(KEYS.name, problem));
     }
-    let config = Config {
-        host: match text(&HOST)?.as_str() {
+    let written_host = text(&HOST)?;
+    let mut config = Config {
+        written_host: None,
+        host: match written_host.as_str() {
             "" if keys.is_empty() => {
                 let problem = "is required unless pem_keys is set";
                 return Err(RequestError::argument(HOST.name, problem));
@@ -155,6 +160,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         checks_issuer: !request.boolean(&DISABLE_ISS_VALIDATION)?.unwrap_or(true),
         disable_local_ca_jwt: request.boolean(&DISABLE_LOCAL_CA_JWT)?.unwrap_or_default(),
     };
+    if written_host != config.host && is_at_least(request.context.view, ClusterVersion::V3) {
+        config.written_host = Some(written_host);
+    }
     if !config.reviewer_jwt.chars().all(|c| c.is_ascii_graphic()) {
         return Err(RequestError::argument(
             REVIEWER.name,

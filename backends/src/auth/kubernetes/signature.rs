@@ -9,6 +9,20 @@ use crate::limits::KUBERNETES_KEY_BYTES_MAX;
 /// The accepted PEM labels.
 const PUBLIC_PEM_LABELS: [&str; 3] = ["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"];
 
+/// Splits the entries of `pem_keys` into one string per PEM block. Text before an entry's first
+/// block is returned as a block too.
+pub fn pem_blocks(entries: &[String]) -> impl Iterator<Item = &str> {
+    entries.iter().flat_map(|entry| {
+        let starts = entry.match_indices("-----BEGIN ").map(|(start, _)| start);
+        let mut previous = 0;
+        let blocks = starts.chain([entry.len()]).filter_map(move |end| {
+            entry.get(std::mem::replace(&mut previous, end)..end)
+        });
+        let blocks = blocks.map(|block| block.trim_matches('\u{feff}').trim());
+        blocks.filter(|block| !block.is_empty())
+    })
+}
+
 /// Returns the public key in a PEM key or certificate, and its signature algorithms. The algorithm
 /// is derived from the key, never from the token.
 pub fn parse_public_key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
@@ -36,9 +50,8 @@ pub fn parse_public_key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])
 /// Returns the claims of a token signed by one of `keys`. The caller must check the times and
 /// audience, because the library would use the local clock instead of cluster time.
 pub fn verify(jwt: &str, keys: &[String]) -> Option<Claims> {
-    let claims = keys
-        .iter()
-        .filter_map(|pem| parse_public_key(pem))
+    let claims = pem_blocks(keys)
+        .filter_map(parse_public_key)
         .find_map(|(key, algorithms)| {
             let rules = Validation {
                 algorithms: algorithms.to_vec(),

@@ -321,7 +321,7 @@ fn roles_and_configurations_are_managed() {
         json!({ "kubernetes_host": "https://k8s/", "token_reviewer_jwt": "canary" }),
     );
     let config = json!({
-        "kubernetes_host": "https://k8s", "kubernetes_ca_cert": "", "pem_keys": [], "issuer": "",
+        "kubernetes_host": "https://k8s/", "kubernetes_ca_cert": "", "pem_keys": [], "issuer": "",
         "disable_iss_validation": true, "disable_local_ca_jwt": false, "token_reviewer_jwt_set": true,
     });
     assert_eq!(cluster.read(CONFIG).unwrap(), config);

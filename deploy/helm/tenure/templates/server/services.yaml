@@ -27,7 +27,8 @@ spec:
     - name: grpc
       port: 8200
       targetPort: grpc
-      appProtocol: grpc
+      # Istio takes "grpc" to mean HTTP/2 without TLS.
+      appProtocol: {{ ternary "grpc" "https" $.Values.global.tlsDisable }}
     - name: peers
       port: 8201
       targetPort: peers
@@ -65,7 +66,8 @@ spec:
     - name: grpc
       port: {{ $service.port }}
       targetPort: grpc
-      appProtocol: grpc
+      # Istio takes "grpc" to mean HTTP/2 without TLS.
+      appProtocol: {{ ternary "grpc" "https" $.Values.global.tlsDisable }}
       {{- with .nodePort }}
       nodePort: {{ . }}
       {{- end }}
