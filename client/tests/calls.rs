@@ -422,7 +422,12 @@ async fn health_check_needs_no_token() {
 
 #[tokio::test]
 async fn tls_is_verified_against_the_given_certificate() {
-    let server_cert = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    // Like `openssl req -x509`, mark the server's own certificate as a CA.
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let signing_key = rcgen::KeyPair::generate().unwrap();
+    let cert = params.self_signed(&signing_key).unwrap();
+    let server_cert = rcgen::CertifiedKey { cert, signing_key };
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let server = Fake::new()
         .serve_tls(

@@ -273,6 +273,9 @@ fn check_services(
                 &Some(&number),
                 &ports_by_name.get(target),
             );
+            findings.expect(port["appProtocol"] != "grpc", || {
+                "Service: a service mesh takes appProtocol grpc to mean no TLS".to_owned()
+            });
         }
     }
     for selector in selectors {

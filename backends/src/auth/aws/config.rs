@@ -13,7 +13,7 @@ use crate::{
     request::{Request, Scope},
     secrets::aws::settings::{
         IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
-        update_endpoint, update_keys, update_region,
+        store_without_effect, update_endpoint, update_keys, update_region,
     },
 };
 
@@ -30,6 +30,11 @@ const SECRET_KEY: Field = Field::new(
     "Secret access key for access_key.",
 )
 .secret();
+const EC2_ENDPOINT: Field = Field::new(
+    "endpoint",
+    FieldKind::Text,
+    "Stored without effect: EC2 is never called.",
+);
 const SERVER_ID: Field = Field::new(
     "iam_server_id_header_value",
     FieldKind::Text,
@@ -45,6 +50,7 @@ const ALLOWED_HEADERS: Field = Field::new(
 pub(super) const FIELDS: &[Field] = &[
     ACCESS_KEY,
     SECRET_KEY,
+    EC2_ENDPOINT,
     IAM_ENDPOINT,
     STS_ENDPOINT,
     STS_REGION,
@@ -76,6 +82,9 @@ pub(super) struct ClientConfig {
     /// If `None`, the default applies.
     #[prost(uint32, optional, tag = "8")]
     retries_max: Option<u32>,
+    /// Stored without effect, since cluster version 3.
+    #[prost(string, tag = "9")]
+    ec2_endpoint: String,
 }
 
 impl Record for ClientConfig {
@@ -121,6 +130,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let client = request.get::<ClientConfig>("")?.ok_or(NOT_FOUND)?;
     let data = json!({
         ACCESS_KEY.name: client.access_key,
+        EC2_ENDPOINT.name: client.ec2_endpoint,
         IAM_ENDPOINT.name: client.iam_endpoint,
         STS_ENDPOINT.name: client.sts_endpoint,
         STS_REGION.name: client.sts_region,
@@ -146,6 +156,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     ] {
         warnings.extend(update_endpoint(request, field, stored)?);
     }
+    let (value, stored) = (request.text(&EC2_ENDPOINT)?, &mut client.ec2_endpoint);
+    warnings.extend(store_without_effect(request, &EC2_ENDPOINT, value, stored));
     if let Some(id) = request.text(&SERVER_ID)? {
         client.server_id = id;
     }

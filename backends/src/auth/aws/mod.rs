@@ -34,8 +34,6 @@ const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
         "logins are always verified at the configured STS endpoint",
     )
     .with_default("false"),
-    // The EC2 endpoint, which is never called.
-    Unsupported::ignored(&["endpoint"]),
 ];
 const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
     Unsupported::rejected(

@@ -57,6 +57,16 @@ pub(crate) const RETRIES: Field = Field::new(
     FieldKind::Text,
     "Maximum number of retries after a transient AWS error, or -1 for the default.",
 );
+const FALLBACK_ENDPOINTS: Field = Field::new(
+    "sts_fallback_endpoints",
+    FieldKind::Texts,
+    "Stored without effect: only sts_endpoint is called.",
+);
+const FALLBACK_REGIONS: Field = Field::new(
+    "sts_fallback_regions",
+    FieldKind::Texts,
+    "Stored without effect: only sts_region is used.",
+);
 const TEMPLATE: Field = Field::new(
     "username_template",
     FieldKind::Text,
@@ -70,6 +80,8 @@ pub(super) const ROOT_FIELDS: &[Field] = &[
     IAM_ENDPOINT,
     STS_ENDPOINT,
     STS_REGION,
+    FALLBACK_ENDPOINTS,
+    FALLBACK_REGIONS,
     RETRIES,
     TEMPLATE,
 ];
@@ -97,6 +109,8 @@ pub(super) fn read_root(request: &mut Request<'_>) -> Result<Reply, RequestError
         IAM_ENDPOINT.name: root.iam_endpoint,
         STS_ENDPOINT.name: root.sts_endpoint,
         STS_REGION.name: root.sts_region,
+        FALLBACK_ENDPOINTS.name: root.fallback_endpoints,
+        FALLBACK_REGIONS.name: root.fallback_regions,
         RETRIES.name: retries_for_response(root.retries_max),
         TEMPLATE.name: root.template(),
     });
@@ -123,6 +137,13 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
         (&STS_ENDPOINT, &mut root.sts_endpoint),
     ] {
         warnings.extend(update_endpoint(request, field, stored)?);
+    }
+    for (field, stored) in [
+        (&FALLBACK_ENDPOINTS, &mut root.fallback_endpoints),
+        (&FALLBACK_REGIONS, &mut root.fallback_regions),
+    ] {
+        let value = request.texts(field)?;
+        warnings.extend(store_without_effect(request, field, value, stored));
     }
     if let Some(retries) = parse_max_retries(request)? {
         root.retries_max = retries;
@@ -247,6 +268,22 @@ pub(crate) fn update_endpoint(
             field.name
         )
     }))
+}
+
+/// Stores a setting that Tenure does not use, so that tools read back what they wrote. Returns a
+/// warning unless the value is empty.
+pub(crate) fn store_without_effect<T: Default + PartialEq>(
+    request: &Request<'_>,
+    field: &Field,
+    value: Option<T>,
+    stored: &mut T,
+) -> Option<String> {
+    let value = value?;
+    let warning = (value != T::default()).then(|| format!("{} has no effect", field.name));
+    if is_at_least(request.context.view, ClusterVersion::V3) {
+        *stored = value;
+    }
+    warning
 }
 
 /// Returns the `max_retries` field. `Some(None)` selects the default.

@@ -24,7 +24,7 @@ use crate::{
 pub(crate) mod settings {
     pub(crate) use super::config::{
         IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
-        update_endpoint, update_keys, update_region,
+        store_without_effect, update_endpoint, update_keys, update_region,
     };
 }
 
@@ -33,7 +33,6 @@ const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
     IDENTITY_TOKEN_TTL,
     AUTOMATED_ROTATION,
     DISABLE_AUTOMATED_ROTATION,
-    Unsupported::ignored(&["sts_fallback_endpoints", "sts_fallback_regions"]),
 ];
 const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
     Unsupported::rejected(&["arn"], "use role_arns or policy_arns"),

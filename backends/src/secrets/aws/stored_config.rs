@@ -37,6 +37,12 @@ pub(super) struct RootConfig {
     /// If empty, the default template applies.
     #[prost(string, tag = "8")]
     pub username_template: String,
+    /// Stored without effect, since cluster version 3.
+    #[prost(string, repeated, tag = "9")]
+    pub fallback_endpoints: Vec<String>,
+    /// Stored without effect, since cluster version 3.
+    #[prost(string, repeated, tag = "10")]
+    pub fallback_regions: Vec<String>,
 }
 
 impl Record for RootConfig {

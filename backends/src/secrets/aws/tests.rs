@@ -7,7 +7,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{Credentials, Leases},
     token::Plan,
-    types::{Secret, Ttl},
+    types::{ClusterVersion, Secret, Ttl},
 };
 
 use super::*;
@@ -446,4 +446,19 @@ fn templates_get_the_same_types_as_in_vault() {
     let config = json!({"username_template": template});
     cluster.write("aws/config/root", config).unwrap();
     assert_eq!(cluster.read("aws/config/root").unwrap()["username_template"], template);
+}
+
+#[test]
+fn settings_read_back_as_written_from_version_3() {
+    let config = json!({"sts_endpoint": "sts.test", "sts_fallback_regions": ["b", "a"]});
+    for (version, expected) in [
+        (ClusterVersion::V2, json!(["https://sts.test", []])),
+        (ClusterVersion::V3, json!(["sts.test", ["b", "a"]])),
+    ] {
+        let (mut cluster, _) = aws_cluster();
+        cluster.store.set_cluster_version(version);
+        cluster.write("aws/config/root", config.clone()).unwrap();
+        let data = cluster.read("aws/config/root").unwrap();
+        assert_eq!(json!([data["sts_endpoint"], data["sts_fallback_regions"]]), expected);
+    }
 }

@@ -80,10 +80,12 @@ fn sts_role_must_be_in_its_account_and_needs_version_3() {
 fn sdk_headers_fips_hosts_and_configured_headers_are_accepted() {
     let mut cluster = with_foreign_caller();
     bind(&mut cluster, "r", "*").unwrap();
-    let config = json!({"allowed_sts_header_values": ["X-Amz-Own"]});
+    let config = json!({"allowed_sts_header_values": ["X-Amz-Own"], "endpoint": "ec2.test"});
     cluster.write("auth/aws/config/client", config.clone()).unwrap();
     let stored = cluster.read("auth/aws/config/client").unwrap();
-    assert_eq!(stored["allowed_sts_header_values"], config["allowed_sts_header_values"]);
+    for name in ["allowed_sts_header_values", "endpoint"] {
+ assert_eq!(stored[name], config[name]);
+}
     let login = login_data(
         "r",
         "https://sts-fips.us-east-2.api.aws/",
