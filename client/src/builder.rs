@@ -227,7 +227,10 @@ impl Builder {
                     "the client certificate or its key is not valid PEM",
                 ));
             }
-            config = config.identity(Identity::from_pem(without_byte_order_marks(certificate), without_byte_order_marks(key.expose().as_bytes())));
+            config = config.identity(Identity::from_pem(
+                without_byte_order_marks(certificate),
+                without_byte_order_marks(key.expose().as_bytes()),
+            ));
         }
         if let Some(name) = &self.tls_server_name {
             config = config.domain_name(name);

@@ -186,7 +186,10 @@ fn copy_volume_mounts(
 
 /// Adds a mount unless its path is taken, because Kubernetes rejects duplicate paths.
 fn add_mount(mounts: &mut Vec<Value>, mount: &Value) {
-    if !mounts.iter().any(|existing| existing["mountPath"] == mount["mountPath"]) {
+    if !mounts
+        .iter()
+        .any(|existing| existing["mountPath"] == mount["mountPath"])
+    {
         mounts.push(mount.clone());
     }
 }

@@ -84,13 +84,22 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
     match patch(&request, defaults, &mut warnings) {
         Ok(None) => {}
         Ok(Some(patch)) => {
-            tracing::info!(namespace = request.namespace.as_str(), pod = name(&request.object), "injecting an agent into a pod");
+            tracing::info!(
+                namespace = request.namespace.as_str(),
+                pod = name(&request.object),
+                "injecting an agent into a pod"
+            );
             response["patchType"] = "JSONPatch".into();
             response["patch"] = STANDARD.encode(patch).into();
         }
         Err(refusal) => {
             // The refusal quotes annotations. As a string value, it is escaped in the log.
-            tracing::warn!(namespace = request.namespace.as_str(), pod = name(&request.object), refusal = refusal.to_string(), "rejected a pod");
+            tracing::warn!(
+                namespace = request.namespace.as_str(),
+                pod = name(&request.object),
+                refusal = refusal.to_string(),
+                "rejected a pod"
+            );
             response["allowed"] = false.into();
             response["status"] = json!({
                 "status": "Failure",

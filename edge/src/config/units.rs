@@ -145,7 +145,10 @@ impl ApiUrl {
     /// Parses `https://host:port` or `http://host:port`. The port defaults to 443 or 80.
     pub fn parse(text: &str) -> Result<Self, String> {
         let url = HttpUrl::parse(text).and_then(HttpUrl::require_no_path)?;
-        Ok(Self::new(url.is_tls(), HostPort::new(url.host(), url.port())?))
+        Ok(Self::new(
+            url.is_tls(),
+            HostPort::new(url.host(), url.port())?,
+        ))
     }
 
     /// Returns the host and port.

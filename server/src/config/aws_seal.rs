@@ -1,8 +1,8 @@
 //! The `seal "awskms"` stanza: auto-unseal with an AWS KMS key that encrypts the root key.
 
-use tenure_url::HttpUrl;
 use tenure_backends::aws::AwsKeys;
 use tenure_edge::config::{ConfigError, Section, as_string};
+use tenure_url::HttpUrl;
 
 use super::seal::{KeySource, as_key_source};
 

@@ -38,5 +38,6 @@ pub trait CloudDriver: Send + Sync {
     ///
     /// # Errors
     /// The provider is unreachable, throttles requests, or rejects Tenure's own credentials.
-    async fn revoke(&self, credentials: &[Self::Revocation]) -> Result<Vec<Option<String>>, String>;
+    async fn revoke(&self, credentials: &[Self::Revocation])
+    -> Result<Vec<Option<String>>, String>;
 }

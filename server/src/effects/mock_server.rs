@@ -13,7 +13,9 @@ pub(crate) type Responder = fn(&str) -> &'static str;
 
 /// Starts a mock server that passes each request, lowercased, to `respond`. Returns its URL and the
 /// requests received.
-pub(crate) async fn mock_server(mut respond: impl FnMut(&str) -> &'static str + Send + 'static) -> (String, Arc<Mutex<Vec<String>>>) {
+pub(crate) async fn mock_server(
+    mut respond: impl FnMut(&str) -> &'static str + Send + 'static,
+) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let received: Arc<Mutex<Vec<String>>> = Arc::default();
@@ -39,4 +41,3 @@ pub(crate) async fn mock_server(mut respond: impl FnMut(&str) -> &'static str + 
     });
     (url, received)
 }
-

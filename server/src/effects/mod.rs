@@ -14,4 +14,3 @@ pub mod postgres;
 pub mod registry;
 pub mod service_account;
 pub mod session_pool;
-

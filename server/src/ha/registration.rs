@@ -146,7 +146,13 @@ async fn patch(pod: &PodRegistration, labels: Labels) -> Result<(), String> {
         body: Zeroizing::new(labels.to_patch().to_string().into_bytes()),
         ca_certs: account.ca_certificates,
     };
-    let response = request(&outgoing, EgressPolicy::HttpsOnly, Delivery::Repeatable, REQUEST_TIMEOUT).await;
+    let response = request(
+        &outgoing,
+        EgressPolicy::HttpsOnly,
+        Delivery::Repeatable,
+        REQUEST_TIMEOUT,
+    )
+    .await;
     let (status, _) = response.map_err(|error| error.problem)?;
     let hint = match status {
         200 => return Ok(()),

@@ -84,7 +84,10 @@ impl AwsEndpoint {
 }
 
 fn regional_host(service: &str, region: &str) -> String {
-    format!("{service}.{region}.{}", Partition::for_region(region).domain)
+    format!(
+        "{service}.{region}.{}",
+        Partition::for_region(region).domain
+    )
 }
 
 /// Returns whether `host` is one of AWS's own STS hosts, including the FIPS and dual-stack ones.
@@ -102,7 +105,9 @@ pub fn is_sts_host(host: &str) -> bool {
 /// `sts.s3-eu-west-1.amazonaws.com`, which is a bucket.
 fn is_region(text: &str) -> bool {
     text.rsplit_once('-').is_some_and(|(name, number)| {
-        let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+        let is_name = name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'-');
         is_name && name.contains('-') && number.parse::<u8>().is_ok()
     })
 }

@@ -31,7 +31,9 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 
 use crate::{
     egress::EgressPolicy,
-    limits::{CONNECT_ADDRESS_MS_MIN, CONNECT_MS_MAX, OUTBOUND_REQUEST_MS_MAX, PROXY_LOOKUP_MS_MAX},
+    limits::{
+        CONNECT_ADDRESS_MS_MIN, CONNECT_MS_MAX, OUTBOUND_REQUEST_MS_MAX, PROXY_LOOKUP_MS_MAX,
+    },
 };
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -83,7 +85,10 @@ impl Connector {
         }
         // The connector divides its timeout among the addresses.
         let timeout_ms = CONNECT_MS_MAX.max(CONNECT_ADDRESS_MS_MIN * addresses.len() as u64);
-        let addresses: Vec<_> = addresses.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect();
+        let addresses: Vec<_> = addresses
+            .into_iter()
+            .map(|ip| SocketAddr::new(ip, url.port()))
+            .collect();
         let resolver =
             service_fn(move |_: Name| ready(Ok::<_, io::Error>(addresses.clone().into_iter())));
         let mut tcp = self.configure(HttpConnector::new_with_resolver(resolver));
@@ -91,7 +96,11 @@ impl Connector {
         Ok(tcp.call(url.uri().clone()).await?.into_inner())
     }
 
-    async fn connect_through(&self, proxy: &Intercept, url: &HttpUrl) -> Result<TcpStream, BoxError> {
+    async fn connect_through(
+        &self,
+        proxy: &Intercept,
+        url: &HttpUrl,
+    ) -> Result<TcpStream, BoxError> {
         // Behind a proxy, external names often do not resolve.
         let lookup = (self.resolve)(url.host().to_owned());
         let found = timeout(Duration::from_millis(PROXY_LOOKUP_MS_MAX), lookup).await;

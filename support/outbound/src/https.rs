@@ -197,7 +197,9 @@ impl HttpClient {
         time_limit: Duration,
     ) -> Result<Response<Collected<Bytes>>, SendError> {
         if let Some(credentials) = self.proxy_credentials.clone() {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials);
+            request
+                .headers_mut()
+                .insert(PROXY_AUTHORIZATION, credentials);
         }
         let (client, repeat) = match delivery {
             Delivery::AtMostOnce => (&self.unpooled, None),

@@ -15,13 +15,20 @@ pub(crate) fn proxy_for(
         let values = [name, &name.to_ascii_lowercase()].map(&env);
         values.into_iter().flatten().find(|value| !value.is_empty())
     };
-    let variable = if url.is_tls() { "HTTPS_PROXY" } else { "HTTP_PROXY" };
+    let variable = if url.is_tls() {
+        "HTTPS_PROXY"
+    } else {
+        "HTTP_PROXY"
+    };
     let Some(proxy) = read(variable).filter(|_| !url.is_loopback()) else {
         return Ok(None);
     };
     // Go, and therefore Vault, also accepts `*.domain` and `host:port`, and applies `*` to IP
     // addresses.
-    let (no_proxy, port) = (read("NO_PROXY").unwrap_or_default(), format!(":{}", url.port()));
+    let (no_proxy, port) = (
+        read("NO_PROXY").unwrap_or_default(),
+        format!(":{}", url.port()),
+    );
     let exceptions = no_proxy.split(',').map(str::trim).map(|entry| match entry {
         "*" => "*,0.0.0.0/0,::/0",
         entry => (entry.strip_suffix(&port).unwrap_or(entry)).trim_matches(['*', '[', ']']),
@@ -32,7 +39,11 @@ pub(crate) fn proxy_for(
     if matcher.intercept(url.uri()).is_none() {
         return Ok(None);
     }
-    match Matcher::builder().all(proxy.trim()).build().intercept(url.uri()) {
+    match Matcher::builder()
+        .all(proxy.trim())
+        .build()
+        .intercept(url.uri())
+    {
         Some(proxy) if proxy.uri().scheme_str() == Some("http") => Ok(Some(proxy)),
         _ => Err(format!(
             "{variable} must have the form http://[user:password@]host:port; TLS and SOCKS \
@@ -53,9 +64,19 @@ mod tests {
 
     #[test]
     fn the_scheme_selects_the_variable() {
-        let env = [("HTTPS_PROXY", ""), ("https_proxy", "a:1"), ("HTTP_PROXY", "http://u:p@b:2")];
-        assert_eq!(proxy("https://x.test", &env).unwrap().unwrap(), "http://a:1/");
-        assert_eq!(proxy("http://x.test", &env).unwrap().unwrap(), "http://b:2/");
+        let env = [
+            ("HTTPS_PROXY", ""),
+            ("https_proxy", "a:1"),
+            ("HTTP_PROXY", "http://u:p@b:2"),
+        ];
+        assert_eq!(
+            proxy("https://x.test", &env).unwrap().unwrap(),
+            "http://a:1/"
+        );
+        assert_eq!(
+            proxy("http://x.test", &env).unwrap().unwrap(),
+            "http://b:2/"
+        );
         assert_eq!(proxy("https://x.test", &env[2..]), Ok(None));
     }
 

@@ -60,7 +60,9 @@ mod tests {
         }
         assert_eq!(backoff.next_delay(), None);
         assert_eq!(Backoff::new(6, Instant::now()).next_delay(), None);
-        let first: BTreeSet<_> = (0..50).map(|_| Backoff::new(1, later).next_delay()).collect();
+        let first: BTreeSet<_> = (0..50)
+            .map(|_| Backoff::new(1, later).next_delay())
+            .collect();
         assert!(first.len() > 1);
     }
 }

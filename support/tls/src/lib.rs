@@ -66,7 +66,9 @@ impl ServerVerifier {
 /// Removes byte order marks from PEM text. The parser silently skips a block that follows one, and
 /// concatenated files can have several.
 pub fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
-    String::from_utf8_lossy(pem).replace('\u{feff}', "").into_bytes()
+    String::from_utf8_lossy(pem)
+        .replace('\u{feff}', "")
+        .into_bytes()
 }
 
 /// Starts a TLS client configuration. The caller adds a client certificate, if any.
@@ -160,7 +162,8 @@ mod tests {
     fn accepts(pem: &str, presented: &Certificate, name: &'static str) -> bool {
         let verifier = ServerVerifier::new(pem.as_bytes()).unwrap();
         let name = ServerName::try_from(name).unwrap();
-        let verified = verifier.verify_server_cert(presented.der(), &[], &name, &[], UnixTime::now());
+        let verified =
+            verifier.verify_server_cert(presented.der(), &[], &name, &[], UnixTime::now());
         verified.is_ok()
     }
 

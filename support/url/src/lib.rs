@@ -122,14 +122,31 @@ mod tests {
     #[test]
     fn urls_are_split_into_their_parts() {
         for (text, base, host, port, is_loopback) in [
-            ("a_b.example", "https://a_b.example", "a_b.example", 443, false),
+            (
+                "a_b.example",
+                "https://a_b.example",
+                "a_b.example",
+                443,
+                false,
+            ),
             ("http://a/b//?c", "http://a/b", "a", 80, false),
             ("[::1]:8200/", "https://[::1]:8200", "::1", 8200, true),
-            ("http://localhost:1", "http://localhost:1", "localhost", 1, true),
+            (
+                "http://localhost:1",
+                "http://localhost:1",
+                "localhost",
+                1,
+                true,
+            ),
         ] {
             let url = HttpUrl::parse_or_https(text).unwrap();
             assert_eq!(
-                (url.base().as_str(), url.host(), url.port(), url.is_loopback()),
+                (
+                    url.base().as_str(),
+                    url.host(),
+                    url.port(),
+                    url.is_loopback()
+                ),
                 (base, host, port, is_loopback)
             );
         }

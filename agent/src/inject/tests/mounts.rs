@@ -35,5 +35,8 @@ fn the_eks_token_is_mounted_once() {
     let result = with_cloud_mounts(request).send();
     let mounts = &result.container("containers", "vault-agent")["volumeMounts"];
     let mounts = mounts.as_array().unwrap().iter();
-    assert_eq!(mounts.filter(|mount| mount["mountPath"] == EKS_DIR).count(), 1);
+    assert_eq!(
+        mounts.filter(|mount| mount["mountPath"] == EKS_DIR).count(),
+        1
+    );
 }

@@ -1,7 +1,11 @@
 //! The AWS client configuration, used to verify logins and to resolve ARNs.
 
 use serde_json::json;
-use tenure_core::{cluster_version::is_at_least, request_error::RequestError, types::{ClusterVersion, Secret}};
+use tenure_core::{
+    cluster_version::is_at_least,
+    request_error::RequestError,
+    types::{ClusterVersion, Secret},
+};
 
 use crate::{
     aws::{AwsAccount, AwsEndpoint, AwsKeys},
@@ -163,7 +167,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     if let Some(mut headers) = request.texts(&ALLOWED_HEADERS)? {
         if !is_at_least(request.context.view, ClusterVersion::V3) {
-            headers.iter_mut().for_each(|name| name.make_ascii_lowercase());
+            headers
+                .iter_mut()
+                .for_each(|name| name.make_ascii_lowercase());
         }
         client.allowed_headers = headers;
     }

@@ -202,7 +202,10 @@ fn signed_request(
     })?;
     let is_allowed = |name: &&str| {
         ALLOWED_HEADERS.contains(name)
-            || client.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
+            || client
+                .allowed_headers
+                .iter()
+                .any(|allowed| allowed.eq_ignore_ascii_case(name))
     };
     if !signed.iter().all(is_allowed) {
         return Err(invalid(
@@ -261,7 +264,8 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = values.get("UserId").unwrap_or_default();
     let id = id.split(':').next().unwrap_or_default();
     let principal = Principal::parse(arn).filter(|_| !id.is_empty());
-    let principal = principal.ok_or(LOGIN_DENIED.with_cause("the signer is not an IAM user or role"))?;
+    let principal =
+        principal.ok_or(LOGIN_DENIED.with_cause("the signer is not an IAM user or role"))?;
     let role = request.text(&ROLE)?.filter(|role| !role.is_empty());
     let renewal = Renewal {
         role: role.unwrap_or_else(|| principal.name.clone()),

@@ -58,7 +58,8 @@ fn credentials_for(
         account: client.account(),
         operation: AwsOperation::Action(assume),
     })?;
-    let (Some(id), Some(secret)) = (values.get("AccessKeyId"), values.get("SecretAccessKey")) else {
+    let (Some(id), Some(secret)) = (values.get("AccessKeyId"), values.get("SecretAccessKey"))
+    else {
         return Err(external_unreachable("the response contains no credentials"));
     };
     Ok(AwsAccount {

@@ -96,15 +96,17 @@ impl Role {
         if matches_prefix(&role_arn_prefix) {
             return Ok(true);
         }
-        if !patterns.iter().any(|prefix| prefix.starts_with(&role_arn_prefix)) {
+        if !patterns
+            .iter()
+            .any(|prefix| prefix.starts_with(&role_arn_prefix))
+        {
             return Ok(false);
         }
         // An assumed-role ARN omits the role's path, so the role must be looked up. AWS's error is
         // about Tenure's credentials, and is not for the caller to see.
         let role = look_up(request, client, principal).map_err(|error| match error.reason {
-            "SYSTEM_REFUSED" | "SYSTEM_UNREACHABLE" => UNREACHABLE.with_cause(
-                "failed to look up the IAM role; check config/client and config/sts",
-            ),
+            "SYSTEM_REFUSED" | "SYSTEM_UNREACHABLE" => UNREACHABLE
+                .with_cause("failed to look up the IAM role; check config/client and config/sts"),
             _ => error,
         })?;
         // Compare the unique IDs: since the session was issued, the role may have been deleted and

@@ -61,7 +61,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     cluster_version::require(request.context.view, ClusterVersion::V3, "config/sts")?;
     let account = request.segment(ACCOUNT);
     let mut role = request.get::<StsRole>(account)?.unwrap_or_default();
-    for (field, stored) in [(&ROLE, &mut role.arn), (&EXTERNAL_ID, &mut role.external_id)] {
+    for (field, stored) in [
+        (&ROLE, &mut role.arn),
+        (&EXTERNAL_ID, &mut role.external_id),
+    ] {
         if let Some(text) = request.text(field)? {
             *stored = text;
         }

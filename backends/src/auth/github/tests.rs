@@ -60,7 +60,9 @@ impl MockGitHub {
         state.requests.push(path.to_owned());
         let (path, query) = path.split_once('?').unwrap_or((path, "page=1"));
         let token = header("authorization").map(|(_, value)| value.as_str());
-        if path.starts_with("user") && !matches!(token, Some("Bearer ghp_ann" | "Bearer github_pat_ann")) {
+        if path.starts_with("user")
+            && !matches!(token, Some("Bearer ghp_ann" | "Bearer github_pat_ann"))
+        {
             return Some((401, json!({ "message": "Bad credentials" })));
         }
         let (status, pages) = state.responses.get(path)?;

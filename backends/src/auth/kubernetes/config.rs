@@ -1,7 +1,9 @@
 //! The Kubernetes auth configuration, which determines how tokens are verified.
 
 use serde_json::json;
-use tenure_core::{cluster_version::is_at_least, request_error::RequestError, types::ClusterVersion};
+use tenure_core::{
+    cluster_version::is_at_least, request_error::RequestError, types::ClusterVersion,
+};
 
 use super::{claims::Claims, signature};
 use crate::{
@@ -135,9 +137,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
         return Err(RequestError::argument(KEYS.name, problem));
     }
-    if signature::pem_blocks(&keys)
-        .any(|pem| signature::parse_public_key(pem).is_none())
-    {
+    if signature::pem_blocks(&keys).any(|pem| signature::parse_public_key(pem).is_none()) {
         let problem =
             "must contain only PEM-encoded RSA, P-256 or P-384 public keys or certificates";
         return Err(RequestError::argument(KEYS.name, problem));

@@ -15,9 +15,9 @@ pub fn pem_blocks(entries: &[String]) -> impl Iterator<Item = &str> {
     entries.iter().flat_map(|entry| {
         let starts = entry.match_indices("-----BEGIN ").map(|(start, _)| start);
         let mut previous = 0;
-        let blocks = starts.chain([entry.len()]).filter_map(move |end| {
-            entry.get(std::mem::replace(&mut previous, end)..end)
-        });
+        let blocks = starts
+            .chain([entry.len()])
+            .filter_map(move |end| entry.get(std::mem::replace(&mut previous, end)..end));
         let blocks = blocks.map(|block| block.trim_matches('\u{feff}').trim());
         blocks.filter(|block| !block.is_empty())
     })

@@ -1,7 +1,11 @@
 //! `config/root` and `config/lease`: the root credentials, AWS endpoints and lease settings.
 
 use serde_json::json;
-use tenure_core::{cluster_version::is_at_least, request_error::RequestError, types::{ClusterVersion, Ttl}};
+use tenure_core::{
+    cluster_version::is_at_least,
+    request_error::RequestError,
+    types::{ClusterVersion, Ttl},
+};
 use tenure_url::HttpUrl;
 
 use super::{

@@ -209,7 +209,11 @@ impl Role {
         let is_too_short = |seconds| !is_iam_user && (1..AWS_STS_TTL_S_MIN).contains(&seconds);
         let too_short = format!("must be at least {AWS_STS_TTL_S_MIN} seconds, which STS requires");
         let checks = [
-            (&DEFAULT_TTL, is_too_short(self.default_ttl_s), too_short.clone()),
+            (
+                &DEFAULT_TTL,
+                is_too_short(self.default_ttl_s),
+                too_short.clone(),
+            ),
             (&MAX_TTL, is_too_short(self.max_ttl_s), too_short),
             (
                 &ROLE_ARNS,

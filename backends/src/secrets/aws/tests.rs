@@ -130,7 +130,11 @@ fn config_read_omits_secret_key() {
             "{error}"
         );
     }
-    for (given, stored) in [("localhost", "localhost"), ("https://a/", "https://a/"), ("", "")] {
+    for (given, stored) in [
+        ("localhost", "localhost"),
+        ("https://a/", "https://a/"),
+        ("", ""),
+    ] {
         let change = json!({"iam_endpoint": given, "max_retries": 1});
         cluster.write("aws/config/root", change).unwrap();
         assert_eq!(
@@ -429,23 +433,35 @@ fn ttls_below_the_sts_minimum_are_rejected() {
     for field in ["default_sts_ttl", "max_sts_ttl"] {
         let role = json!({"credential_type": "session_token", field: 899});
         let error = cluster.write("aws/roles/short", role).unwrap_err();
-        assert!(error.to_string().starts_with(&format!("{field}: must be at least 900")), "{error}");
+        assert!(
+            error
+                .to_string()
+                .starts_with(&format!("{field}: must be at least 900")),
+            "{error}"
+        );
     }
     let role = json!({"credential_type": "session_token", "max_sts_ttl": 900});
     cluster.write("aws/roles/short", role).unwrap();
-    let error = cluster.write("aws/sts/short", json!({"ttl": 899})).unwrap_err();
-    assert!(error.to_string().starts_with("ttl: STS requires"), "{error}");
+    let error = cluster
+        .write("aws/sts/short", json!({"ttl": 899}))
+        .unwrap_err();
+    assert!(
+        error.to_string().starts_with("ttl: STS requires"),
+        "{error}"
+    );
 }
 
 /// The template yields an invalid name for any other type.
 #[test]
 fn templates_get_the_same_types_as_in_vault() {
     let (mut cluster, _) = aws_cluster();
-    let template =
-        r#"{{ if eq .Type "IAM" }}a{{ else if eq .Type "STS" }}b{{ else }}!{{ end }}{{ random 20 }}"#;
+    let template = r#"{{ if eq .Type "IAM" }}a{{ else if eq .Type "STS" }}b{{ else }}!{{ end }}{{ random 20 }}"#;
     let config = json!({"username_template": template});
     cluster.write("aws/config/root", config).unwrap();
-    assert_eq!(cluster.read("aws/config/root").unwrap()["username_template"], template);
+    assert_eq!(
+        cluster.read("aws/config/root").unwrap()["username_template"],
+        template
+    );
 }
 
 #[test]
@@ -459,6 +475,9 @@ fn settings_read_back_as_written_from_version_3() {
         cluster.store.set_cluster_version(version);
         cluster.write("aws/config/root", config.clone()).unwrap();
         let data = cluster.read("aws/config/root").unwrap();
-        assert_eq!(json!([data["sts_endpoint"], data["sts_fallback_regions"]]), expected);
+        assert_eq!(
+            json!([data["sts_endpoint"], data["sts_fallback_regions"]]),
+            expected
+        );
     }
 }

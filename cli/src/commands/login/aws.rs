@@ -43,7 +43,9 @@ pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredenti
     let keys = resolve_credentials(&params)
         .await
         .map_err(|error| Failure::local(format!("Error: {error}")))?;
-    let region = CredentialChain::default().login_region(text("region")).await;
+    let region = CredentialChain::default()
+        .login_region(text("region"))
+        .await;
     let data = login(&keys, text("role"), &region, text("header_value"));
     let data =
         data.map_err(|error| Failure::local(format!("Error signing the AWS request: {error}")))?;

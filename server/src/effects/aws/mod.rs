@@ -77,7 +77,11 @@ impl CloudDriver for AwsDriver {
 }
 
 impl AwsDriver {
-    async fn session(&self, account: &AwsAccount, deadline: Instant) -> Result<AwsSession, AwsError> {
+    async fn session(
+        &self,
+        account: &AwsAccount,
+        deadline: Instant,
+    ) -> Result<AwsSession, AwsError> {
         let keys = match &account.keys {
             Some(keys) => keys.clone(),
             None => {
@@ -126,14 +130,12 @@ fn failure(error: AwsError) -> AwsOutcome {
 }
 
 /// Waits until newly created access keys have propagated within AWS.
-async fn wait_for_new_keys(
-    session: &AwsSession,
-    deadline: Instant,
-) -> Result<AwsValues, AwsError> {
+async fn wait_for_new_keys(session: &AwsSession, deadline: Instant) -> Result<AwsValues, AwsError> {
     let action = AwsAction::sts("GetCallerIdentity");
     loop {
         let result = send_action(session, &action, deadline).await;
-        let is_key_unknown = matches!(&result, Err(error) if error.has_code("InvalidClientTokenId"));
+        let is_key_unknown =
+            matches!(&result, Err(error) if error.has_code("InvalidClientTokenId"));
         let wait = Duration::from_millis(AWS_NEW_KEYS_POLL_MS);
         if !is_key_unknown || Instant::now() + wait >= deadline {
             return result;

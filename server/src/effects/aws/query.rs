@@ -49,7 +49,10 @@ pub(super) async fn send_action(
             return Ok(values);
         }
     }
-    let problem = format!("{} returned more than {AWS_LIST_PAGES_MAX} pages", action.name);
+    let problem = format!(
+        "{} returned more than {AWS_LIST_PAGES_MAX} pages",
+        action.name
+    );
     Err(AwsError::OutcomeUnknown(problem))
 }
 
@@ -72,7 +75,13 @@ pub(super) async fn verify_identity(
         body: Zeroizing::new(signed.body.clone().into_bytes()),
         ca_certs: ca_certs.to_owned(),
     };
-    send(&request, Delivery::Repeatable, account.retries_max, deadline).await
+    send(
+        &request,
+        Delivery::Repeatable,
+        account.retries_max,
+        deadline,
+    )
+    .await
 }
 
 /// Sends a request, and retries it after a transient failure. A request that is not repeatable is
@@ -130,7 +139,10 @@ fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Deliv
         ca_certs: session.ca_certs.clone(),
     };
     // Repeating a create action could create a duplicate, and AWS accepts an MFA code only once.
-    let has_mfa_code = action.parameters.iter().any(|(name, _)| name == "TokenCode");
+    let has_mfa_code = action
+        .parameters
+        .iter()
+        .any(|(name, _)| name == "TokenCode");
     match action.name.starts_with("Create") || has_mfa_code {
         true => Ok((request, Delivery::AtMostOnce)),
         false => Ok((request, Delivery::Repeatable)),

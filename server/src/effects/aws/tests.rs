@@ -101,18 +101,10 @@ async fn account_wide_errors_are_not_attributed_to_a_user() {
     ];
     for respond in responders {
         let (url, _) = mock_server(respond).await;
-        assert!(
-            driver()
-                .revoke(&[user_to_delete(&url, "1")])
-                .await
-                .is_err()
-        );
+        assert!(driver().revoke(&[user_to_delete(&url, "1")]).await.is_err());
     }
     let (url, _) = mock_server(|_| "<R><Error><Code>AccessDenied</Code></Error></R>").await;
-    let rejected = driver()
-        .revoke(&[user_to_delete(&url, "1")])
-        .await
-        .unwrap();
+    let rejected = driver().revoke(&[user_to_delete(&url, "1")]).await.unwrap();
     assert!(rejected[0].is_some());
 }
 
@@ -168,7 +160,11 @@ async fn an_sts_outage_is_retried_and_is_not_a_rejection() {
         (&[THROTTLED, FAILED, "<R/>"], "done", 3),
         (&[THROTTLED], "unreachable", 3),
         (&[FAILED], "unreachable", 3),
-        (&["<R><Error><Code>SignatureDoesNotMatch</Code></Error></R>"], "refused", 1),
+        (
+            &["<R><Error><Code>SignatureDoesNotMatch</Code></Error></R>"],
+            "refused",
+            1,
+        ),
     ];
     for (responses, expected, request_count) in cases {
         let (url, received) = respond_in_turn(responses).await;
@@ -184,7 +180,10 @@ async fn an_sts_outage_is_retried_and_is_not_a_rejection() {
             AwsOutcome::Refused { .. } => "refused",
             AwsOutcome::Unreachable(_) => "unreachable",
         };
-        assert_eq!((outcome, received.lock().await.len()), (expected, request_count));
+        assert_eq!(
+            (outcome, received.lock().await.len()),
+            (expected, request_count)
+        );
     }
 }
 
@@ -193,7 +192,10 @@ async fn creation_waits_for_a_new_user_and_reports_throttling_as_an_outage() {
     let create = async |responses| {
         let spec = AwsCredentialSteps {
             account: account(&respond_in_turn(responses).await.0),
-            actions: vec![AwsAction::iam("CreateUser"), AwsAction::iam("CreateAccessKey")],
+            actions: vec![
+                AwsAction::iam("CreateUser"),
+                AwsAction::iam("CreateAccessKey"),
+            ],
             to_json: |values| values.get("AccessKeyId").map(str::to_owned),
         };
         driver().create(&spec, &|| true, deadline()).await.0
@@ -205,7 +207,10 @@ async fn creation_waits_for_a_new_user_and_reports_throttling_as_an_outage() {
         "<R><AccessKeyId>K</AccessKeyId></R>",
     ];
     assert!(matches!(create(eventually).await, CreationResult::Done(Some(key)) if *key == b"K"));
-    assert!(matches!(create(&[THROTTLED]).await, CreationResult::Unreachable(_)));
+    assert!(matches!(
+        create(&[THROTTLED]).await,
+        CreationResult::Unreachable(_)
+    ));
 }
 
 #[tokio::test]
@@ -218,9 +223,17 @@ async fn keys_on_later_pages_are_deleted() {
         _ => "<R/>",
     })
     .await;
-    assert_eq!(driver().revoke(&[user_to_delete(&url, "1")]).await, Ok(vec![None]));
+    assert_eq!(
+        driver().revoke(&[user_to_delete(&url, "1")]).await,
+        Ok(vec![None])
+    );
     let requests = received.lock().await;
-    assert!(requests.iter().any(|request| request.contains("accesskeyid=k")), "{requests:?}");
+    assert!(
+        requests
+            .iter()
+            .any(|request| request.contains("accesskeyid=k")),
+        "{requests:?}"
+    );
 }
 
 #[tokio::test]
@@ -228,7 +241,10 @@ async fn the_region_and_ca_bundle_default_to_the_environment() {
     let dir = tempfile::tempdir().unwrap();
     let bundle = dir.path().join("ca.pem");
     std::fs::write(&bundle, "certificates").unwrap();
-    let env = [("AWS_REGION", "us-gov-east-1"), ("AWS_CA_BUNDLE", bundle.to_str().unwrap())];
+    let env = [
+        ("AWS_REGION", "us-gov-east-1"),
+        ("AWS_CA_BUNDLE", bundle.to_str().unwrap()),
+    ];
     let driver = AwsDriver {
         credential_chain: credential_chain(&env),
     };

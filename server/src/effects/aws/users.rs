@@ -128,7 +128,10 @@ impl AwsDriver {
     }
 
     /// Deletes users, several at a time.
-    pub(super) async fn delete_users(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
+    pub(super) async fn delete_users(
+        &self,
+        users: &[AwsUserRevocation],
+    ) -> Result<Vec<Option<String>>, String> {
         let deletions: Vec<_> = users.iter().map(|user| self.revoke_user(user)).collect();
         let deletions = stream::iter(deletions).buffered(AWS_CONCURRENT_USER_DELETIONS);
         let deletions: Vec<_> = deletions.collect().await;
@@ -217,14 +220,20 @@ async fn remove_attachments(
             // Not every user has a console password.
             Err(error) if list == "GetLoginProfile" && is_missing(&error) => continue,
             // A missing user has no path, so a policy that names a path does not cover it.
-            Err(AwsError::Rejected { status, code, message })
-                if list == "ListAccessKeys" && code == "AccessDenied" =>
-            {
+            Err(AwsError::Rejected {
+                status,
+                code,
+                message,
+            }) if list == "ListAccessKeys" && code == "AccessDenied" => {
                 let message = format!(
                     "{message}; to confirm that a user is deleted, Tenure needs \
                      iam:ListAccessKeys on the user's name without a path, such as user/vault-*"
                 );
-                return Err(AwsError::Rejected { status, code, message });
+                return Err(AwsError::Rejected {
+                    status,
+                    code,
+                    message,
+                });
             }
             found => found?,
         };

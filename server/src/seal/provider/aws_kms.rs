@@ -148,10 +148,20 @@ impl AwsKms {
             url: endpoint.url,
             headers,
             body,
-            ca_certs: self.credential_chain.ca_certs().await.map_err(provider_error)?,
+            ca_certs: self
+                .credential_chain
+                .ca_certs()
+                .await
+                .map_err(provider_error)?,
         };
         let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-        let response = request(&https_request, EgressPolicy::AllowHttp, Delivery::AtMostOnce, timeout).await;
+        let response = request(
+            &https_request,
+            EgressPolicy::AllowHttp,
+            Delivery::AtMostOnce,
+            timeout,
+        )
+        .await;
         let (status, body) = response.map_err(|error| provider_error(error.problem))?;
         if status != 200 {
             let KmsError { code, message } = serde_json::from_slice(&body).unwrap_or_default();

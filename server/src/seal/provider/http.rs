@@ -72,7 +72,9 @@ pub async fn send(
     // A new client reads the TLS files again, and leaves no buffer with the root key in a pool.
     let client = new_client(config).map_err(HttpError::NoResponse)?;
     let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-    let response = client.request(&request, Delivery::AtMostOnce, timeout).await;
+    let response = client
+        .request(&request, Delivery::AtMostOnce, timeout)
+        .await;
     let (status, body) = response.map_err(|error| HttpError::NoResponse(error.problem))?;
     match StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY) {
         status if status.is_success() => Ok(body),
@@ -86,7 +88,12 @@ pub async fn send(
 fn new_client(seal: &TransitSeal) -> Result<HttpClient, String> {
     let url = HttpUrl::parse(&seal.address.to_string())?;
     let tls = || tls_config(seal).map_err(|problem| format!("TLS: {problem}"));
-    HttpClient::new(&url, EgressPolicy::Unrestricted, tls, seal.tls_server_name.clone())
+    HttpClient::new(
+        &url,
+        EgressPolicy::Unrestricted,
+        tls,
+        seal.tls_server_name.clone(),
+    )
 }
 
 fn tls_config(seal: &TransitSeal) -> Result<ClientConfig, String> {

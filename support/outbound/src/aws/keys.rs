@@ -152,7 +152,9 @@ impl CredentialChain {
         };
         let secret = self.env("AWS_SECRET_ACCESS_KEY");
         let secret = secret.ok_or("AWS_ACCESS_KEY_ID is set without AWS_SECRET_ACCESS_KEY")?;
-        let token = self.env("AWS_SESSION_TOKEN").or_else(|| self.env("AWS_SECURITY_TOKEN"));
+        let token = self
+            .env("AWS_SESSION_TOKEN")
+            .or_else(|| self.env("AWS_SECURITY_TOKEN"));
         Ok(Some(ResolvedKeys::without_expiry(id, secret, token)))
     }
 }

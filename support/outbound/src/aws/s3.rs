@@ -249,7 +249,12 @@ impl Bucket {
             true => S3_TRANSFER_MS_MAX,
             false => OUTBOUND_REQUEST_MS_MAX,
         });
-        let response = client.send(request, Delivery::Repeatable, S3_RESPONSE_BYTES_MAX, time_limit);
+        let response = client.send(
+            request,
+            Delivery::Repeatable,
+            S3_RESPONSE_BYTES_MAX,
+            time_limit,
+        );
         let response = response.await?;
         let response = response.map(|body| body.to_bytes());
         if !response.status().is_success() {

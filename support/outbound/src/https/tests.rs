@@ -37,7 +37,10 @@ async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> 
 }
 
 async fn respond(stream: &mut (impl AsyncWrite + Unpin), status: &str, body: &str) {
-    let response = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let response = format!(
+        "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
     // The client closes the connection if the body is too large.
     let _ = stream.write_all(response.as_bytes()).await;
     let _ = stream.flush().await;
@@ -97,7 +100,10 @@ async fn an_interrupted_request_is_reported_and_not_repeated() {
     })
     .await;
     let error = send(&address, Delivery::AtMostOnce).await.unwrap_err();
-    assert!(error.was_sent && error.problem.contains("connection closed"), "{error:?}");
+    assert!(
+        error.was_sent && error.problem.contains("connection closed"),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
@@ -107,9 +113,18 @@ async fn a_refused_connection_sent_nothing() {
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = socket.local_addr().unwrap().to_string();
     let error = send(&address, Delivery::Repeatable).await.unwrap_err();
-    assert!(!error.was_sent && error.problem.contains("refused"), "{error:?}");
+    assert!(
+        !error.was_sent && error.problem.contains("refused"),
+        "{error:?}"
+    );
     let plain = get(&format!("http://{address}/"));
-    let result = request(&plain, EgressPolicy::HttpsOnly, Delivery::Repeatable, TIME_LIMIT).await;
+    let result = request(
+        &plain,
+        EgressPolicy::HttpsOnly,
+        Delivery::Repeatable,
+        TIME_LIMIT,
+    )
+    .await;
     assert!(result.unwrap_err().problem.contains("https://"));
 }
 
@@ -126,13 +141,19 @@ async fn redirects_are_not_followed_and_responses_are_bounded() {
     .await;
     assert_eq!(send(&address, Delivery::AtMostOnce).await.unwrap().0, 307);
     let error = send(&address, Delivery::AtMostOnce).await.unwrap_err();
-    assert!(error.was_sent && error.problem.contains("limit exceeded"), "{error:?}");
+    assert!(
+        error.was_sent && error.problem.contains("limit exceeded"),
+        "{error:?}"
+    );
 }
 
 /// Sends a request through the proxy at `address`. Host names do not resolve.
 async fn send_through(address: &str, url: &str, tls: Option<ClientConfig>) -> u16 {
     let parsed = HttpUrl::parse(url).unwrap();
-    let env = |name: &str| name.starts_with("HTTP").then(|| format!("http://u:p@{address}"));
+    let env = |name: &str| {
+        name.starts_with("HTTP")
+            .then(|| format!("http://u:p@{address}"))
+    };
     let connector = Connector {
         policy: EgressPolicy::AllowHttp,
         proxy: Some(proxy_for(&parsed, env).unwrap().unwrap()),
@@ -142,7 +163,9 @@ async fn send_through(address: &str, url: &str, tls: Option<ClientConfig>) -> u1
         resolve: |_| Box::pin(ready(Err(io::ErrorKind::NotFound.into()))),
     };
     let client = HttpClient::with_connector(&parsed, connector);
-    let response = client.request(&get(url), Delivery::AtMostOnce, TIME_LIMIT).await;
+    let response = client
+        .request(&get(url), Delivery::AtMostOnce, TIME_LIMIT)
+        .await;
     response.unwrap().0
 }
 
@@ -163,19 +186,36 @@ async fn https_is_tunnelled_through_a_proxy_to_a_self_signed_server() {
         let mut stream = accept(&listener).await;
         let connect = read_head(&mut stream).await.unwrap();
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
-        let mut stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await.unwrap();
+        let mut stream = TlsAcceptor::from(Arc::new(config))
+            .accept(stream)
+            .await
+            .unwrap();
         let inner = read_head(&mut stream).await.unwrap();
         respond(&mut stream, "200 OK", "").await;
         (connect, inner)
     })
     .await;
     let verifier = ServerVerifier::new(certificate.pem().as_bytes()).unwrap();
-    let tls = client_config_builder(verifier).unwrap().with_no_client_auth();
-    assert_eq!(send_through(&address, "https://service.test/a", Some(tls)).await, 200);
+    let tls = client_config_builder(verifier)
+        .unwrap()
+        .with_no_client_auth();
+    assert_eq!(
+        send_through(&address, "https://service.test/a", Some(tls)).await,
+        200
+    );
     let (connect, inner) = heads.await.unwrap();
-    assert!(connect.starts_with("connect service.test:443 "), "{connect}");
-    assert!(connect.contains("proxy-authorization: basic dtpw"), "{connect}");
-    assert!(inner.starts_with("get /a ") && !inner.contains("proxy"), "{inner}");
+    assert!(
+        connect.starts_with("connect service.test:443 "),
+        "{connect}"
+    );
+    assert!(
+        connect.contains("proxy-authorization: basic dtpw"),
+        "{connect}"
+    );
+    assert!(
+        inner.starts_with("get /a ") && !inner.contains("proxy"),
+        "{inner}"
+    );
 }
 
 #[tokio::test]
@@ -187,7 +227,10 @@ async fn plain_http_is_sent_to_a_proxy_with_its_absolute_url() {
         head
     })
     .await;
-    assert_eq!(send_through(&address, "http://service.test/a", None).await, 200);
+    assert_eq!(
+        send_through(&address, "http://service.test/a", None).await,
+        200
+    );
     let head = head.await.unwrap();
     assert!(head.starts_with("get http://service.test/a "), "{head}");
     assert!(head.contains("proxy-authorization: basic dtpw"), "{head}");

@@ -1,5 +1,7 @@
 //! Tests of logins from other AWS accounts, and from newer SDKs.
 
+use tenure_core::request_error::RequestError;
+
 use super::*;
 
 const STS_ROLE: &str = "auth/aws/config/sts/999999999999";
@@ -16,8 +18,11 @@ fn with_foreign_caller() -> TestCluster {
 }
 
 fn bind(cluster: &mut TestCluster, name: &str, resource: &str) -> Result<(), RequestError> {
-    let role = json!({"bound_iam_principal_arn": format!("arn:aws:iam::{OTHER_ACCOUNT}:{resource}")});
-    cluster.write(&format!("auth/aws/role/{name}"), role).map(drop)
+    let role =
+        json!({"bound_iam_principal_arn": format!("arn:aws:iam::{OTHER_ACCOUNT}:{resource}")});
+    cluster
+        .write(&format!("auth/aws/role/{name}"), role)
+        .map(drop)
 }
 
 #[test]
@@ -30,7 +35,11 @@ fn a_wildcard_for_every_role_needs_no_lookup() {
         ("role/jobs/*", "PERMISSION_DENIED"),
     ] {
         bind(&mut cluster, "r", resource).unwrap();
-        assert_eq!(reason(cluster.log_in(LOGIN, valid_login("r"))), expected, "{resource}");
+        assert_eq!(
+            reason(cluster.log_in(LOGIN, valid_login("r"))),
+            expected,
+            "{resource}"
+        );
     }
 }
 
@@ -42,36 +51,56 @@ fn principals_of_other_accounts_are_looked_up_through_a_role() {
     let config = json!({"sts_role": LOOKUP_ROLE, "external_id": "shared"});
     cluster.write(STS_ROLE, config.clone()).unwrap();
     assert_eq!(cluster.read(STS_ROLE).unwrap(), config);
-    assert_eq!(cluster.list("auth/aws/config/sts").unwrap(), [OTHER_ACCOUNT]);
+    assert_eq!(
+        cluster.list("auth/aws/config/sts").unwrap(),
+        [OTHER_ACCOUNT]
+    );
     for (name, resource, expected) in [
         ("exact", "role/batch", "OK"),
         ("path", "role/jobs/*", "OK"),
         ("other", "role/apps/*", "PERMISSION_DENIED"),
     ] {
         bind(&mut cluster, name, resource).unwrap();
-        assert_eq!(reason(cluster.log_in(LOGIN, valid_login(name))), expected, "{name}");
+        assert_eq!(
+            reason(cluster.log_in(LOGIN, valid_login(name))),
+            expected,
+            "{name}"
+        );
     }
 
     // If Tenure may not assume the role, the caller's credentials are not at fault.
-    cluster.write(STS_ROLE, json!({"external_id": "wrong"})).unwrap();
+    cluster
+        .write(STS_ROLE, json!({"external_id": "wrong"}))
+        .unwrap();
     let error = cluster.log_in(LOGIN, valid_login("path")).err().unwrap();
     assert_eq!(error.reason, "SYSTEM_UNREACHABLE");
     assert!(!error.to_string().contains("internal details"), "{error}");
 
     cluster.delete(STS_ROLE).unwrap();
-    assert_eq!(reason(cluster.log_in(LOGIN, valid_login("path"))), "PERMISSION_DENIED");
+    assert_eq!(
+        reason(cluster.log_in(LOGIN, valid_login("path"))),
+        "PERMISSION_DENIED"
+    );
     assert_eq!(reason(cluster.log_in(LOGIN, valid_login("exact"))), "OK");
 }
 
 #[test]
 fn sts_role_must_be_in_its_account_and_needs_version_3() {
     let mut cluster = with_foreign_caller();
-    for arn in ["", "arn:aws:iam::123456789012:role/a", "arn:aws:iam::999999999999:user/a"] {
-        let error = cluster.write(STS_ROLE, json!({"sts_role": arn})).unwrap_err();
+    for arn in [
+        "",
+        "arn:aws:iam::123456789012:role/a",
+        "arn:aws:iam::999999999999:user/a",
+    ] {
+        let error = cluster
+            .write(STS_ROLE, json!({"sts_role": arn}))
+            .unwrap_err();
         assert!(error.to_string().starts_with("sts_role: "), "{error}");
     }
     cluster.store.set_cluster_version(ClusterVersion::V2);
-    let error = cluster.write(STS_ROLE, json!({"sts_role": LOOKUP_ROLE})).unwrap_err();
+    let error = cluster
+        .write(STS_ROLE, json!({"sts_role": LOOKUP_ROLE}))
+        .unwrap_err();
     assert!(error.to_string().contains("cluster version"), "{error}");
     assert!(!cluster.exists(STS_ROLE));
 }
@@ -81,11 +110,13 @@ fn sdk_headers_fips_hosts_and_configured_headers_are_accepted() {
     let mut cluster = with_foreign_caller();
     bind(&mut cluster, "r", "*").unwrap();
     let config = json!({"allowed_sts_header_values": ["X-Amz-Own"], "endpoint": "ec2.test"});
-    cluster.write("auth/aws/config/client", config.clone()).unwrap();
+    cluster
+        .write("auth/aws/config/client", config.clone())
+        .unwrap();
     let stored = cluster.read("auth/aws/config/client").unwrap();
     for name in ["allowed_sts_header_values", "endpoint"] {
- assert_eq!(stored[name], config[name]);
-}
+        assert_eq!(stored[name], config[name]);
+    }
     let login = login_data(
         "r",
         "https://sts-fips.us-east-2.api.aws/",

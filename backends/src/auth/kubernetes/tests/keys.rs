@@ -76,14 +76,19 @@ fn public_keys_verify_tokens() {
 #[test]
 fn every_key_in_an_entry_is_used_and_validated() {
     let ((first, first_pem), (second, second_pem)) = (key(), key());
-    let mut cluster = new_cluster(7, json!({ "pem_keys": [format!("{first_pem}{second_pem}")] }));
+    let mut cluster = new_cluster(
+        7,
+        json!({ "pem_keys": [format!("{first_pem}{second_pem}")] }),
+    );
     for key in [first, second] {
         let jwt = encode(&Header::new(Algorithm::ES256), &claims(), &key).unwrap();
         assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), "OK");
     }
     let private = second_pem.replace("PUBLIC", "PRIVATE");
     for entry in [format!("{first_pem}{private}"), first_pem.repeat(17)] {
-        let error = cluster.write(CONFIG, json!({ "pem_keys": [entry] })).unwrap_err();
+        let error = cluster
+            .write(CONFIG, json!({ "pem_keys": [entry] }))
+            .unwrap_err();
         assert!(error.to_string().starts_with("pem_keys: "), "{error}");
     }
 }

@@ -114,14 +114,20 @@ async fn profiles_yield_the_same_identity_as_in_the_aws_tools_or_an_error() {
     })
     .await;
     let static_keys = "AWS_ACCESS_KEY_ID = F\nAWS_SECRET_ACCESS_KEY = G";
-    let web_identity = format!("role_arn = r\nweb_identity_token_file = {}", token.display());
+    let web_identity = format!(
+        "role_arn = r\nweb_identity_token_file = {}",
+        token.display()
+    );
     for (profile, expected) in [
         (static_keys.to_owned(), Ok("F")),
         (format!("{static_keys}\n{web_identity}"), Ok("W")),
         // The container endpoint is next.
         ("region = eu-west-1".to_owned(), Ok("A")),
         (format!("{static_keys}\nrole_arn = r"), Err("sets role_arn")),
-        ("credential_process = p".to_owned(), Err("sets credential_process")),
+        (
+            "credential_process = p".to_owned(),
+            Err("sets credential_process"),
+        ),
         ("sso_role_name = r".to_owned(), Err("sets sso_role_name")),
         ("aws_access_key_id = F".to_owned(), Err("needs both")),
     ] {

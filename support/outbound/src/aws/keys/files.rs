@@ -21,9 +21,13 @@ pub(super) struct Profile {
 impl CredentialChain {
     /// Reads the selected profile. A file that cannot be read counts as absent.
     pub(super) async fn profile(&self) -> Profile {
-        let named = self.env("AWS_PROFILE").or_else(|| self.env("AWS_DEFAULT_PROFILE"));
+        let named = self
+            .env("AWS_PROFILE")
+            .or_else(|| self.env("AWS_DEFAULT_PROFILE"));
         let name = named.as_deref().unwrap_or("default");
-        let credentials = self.read("AWS_SHARED_CREDENTIALS_FILE", "credentials").await;
+        let credentials = self
+            .read("AWS_SHARED_CREDENTIALS_FILE", "credentials")
+            .await;
         let config = self.read("AWS_CONFIG_FILE", "config").await;
         let unprefixed = || section(&config, name).filter(|_| name == "default");
         Profile {
@@ -71,8 +75,13 @@ impl Profile {
         if !(self.credentials.iter()).any(|section| section.contains_key("aws_access_key_id")) {
             self.reject("credential_process")?;
         }
-        let token = self.get("aws_session_token").or_else(|| self.get("aws_security_token"));
-        match (self.get("aws_access_key_id"), self.get("aws_secret_access_key")) {
+        let token = self
+            .get("aws_session_token")
+            .or_else(|| self.get("aws_security_token"));
+        match (
+            self.get("aws_access_key_id"),
+            self.get("aws_secret_access_key"),
+        ) {
             (Some(id), Some(secret)) => Ok(Some(ResolvedKeys::without_expiry(id, secret, token))),
             (None, None) => self.reject("login_session").map(|()| None),
             _ => Err(format!(

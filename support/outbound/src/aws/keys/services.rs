@@ -80,7 +80,13 @@ async fn fetch_metadata(
         ca_certs: String::new(),
     };
     let time_limit = Duration::from_millis(AWS_METADATA_MS_MAX);
-    let result = request(&outgoing, EgressPolicy::Metadata, Delivery::AtMostOnce, time_limit).await;
+    let result = request(
+        &outgoing,
+        EgressPolicy::Metadata,
+        Delivery::AtMostOnce,
+        time_limit,
+    )
+    .await;
     match result.map_err(|error| error.problem)? {
         (200, body) => Ok(body),
         (status, _) => Err(format!("{url} returned status {status}")),
@@ -98,7 +104,8 @@ impl CredentialChain {
             return Ok(None);
         };
         let role = setting("AWS_ROLE_ARN", "role_arn");
-        let role = role.ok_or("a web identity token file is set without AWS_ROLE_ARN or role_arn")?;
+        let role =
+            role.ok_or("a web identity token file is set without AWS_ROLE_ARN or role_arn")?;
         let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
         let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
         let session = setting("AWS_ROLE_SESSION_NAME", "role_session_name");
@@ -128,7 +135,13 @@ impl CredentialChain {
             ca_certs: self.ca_certs().await?,
         };
         let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-        let result = request(&outgoing, EgressPolicy::AllowHttp, Delivery::AtMostOnce, time_limit).await;
+        let result = request(
+            &outgoing,
+            EgressPolicy::AllowHttp,
+            Delivery::AtMostOnce,
+            time_limit,
+        )
+        .await;
         let (status, body) = result.map_err(|unanswered| unanswered.problem)?;
         let values = parse_response(status, &body).map_err(AwsError::into_message)?;
         let required_value = |name| {
