@@ -1,6 +1,7 @@
 //! The limits of this crate. Each name includes its unit.
 
-use tenure_core::types::limits::SECRET_DATA_BYTES_MAX;
+#[cfg(test)]
+mod tests;
 
 /// Maximum number of strings in a JSON body, including keys, because each is an allocation. This is
 /// well above the limit of 1,000 that OpenBao users run into.
@@ -86,7 +87,12 @@ pub const KEY_VERSIONS_SHOWN_MAX: u32 = 1_000;
 pub const KEY_VERSIONS_EXPORTED_MAX: usize = 500;
 /// Maximum size of a plaintext and its accompanying inputs. The ciphertext is longer, and must fit
 /// in a request.
-pub const TRANSIT_INPUT_BYTES_MAX: usize = SECRET_DATA_BYTES_MAX / 4 * 3 - 1_024;
+pub const TRANSIT_INPUT_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of the data of a transit request. It equals the default `max_request_size`.
+pub const TRANSIT_DATA_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of the data of an encrypt request. It leaves room for the overhead of each
+/// ciphertext, so that a batch can be decrypted in one request.
+pub const TRANSIT_ENCRYPT_DATA_BYTES_MAX: usize = 3 << 20;
 /// Maximum number of items in a batch request. Even an empty item produces a result.
 pub const BATCH_ITEMS_MAX: usize = 5_000;
 /// Maximum estimated CPU time of the key operations in one request.

@@ -8,14 +8,15 @@ use std::{
 };
 
 use serde_json::value::{RawValue, to_raw_value};
+use tenure_core::types::text;
 
-use crate::failure::Failure;
+use crate::{console::Console, failure::Failure};
 
 /// Field values as raw JSON, so that large numbers keep their precision.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
 
-/// The maximum size of a file or of standard input. Equal to the server's request limit.
-const DATA_BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of a file or of standard input. Equal to the server's default request limit.
+const DATA_BYTES_MAX: u64 = 4 << 20;
 
 /// Help text for commands that take request data.
 pub(crate) const HELP: &str = "Pass fields as key=value. key=@file reads the value from a file, and key=- reads it \
@@ -55,12 +56,18 @@ pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
         };
         match key {
             Some(key) => {
+                if value.starts_with(text::BOM) {
+                    Console::new().error(&format!(
+                        "WARNING! The value of {key:?} starts with a byte order mark, which is sent \
+                         as part of it. If that is not intended, save the file without the mark."
+                    ));
+                }
                 let value = to_raw_value(&value)
                     .map_err(|_| Failure::local("Error: failed to encode a value as JSON"))?;
                 fields.insert(key.to_owned(), value);
             }
             None => {
-                let object: Fields = serde_json::from_str(&value)
+                let object: Fields = serde_json::from_str(text::without_bom(&value))
                     .map_err(|_| Failure::local("Error: the input is not a JSON object"))?;
                 fields.extend(object);
             }
@@ -85,7 +92,7 @@ fn read_bounded(reader: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     reader.take(DATA_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > DATA_BYTES_MAX {
-        return Err(io::Error::other("input exceeds 1 MiB"));
+        return Err(io::Error::other("input exceeds 4 MiB"));
     }
     Ok(bytes)
 }
@@ -97,7 +104,8 @@ fn decode_utf8(source_name: &str, read: io::Result<Vec<u8>>) -> Result<String, F
         ))
     };
     let bytes = read.map_err(|error| failed(&error))?;
-    String::from_utf8(bytes).map_err(|_| failed(&"input is not valid UTF-8"))
+    let text = text::from_utf8(&bytes).map_err(|error| failed(&error))?;
+    Ok(text.to_owned())
 }
 
 #[cfg(test)]
@@ -127,6 +135,19 @@ mod tests {
             json,
             r#"{"at":"@x","empty":"","f":"from file\n","k":"v=w","n":12345678901234567890123}"#
         );
+    }
+
+    #[tokio::test]
+    async fn a_byte_order_mark_is_skipped_in_an_object_and_kept_in_a_value() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("saved");
+        std::fs::write(&path, "\u{feff}{\"a\":1}\r\n").unwrap();
+        let arguments = ["@", "file=@"].map(|prefix| format!("{prefix}{}", path.display()));
+        let json = object(&fields(&arguments).await.unwrap()).unwrap();
+        assert_eq!(json, "{\"a\":1,\"file\":\"\u{feff}{\\\"a\\\":1}\\r\\n\"}");
+        std::fs::write(&path, b"\xff\xfe{\0}\0").unwrap();
+        let failure = fields(&arguments).await.unwrap_err();
+        assert!(failure.message().unwrap().contains("UTF-16"));
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use std::{
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tenure_client::Secret;
+use tenure_core::types::text;
 use zeroize::Zeroizing;
 
 use crate::{console::Console, failure::Failure};
@@ -90,8 +91,8 @@ impl Source {
     }
 }
 
-/// Reads a password from `source`, or prompts for it. Strips only the trailing newline, because
-/// other whitespace may be part of the password.
+/// Reads a password from `source`, or prompts for it. Strips only a byte order mark and the
+/// trailing newline, because other whitespace may be part of the password.
 pub(crate) async fn password(
     source: Option<Source>,
     console: &mut Console,
@@ -101,9 +102,9 @@ pub(crate) async fn password(
         return prompt_untrimmed(label, console).await;
     };
     let bytes = source.read_bytes(label, console).await?;
-    let text = std::str::from_utf8(&bytes)
-        .map_err(|_| Failure::local(format!("Error: {label} is not valid UTF-8")))?;
-    Ok(strip_newline(text))
+    let text = text::from_utf8(&bytes)
+        .map_err(|error| Failure::local(format!("Error reading {label}: {error}")))?;
+    Ok(strip_newline(text::without_bom(text)))
 }
 
 /// Warns that a secret was passed as an argument.
@@ -167,14 +168,8 @@ fn read_file(path: &Path, label: &str) -> Result<Secret, Failure> {
 }
 
 fn read_all(reader: impl Read) -> io::Result<Secret> {
-    let mut text = Zeroizing::new(String::new());
-    reader
-        .take(SECRET_BYTES_MAX + 1)
-        .read_to_string(&mut text)?;
-    if text.len() as u64 > SECRET_BYTES_MAX {
-        return Err(io::Error::other("input exceeds 64 KiB"));
-    }
-    Ok(trimmed(&text))
+    let bytes = read_all_bytes(reader)?;
+    Ok(trimmed(text::from_utf8(&bytes).map_err(io::Error::other)?))
 }
 
 fn read_all_bytes(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
@@ -186,9 +181,9 @@ fn read_all_bytes(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(bytes)
 }
 
-/// Strips surrounding whitespace, such as the newline that editors and `echo` add.
+/// Strips the byte order mark and the newline that editors and `echo` add, and other surrounding whitespace.
 fn trimmed(text: &str) -> Secret {
-    Secret::new(text.trim())
+    Secret::new(text::trim(text))
 }
 
 fn strip_newline(text: &str) -> Secret {
@@ -245,10 +240,10 @@ mod tests {
         let mut console = Console::new();
         let source = Source::File(path.clone());
         assert!(source.read("the token", &mut console).await.is_err());
-        std::fs::write(&path, "hvs.x\n").unwrap();
+        std::fs::write(&path, "\u{feff}hvs.x\r\n").unwrap();
         let secret = source.read("the token", &mut console).await.unwrap();
         assert_eq!(secret.expose(), "hvs.x");
-        std::fs::write(&path, " a b \r\n").unwrap();
+        std::fs::write(&path, "\u{feff} a b \r\n").unwrap();
         let password = password(Some(source.clone()), &mut console).await.unwrap();
         assert_eq!(password.expose(), " a b ");
         std::fs::write(&path, "\n").unwrap();

@@ -9,6 +9,7 @@ use std::{
 };
 
 use tenure_client::Secret;
+use tenure_core::types::text;
 use zeroize::Zeroizing;
 
 use crate::{console::Console, env::Env, failure::Failure};
@@ -42,8 +43,9 @@ fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(error)),
     };
-    let content = Zeroizing::new(fs::read_to_string(path).map_err(failed)?);
-    let token = Secret::new(content.trim());
+    let bytes = Zeroizing::new(fs::read(path).map_err(failed)?);
+    let content = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
+    let token = Secret::new(text::trim(content));
     if token.is_empty() {
         return Ok(None);
     }

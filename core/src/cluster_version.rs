@@ -4,8 +4,11 @@
 //! that would store something the older binary misreads calls [`require`] first. The version never
 //! decreases, so a check does not have to be part of a transaction's read set.
 
-use crate::state::View;
 pub use crate::types::ClusterVersion;
+use crate::{
+    state::View,
+    types::{Cidrs, limits::BOUND_CIDRS_V2_MAX},
+};
 
 /// The command that raises the cluster version.
 pub const RAISE_COMMAND: &str = "tenure operator cluster-version raise";
@@ -59,6 +62,17 @@ pub fn require(
         required,
         current,
     })
+}
+
+/// Checks that every node can read a record that holds these CIDR blocks.
+///
+/// # Errors
+/// The list is too long for the cluster version.
+pub fn require_for_cidrs(view: &View<'_>, cidrs: &Cidrs) -> Result<(), VersionTooLow> {
+    match cidrs.len() <= BOUND_CIDRS_V2_MAX {
+        true => Ok(()),
+        false => require(view, ClusterVersion::V3, "a list of more than 64 CIDR blocks"),
+    }
 }
 
 #[cfg(test)]

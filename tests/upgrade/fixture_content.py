@@ -259,6 +259,16 @@ def write_database(r: Recorder, url: str) -> str:
     return str(r.node.call("GET", "database/creds/app")["lease_id"])
 
 
+def write_raised_limits(r: Recorder) -> None:
+    """Stores values that need cluster version 3."""
+    version = r.node.request("GET", "sys/cluster-version")
+    if not version.ok or r.node.call("GET", "sys/cluster-version")["data"]["VERSIONKEY"] < 3:
+        return
+    r.store("sys/policies/acl/decimal", {"policy": 'path "a" { max_wrapping_ttl = "1.5h" }'})
+    networks = [f"10.0.{n}.0/24" for n in range(65)]
+    r.store("auth/token/roles/networks", {"token_bound_cidrs": networks})
+
+
 def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
     r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})

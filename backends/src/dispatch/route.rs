@@ -8,7 +8,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{LoginRecord, MountRecord, Txn},
     token::{CallerToken, Context, ErrorKind, Permit, TokenError, TokenParams, may_be_allowed},
-    types::Path,
+    types::{Path, limits::SECRET_DATA_BYTES_MAX},
 };
 
 use crate::framework::{
@@ -16,6 +16,7 @@ use crate::framework::{
     external_call::ExternalCalls,
     fields::{self, Body},
     pattern::Capture,
+    refusals::too_large,
     request::{Page, Request, Scope},
     unsupported,
 };
@@ -237,6 +238,18 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Returns the request's data, unless it exceeds the endpoint's size limit.
+    fn checked_data(&self) -> Result<&[u8], RequestError> {
+        let bytes_max = match &self.resolved {
+            Ok(resolved) => resolved.endpoint.data_bytes_max,
+            Err(_) => SECRET_DATA_BYTES_MAX,
+        };
+        match self.data.len() <= bytes_max {
+            true => Ok(self.data),
+            false => Err(too_large(bytes_max)),
+        }
+    }
+
     fn plan(
         &self,
         context: Context<'_>,
@@ -245,7 +258,7 @@ impl<'a> Target<'a> {
         random: &mut dyn Random,
         calls: &ExternalCalls,
     ) -> Result<Planned, RequestError> {
-        let body = Body::read(self.data)?;
+        let body = Body::read(self.checked_data()?)?;
         let resolved = self.resolved.as_ref().map_err(RequestError::clone)?;
         let sent_fields = body.fields().iter().map(|(name, value)| (&**name, *value));
         let ignored = resolved.endpoint.ignored_fields(sent_fields)?;
@@ -320,7 +333,9 @@ impl RequestParameters for Target<'_> {
             .resolved
             .as_ref()
             .map(|resolved| resolved.endpoint.fields);
-        fields::parameters(self.data, declared.unwrap_or_default())
+        // Oversized data is rejected before the handler runs, so it need not be parsed.
+        let data = self.checked_data().unwrap_or_default();
+        fields::parameters(data, declared.unwrap_or_default())
     }
 }
 

@@ -5,7 +5,7 @@
 pub use tenure_core::mount::MountKind;
 use tenure_core::{
     lease::LeaseInfo, policy::Operation, request_error::RequestError, token::TokenParams,
-    types::Ttl,
+    types::{Ttl, limits::SECRET_DATA_BYTES_MAX},
 };
 use zeroize::Zeroizing;
 
@@ -130,6 +130,8 @@ pub struct Endpoint {
     /// Whether a standby can serve this write, because it computes a result and rarely changes
     /// state. If it does change state, it is forwarded to the active node.
     pub runs_on_standby: bool,
+    /// The maximum size of a request's data. Raise it only if the data is not stored.
+    pub data_bytes_max: usize,
     /// The handler. It is pure except for randomness, and may run again on a newer state. Its only
     /// outputs are the request's transaction and the reply.
     pub run: EndpointHandler,
@@ -154,6 +156,7 @@ impl Endpoint {
             unsupported: &[],
             exists: None,
             runs_on_standby: false,
+            data_bytes_max: SECRET_DATA_BYTES_MAX,
             run,
             help,
         }

@@ -6,10 +6,9 @@ use std::{borrow::Cow, collections::BTreeMap};
 use tenure_core::{
     policy::{Normalization, Parameters, Value},
     request_error::RequestError,
-    types::{AsWritten, Cidrs, Ttl, TtlError, limits::SECRET_DATA_BYTES_MAX},
+    types::{AsWritten, Cidrs, Ttl, TtlError},
 };
 
-use super::refusals::too_large;
 use crate::json::{self, DATA_BOUNDS, JsonError, Object, Reader};
 
 /// A request field of an endpoint.
@@ -296,9 +295,6 @@ impl<'a> Body<'a> {
     /// Parses a request body. An empty body is an empty object.
     pub fn read(data: &'a [u8]) -> Result<Self, RequestError> {
         let invalid = |problem| RequestError::argument("data", problem);
-        if data.len() > SECRET_DATA_BYTES_MAX {
-            return Err(too_large());
-        }
         let text = match data {
             [] => "{}",
             data => std::str::from_utf8(data).map_err(|_| invalid("must be valid UTF-8"))?,
@@ -371,8 +367,7 @@ impl<'a> Body<'a> {
 /// malformed body yields no parameters. It is never acted on, and only an authorized caller sees
 /// the parse error.
 pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'a> {
-    let is_small = data.len() <= SECRET_DATA_BYTES_MAX;
-    let text = std::str::from_utf8(data).ok().filter(|_| is_small);
+    let text = std::str::from_utf8(data).ok();
     let Some(text) = text.filter(|text| !text.is_empty()) else {
         return Parameters::default();
     };

@@ -1,7 +1,7 @@
 //! Errors shared by all backends.
 
 use tenure_core::{
-    request_error::RequestError, token::ErrorKind, types::limits::SECRET_DATA_BYTES_MAX,
+    request_error::RequestError, token::ErrorKind,
 };
 
 /// The resource does not exist.
@@ -52,8 +52,8 @@ pub(crate) const UNREACHABLE: RequestError = RequestError::new(
 );
 
 /// Returns the error for data that exceeds the size limit.
-pub(crate) fn too_large() -> RequestError {
-    let message = format!("a secret must be at most {SECRET_DATA_BYTES_MAX} bytes");
+pub(crate) fn too_large(bytes_max: usize) -> RequestError {
+    let message = format!("the data must be at most {bytes_max} bytes");
     RequestError::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").with_message(message)
 }
 

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, ops::Deref};
 
 use tenure_core::{
+    cluster_version,
     lease::{
         GrantedLease, LeaseInfo,
         credential::{self, NewCredential},
@@ -363,9 +364,13 @@ impl<'a> Request<'a> {
     /// Returns a list of IP addresses and CIDR blocks.
     ///
     /// # Errors
-    /// Fails if the value has the wrong type.
+    /// Fails if the value has the wrong type, or is too long for the cluster version.
     pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
-        self.field(field, Field::networks)
+        let networks = self.field(field, Field::networks)?;
+        if let Some(networks) = &networks {
+            cluster_version::require_for_cidrs(self.context.view, networks)?;
+        }
+        Ok(networks)
     }
 
     /// Returns a map of strings. `None` represents `null`, which removes the entry in a patch.

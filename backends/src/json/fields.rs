@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use prost_types::Duration;
 use tenure_core::{
     request_error::RequestError,
@@ -14,7 +13,7 @@ use tenure_core::{
 };
 
 use super::{
-    Bounds, JsonError, Object, Reader, boolean, inner_object, items, merge::push_name, object,
+    Bounds, JsonError, Object, Reader, base64, boolean, inner_object, items, merge::push_name, object,
     string,
 };
 use crate::{
@@ -186,7 +185,7 @@ impl Fields {
     /// # Errors
     /// See [`Self::text`].
     pub fn identifier(&mut self, name: &'static str) -> Result<String, RequestError> {
-        self.text(name).map(|text| text.trim().to_owned())
+        self.text(name).map(|text| tenure_core::types::text::trim(&text).to_owned())
     }
 
     /// Takes base64-encoded bytes, ignoring line breaks. Returns no bytes if the field is absent.
@@ -346,12 +345,6 @@ impl Fields {
         });
         texts.ok_or_else(|| RequestError::argument(name, "must be an object of strings"))
     }
-}
-
-/// Decodes base64, ignoring whitespace.
-pub fn base64(text: &str) -> Option<Vec<u8>> {
-    let text: String = text.split_ascii_whitespace().collect();
-    STANDARD.decode(text).ok()
 }
 
 /// Returns a scalar as a string. `null` becomes an empty string.

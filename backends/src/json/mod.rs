@@ -15,7 +15,8 @@ use tenure_core::{
     },
 };
 
-pub use fields::{Fields, base64};
+pub use fields::Fields;
+pub use tenure_core::types::text::decode_base64 as base64;
 pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
 

@@ -7,6 +7,7 @@ use std::{
 
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
+use tenure_core::types::{limits::POLICY_TEXT_BYTES_MAX, text};
 
 use super::common::{CommonArgs, Context};
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
 };
 
 /// The maximum size of a policy file. Covers the server's limit, even for a base64-encoded policy.
-const POLICY_BYTES_MAX: u64 = 512 << 10;
+const POLICY_BYTES_MAX: u64 = 2 * POLICY_TEXT_BYTES_MAX as u64;
 
 /// Subcommands of `tenure policy`.
 #[derive(Subcommand, Debug)]
@@ -144,22 +145,23 @@ fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
 }
 
 pub(super) fn read_policy_file(file: &str) -> Result<String, Failure> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let read = match file {
         "-" => io::stdin()
             .lock()
             .take(POLICY_BYTES_MAX + 1)
-            .read_to_string(&mut text),
+            .read_to_end(&mut bytes),
         path => fs::File::open(path).and_then(|file| {
             let mut bounded = file.take(POLICY_BYTES_MAX + 1);
-            bounded.read_to_string(&mut text)
+            bounded.read_to_end(&mut bytes)
         }),
     };
-    let bytes = read.map_err(|error| Failure::local(format!("Error reading {file}: {error}")))?;
-    if bytes as u64 > POLICY_BYTES_MAX {
+    let failed = |error: io::Error| Failure::local(format!("Error reading {file}: {error}"));
+    if read.map_err(failed)? as u64 > POLICY_BYTES_MAX {
         return Err(Failure::local(format!(
-            "Error reading {file}: a policy must be at most {POLICY_BYTES_MAX} bytes"
+            "Error reading {file}: a policy must be at most {POLICY_TEXT_BYTES_MAX} bytes"
         )));
     }
-    Ok(text)
+    let text = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
+    Ok(text.to_owned())
 }

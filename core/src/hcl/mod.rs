@@ -41,6 +41,5 @@ pub fn is_json(text: &str) -> bool {
 }
 
 fn strip_editor_artifacts(text: &str) -> &str {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    text.trim_end_matches(['\0', '\u{1a}'])
+    crate::types::text::without_bom(text).trim_end_matches(['\0', '\u{1a}'])
 }

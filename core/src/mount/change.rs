@@ -138,6 +138,7 @@ pub fn mount(
     validate(&record, context.ttl.max_ttl())?;
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
+    table.check_size(context.view)?;
     let mut txn = Txn::default();
     table.store(context.view, &mut txn, random)?;
     Ok(Plan { txn, response })
@@ -345,6 +346,7 @@ fn edit(
     change(&table, &mut record)?;
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
+    table.check_size(context.view)?;
     let mut txn = Txn::default();
     table.store(context.view, &mut txn, random)?;
     Ok(Plan { txn, response })

@@ -6,7 +6,10 @@ use crate::{
     cluster_version::VersionTooLow,
     state::ReadError,
     token::{ErrorKind, TokenError},
-    types::{Path, limits::MOUNTS_MAX},
+    types::{
+        Path,
+        limits::{MOUNT_TABLE_BYTES_MAX, MOUNTS_MAX},
+    },
 };
 
 /// An error from a mount operation.
@@ -52,6 +55,12 @@ pub enum MountPrecondition {
     /// The mount table is full.
     #[error("the limit of {MOUNTS_MAX} mounts has been reached")]
     TooMany,
+    /// The record that holds all mounts would exceed its size limit.
+    #[error(
+        "the mount table would exceed its limit of {MOUNT_TABLE_BYTES_MAX} bytes; remove unused \
+         mounts, or shorten their descriptions and options"
+    )]
+    TableTooLarge,
 }
 
 impl MountError {
@@ -92,7 +101,7 @@ impl MountError {
             Self::FailedPrecondition(condition) => match condition {
                 MountPrecondition::BuiltIn => "BUILT_IN_MOUNT",
                 MountPrecondition::Downgrade => "KV_DOWNGRADE",
-                MountPrecondition::TooMany => "TOO_MANY_MOUNTS",
+                MountPrecondition::TooMany | MountPrecondition::TableTooLarge => "TOO_MANY_MOUNTS",
             },
             Self::Token(error) => error.reason(),
         }

@@ -55,10 +55,15 @@ pub(super) fn resolve_mount<'p>(
             return Ok(Some((built_in(context.view, name)?, subpath)));
         }
     }
-    let table = context.cache.mounts.singleton(context.view)?;
-    let mut mounts = table.iter().flat_map(|table| table.iter());
-    Ok(mounts.find_map(|mount| {
-        let subpath = strip_mount(mount.path.as_str(), path)?;
-        Some((mount.clone(), subpath))
+    let Some(table) = context.cache.mounts.singleton(context.view)? else {
+        return Ok(None);
+    };
+    let text = path.as_str();
+    let segment_ends = text.match_indices('/').map(|(end, _)| end);
+    // The table is sorted by path.
+    Ok(segment_ends.chain([text.len()]).find_map(|end| {
+        let prefix = text.get(..end)?;
+        let index = table.binary_search_by(|mount| mount.path.as_str().cmp(prefix));
+        Some((table.get(index.ok()?)?.clone(), strip_mount(prefix, path)?))
     }))
 }

@@ -1,14 +1,14 @@
 //! Loads and updates the mount table, and defines the reserved paths.
 
 use super::{
-    MountError, MountKind,
+    MountError, MountKind, MountPrecondition,
     built_in::{BUILT_IN, CUBBYHOLE, IDENTITY},
 };
 use crate::{
     barrier::BarrierError,
     random::Random,
-    state::{MountRecord, Mounts, ReadError, Row, Txn, View},
-    types::Path,
+    state::{MountRecord, Mounts, ReadError, Row, Table, Txn, View},
+    types::{Path, limits::MOUNT_TABLE_BYTES_MAX},
 };
 
 /// First path segments under which secrets engines cannot be mounted.
@@ -49,6 +49,20 @@ impl MountTable {
     /// Returns the index of the mount with exactly this path.
     pub(super) fn position(&self, path: &Path) -> Option<usize> {
         self.mounts().iter().position(|mount| mount.path == *path)
+    }
+
+    /// Checks that the edited table fits in its record. An earlier release may have stored a larger
+    /// one, so a change that does not grow the table is always allowed.
+    pub(super) fn check_size(&self, view: &View<'_>) -> Result<(), MountError> {
+        let bytes = self.encoded_bytes();
+        match bytes <= MOUNT_TABLE_BYTES_MAX || bytes <= Self::load(view)?.encoded_bytes() {
+            true => Ok(()),
+            false => Err(MountPrecondition::TableTooLarge.into()),
+        }
+    }
+
+    fn encoded_bytes(&self) -> usize {
+        Mounts::encode(&self.row.value).len()
     }
 
     /// Sorts the table and writes it to `txn`.
@@ -98,10 +112,11 @@ impl MountTable {
                  authorize tuning the parent mount",
             );
         }
-        let mounts = self.mounts().iter().map(|mount| mount.path.clone());
-        let mut taken = BUILT_IN.into_iter().map(Path::literal).chain(mounts);
+        let built_in = BUILT_IN.map(Path::literal);
+        let mounts = self.mounts().iter().map(|mount| &mount.path);
+        let mut taken = built_in.iter().chain(mounts);
         match taken.find(|taken| covers(taken, path) || covers(path, taken)) {
-            Some(taken) => Err(MountError::InUse(taken)),
+            Some(taken) => Err(MountError::InUse(taken.clone())),
             None => Ok(()),
         }
     }

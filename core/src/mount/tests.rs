@@ -1,6 +1,7 @@
 //! Tests of the mount operations.
 
 mod attributes;
+mod limits;
 
 use super::{built_in::BUILT_IN, *};
 use crate::{
@@ -600,21 +601,6 @@ fn moved_mount_reports_its_previous_path() {
         2
     );
     assert!(listed.iter().all(|entry| entry.moved_from.is_none()));
-}
-
-#[test]
-fn mount_table_is_bounded() {
-    let (mut cluster, root) = TestCluster::with_root(8);
-    for index in 0..crate::types::limits::MOUNTS_MAX {
-        cluster.mount(&root, kv(&format!("m{index}"))).unwrap();
-    }
-    assert_eq!(reason(cluster.mount(&root, kv("more"))), "TOO_MANY_MOUNTS");
-    let long = NewMount {
-        description: "x".repeat(513),
-        ..kv("n")
-    };
-    cluster.unmount(&root, "m0").unwrap();
-    assert_eq!(reason(cluster.mount(&root, long)), "INVALID_ARGUMENT");
 }
 
 /// Guards against reading the mount table without adding it to the read set.

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     barrier::{BarrierError, NameHash},
+    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
         Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, key_of, range_of, successor,
@@ -167,8 +168,11 @@ pub fn write(
     // This is unambiguous: HCL and JSON policies contain braces or quotes, so they are never valid
     // base64.
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
-    let warnings = parse(&text)?.warnings().to_vec();
+    let policy = parse(&text)?;
     let view = permit.context().view;
+    if let Some(feature) = policy.v3_feature {
+        cluster_version::require(view, ClusterVersion::V3, feature).map_err(TokenError::from)?;
+    }
     let barrier = view.barrier();
     let key = policy_key(barrier, name);
     let record = PolicyRecord {
@@ -195,7 +199,7 @@ pub fn write(
     }
     Ok(Plan {
         txn,
-        response: warnings,
+        response: policy.warnings,
     })
 }
 

@@ -3,9 +3,6 @@
 
 use std::num::NonZeroU32;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::ValuesByName;
 use super::parameters::{Number, Value};
@@ -15,7 +12,8 @@ use super::template::{PathTemplate, TemplateError};
 use super::{PolicyError, PolicyErrorKind as Kind};
 use crate::hcl::{self, Item, Node, NodeKind, Position, Scalar, SyntaxErrorKind, Word};
 use crate::types::limits::{
-    POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_TEXT_BYTES_MAX,
+    POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_PATHS_V2_MAX,
+    POLICY_TEXT_BYTES_MAX, POLICY_TEXT_BYTES_V2_MAX,
 };
 use crate::types::{PolicyName, Ttl, TtlError, UnixMillis};
 
@@ -34,6 +32,8 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
         root: false,
         rules: Vec::new(),
         warnings: Vec::new(),
+        v3_feature: (text.len() > POLICY_TEXT_BYTES_V2_MAX)
+            .then_some("a policy larger than 256 KiB"),
     };
     let json = hcl::is_json(text);
     for item in hcl::read(text)?.items {
@@ -73,12 +73,10 @@ pub fn fmt(text: &str) -> Result<String, PolicyError> {
 /// # Errors
 /// The input is not base64, does not decode to UTF-8, or exceeds the size limit.
 pub fn decode_base64(text: &str) -> Result<String, PolicyError> {
-    if text.len() > POLICY_TEXT_BYTES_MAX.div_ceil(3) * 4 {
+    let bytes = crate::types::text::decode_base64(text).ok_or(Kind::Base64)?;
+    if bytes.len() > POLICY_TEXT_BYTES_MAX {
         return Err(Kind::TextTooLong.into());
     }
-    // Encoders often wrap their output into lines.
-    let text: String = text.split_ascii_whitespace().collect();
-    let bytes = STANDARD.decode(text).map_err(|_| Kind::Base64)?;
     String::from_utf8(bytes).map_err(|_| Kind::Base64.into())
 }
 
@@ -176,6 +174,12 @@ fn add_rule(
         .warnings
         .extend(warnings.iter().map(|note| format!("{location}: {note}")));
     policy.rules.push(rule);
+    if policy.rules.len() > POLICY_PATHS_V2_MAX {
+        policy.v3_feature = Some("a policy with more than 4,096 paths");
+    }
+    if items.iter().any(has_v3_duration) {
+        policy.v3_feature = Some("a wrapping TTL with a decimal point or a unit below seconds");
+    }
     Ok(())
 }
 
@@ -363,11 +367,11 @@ fn parse_parameter_names(node: &Node) -> Result<Vec<String>, PolicyError> {
 fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
     let ttl: Result<Ttl, TtlError> = match &node.kind {
         NodeKind::Text(word) if word.text.is_empty() => return Ok(None),
-        NodeKind::Text(word) => parse_whole_units(&word.text),
+        NodeKind::Text(word) => word.text.parse(),
         // Accept any HCL integer syntax, such as hexadecimal.
         NodeKind::Number(number) => match hcl::number(number) {
             Some(Scalar::Integer(seconds)) => seconds.to_string().parse(),
-            _ => parse_whole_units(number),
+            _ => number.parse(),
         },
         _ => return Err(PolicyError::at(node.at, Kind::Type("a duration"))),
     };
@@ -375,15 +379,15 @@ fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
     Ok((!ttl.is_zero()).then_some(ttl))
 }
 
-/// Accepts only whole numbers of days, hours, minutes and seconds. Policies are stored as text, and
-/// nodes of earlier releases could not read one that contains `1.5h` or `1000ms`.
-fn parse_whole_units(text: &str) -> Result<Ttl, TtlError> {
-    let ttl = text.parse()?;
-    let is_allowed = |byte: u8| byte.is_ascii_digit() || b"dhms".contains(&byte);
-    match text.bytes().all(is_allowed) && !text.contains("ms") {
-        true => Ok(ttl),
-        false => Err(TtlError::Malformed),
-    }
+/// Returns whether an item is a wrapping TTL such as `1.5h` or `1000ms`. A node of cluster version 2
+/// can only read whole numbers of days, hours, minutes and seconds.
+fn has_v3_duration(item: &Item) -> bool {
+    let NodeKind::Text(word) = &item.node.kind else {
+        return false;
+    };
+    let is_v2_syntax = |byte: u8| byte.is_ascii_digit() || b"dhms".contains(&byte);
+    item.key.text.ends_with("_wrapping_ttl")
+        && (!word.text.bytes().all(is_v2_syntax) || word.text.contains("ms"))
 }
 
 fn text(node: &Node) -> Result<&str, PolicyError> {

@@ -26,6 +26,8 @@ pub struct Policy {
     pub(super) rules: Vec<Rule>,
     /// Warnings for the policy's author.
     pub(super) warnings: Vec<String>,
+    /// A feature of the text that a node of cluster version 2 cannot parse, if there is one.
+    pub(super) v3_feature: Option<&'static str>,
 }
 
 impl Policy {
@@ -36,6 +38,7 @@ impl Policy {
             root: true,
             rules: Vec::new(),
             warnings: Vec::new(),
+            v3_feature: None,
         }
     }
 

@@ -41,7 +41,7 @@ pub(super) fn seal(
             "type",
             format!(
                 "a batch token holds at most {PLAIN_BYTES_MAX} bytes; use fewer policies or \
-                 less metadata"
+                 bound CIDRs, or less metadata"
             ),
         )
     };

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     barrier::{Barrier, NameHash},
     policy::Operation,
+    cluster_version,
     random::Random,
     state::{
         ReadError, RoleTokenType, Row, RowCounts, Table, TokenRoleRecord, TokenRoles, Txn, View,
@@ -18,7 +19,7 @@ use crate::{
     },
     types::{
         AsWritten, Cidrs, PolicyName, RoleName, Ttl,
-        limits::{PAGE_ROWS_MAX, POLICIES_MAX, TOKEN_ROLES_MAX, TOKEN_USES_MAX},
+        limits::{PAGE_ROWS_MAX, TOKEN_ROLE_POLICIES_MAX, TOKEN_ROLES_MAX, TOKEN_USES_MAX},
     },
 };
 
@@ -125,6 +126,7 @@ pub fn write_role(
     let before = found.as_ref().map(|row| row.value.clone());
     let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
     validate_role(&role)?;
+    cluster_version::require_for_cidrs(view, &role.bound_cidrs)?;
     let mut txn = Txn::default();
     match found {
         None => {
@@ -170,8 +172,8 @@ fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
         ("allowed_policies_glob", &role.allowed_globs),
         ("disallowed_policies_glob", &role.disallowed_globs),
     ] {
-        if names.len() > POLICIES_MAX {
-            let problem = format!("must have at most {POLICIES_MAX} entries");
+        if names.len() > TOKEN_ROLE_POLICIES_MAX {
+            let problem = format!("must have at most {TOKEN_ROLE_POLICIES_MAX} entries");
             return Err(TokenError::argument(field, problem));
         }
     }

@@ -42,6 +42,11 @@ impl Cidrs {
         Ok(Self(nets))
     }
 
+    /// Returns the number of blocks.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// Returns whether there is no restriction.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -67,7 +67,12 @@ fn sum_of_parts(mut rest: &str) -> Result<u128, DurationError> {
             "d" => 86_400 * SECOND_NANOS,
             _ => return Err(DurationError::Malformed),
         };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+        // As in Go, the digits on one side of the point may be missing.
+        let (whole, fraction) = match number.split_once('.') {
+            Some(("", fraction)) => ("0", fraction),
+            Some((whole, "")) => (whole, "0"),
+            parts => parts.unwrap_or((number, "0")),
+        };
         if fraction.len() > FRACTION_DIGITS_MAX {
             return Err(DurationError::Malformed);
         }
@@ -103,6 +108,8 @@ mod tests {
             (" 5s\n", 5_000_000_000),
             ("1.5h", 5_400_000_000_000),
             ("1d2h3m4s5ms6us7ns", 93_784_005_006_007),
+            (".5h", 1_800_000_000_000),
+            ("1.h", 3_600_000_000_000),
             ("30m1h", 5_400_000_000_000),
             ("2µs", 2_000),
             ("0.000000001s", 1),
@@ -123,8 +130,7 @@ mod tests {
             ("+", Malformed),
             ("+1s", Malformed),
             ("1.5", Malformed),
-            ("1.h", Malformed),
-            (".5h", Malformed),
+            (".h", Malformed),
             ("1.2.3s", Malformed),
             ("1h30", Malformed),
             ("1h 30m", Malformed),

@@ -29,11 +29,15 @@ pub const TOKEN_ANCESTORS_MAX: usize = 64;
 pub const TOKEN_USES_MAX: u32 = i32::MAX as u32;
 
 /// Maximum number of CIDR blocks on a token or role.
-pub const BOUND_CIDRS_MAX: usize = 64;
+pub const BOUND_CIDRS_MAX: usize = 1_024;
+/// Maximum number of CIDR blocks that a node of cluster version 2 can read.
+pub const BOUND_CIDRS_V2_MAX: usize = 64;
 /// Maximum length of a CIDR string.
 pub const CIDR_TEXT_BYTES_MAX: usize = 64;
 /// Maximum number of token roles in a cluster.
 pub const TOKEN_ROLES_MAX: u64 = 10_000;
+/// Maximum number of entries in each list of allowed or disallowed policies of a token role.
+pub const TOKEN_ROLE_POLICIES_MAX: usize = 2_000;
 /// Maximum number of policies in a cluster.
 pub const POLICIES_STORED_MAX: u64 = 10_000;
 /// Maximum length of a token role's name, and of its path suffix.
@@ -52,9 +56,13 @@ pub const POLICY_NAME_BYTES_MAX: usize = 256;
 /// Maximum number of policies on a token.
 pub const POLICIES_MAX: usize = 256;
 /// Maximum size of a policy's HCL or JSON text.
-pub const POLICY_TEXT_BYTES_MAX: usize = 256 << 10;
+pub const POLICY_TEXT_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a policy that a node of cluster version 2 can read.
+pub const POLICY_TEXT_BYTES_V2_MAX: usize = 256 << 10;
 /// Maximum number of paths in a policy.
-pub const POLICY_PATHS_MAX: usize = 4096;
+pub const POLICY_PATHS_MAX: usize = 20_000;
+/// Maximum number of paths in a policy that a node of cluster version 2 can read.
+pub const POLICY_PATHS_V2_MAX: usize = 4096;
 /// Maximum length of a path in a policy, including wildcards and templates. It can name any logical
 /// path.
 pub const POLICY_PATH_BYTES_MAX: usize = LOGICAL_PATH_BYTES_MAX;
@@ -130,8 +138,10 @@ pub const LEASES_RENEWED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of leases that one request scans to count them.
 pub const COUNT_ROWS_MAX: usize = 1_000;
 
-/// Maximum number of mounts in a cluster. They form one record, which every logical request reads.
-pub const MOUNTS_MAX: usize = 512;
+/// Maximum number of mounts in a cluster. They form one record, which each mount change rewrites.
+pub const MOUNTS_MAX: usize = 4_096;
+/// Maximum size of that record. It leaves room in a transaction for the other writes of a change.
+pub const MOUNT_TABLE_BYTES_MAX: usize = 1_536 << 10;
 /// Maximum length of a mount's description.
 pub const MOUNT_DESCRIPTION_BYTES_MAX: usize = 512;
 /// Maximum total size of a mount's option names and values.

@@ -14,6 +14,7 @@ mod policy_name;
 mod rfc3339;
 mod role_name;
 mod secret;
+pub mod text;
 mod time;
 mod token_id;
 mod uuid;

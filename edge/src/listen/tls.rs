@@ -296,5 +296,6 @@ fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
     if std::fs::metadata(path).map_err(error)?.len() > FILE_BYTES_MAX {
         return Err(error(std::io::Error::other("the file is too large")));
     }
-    std::fs::read(path).map_err(error)
+    let pem = std::fs::read(path).map_err(error)?;
+    Ok(tenure_core::types::text::clean_pem(&pem))
 }

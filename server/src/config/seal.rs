@@ -3,8 +3,7 @@
 
 use std::{fmt, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use tenure_core::types::Secret;
+use tenure_core::types::{Secret, text};
 use tenure_edge::config::{ApiUrl, ConfigError, Section, Value, as_bool, as_string};
 use tenure_edge::limits::FILE_BYTES_MAX;
 use zeroize::Zeroizing;
@@ -133,9 +132,8 @@ impl KeySource {
     /// Fails if it cannot be read or is empty. The message never includes the secret.
     pub fn text(&self) -> Result<Secret<String>, String> {
         let bytes = self.bytes()?;
-        let text =
-            std::str::from_utf8(&bytes).map_err(|_| format!("{self:?} is not valid UTF-8"))?;
-        match text.trim() {
+        let text = text::from_utf8(&bytes).map_err(|error| format!("{self:?}: {error}"))?;
+        match text::trim(text) {
             "" => Err(format!("{self:?} is empty")),
             text => Ok(Secret::new(text.to_owned())),
         }
@@ -148,8 +146,9 @@ impl KeySource {
     pub fn key(&self) -> Result<Secret<[u8; KEY_BYTES]>, String> {
         let bytes = self.bytes()?;
         let decoded = || {
-            let text = std::str::from_utf8(&bytes).ok()?.trim();
-            let decoded = hex::decode(text).or_else(|_| STANDARD.decode(text)).ok()?;
+            let text = text::join_lines(text::from_utf8(&bytes).ok()?);
+            let decoded = hex::decode(text.as_bytes()).ok();
+            let decoded = decoded.or_else(|| text::decode_base64(&text))?;
             Some(Zeroizing::new(decoded))
         };
         let exact = |bytes: &[u8]| bytes.try_into().ok().map(Secret::new);

@@ -211,5 +211,6 @@ async fn read_token(path: &std::path::Path) -> std::io::Result<Zeroizing<String>
             "the file is too large to be a join token",
         ));
     }
-    Ok(Zeroizing::new(tokio::fs::read_to_string(path).await?))
+    let saved = Zeroizing::new(tokio::fs::read_to_string(path).await?);
+    Ok(Zeroizing::new(tenure_core::types::text::trim(&saved).to_owned()))
 }

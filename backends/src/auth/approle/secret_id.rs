@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::hmac;
-use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
 use tenure_core::{
     random::array,
@@ -253,9 +252,8 @@ fn parse_metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, Re
              key=value pairs";
         RequestError::argument(METADATA.name, problem)
     };
-    let decoded = STANDARD.decode(text.trim()).ok();
-    let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
-    let text = decoded.as_deref().unwrap_or(text).trim();
+    let decoded = crate::json::base64(text).and_then(|bytes| String::from_utf8(bytes).ok());
+    let text = tenure_core::types::text::trim(decoded.as_deref().unwrap_or(text));
     let entries = match text.is_empty() {
         true => Some(BTreeMap::new()),
         false => parse_json_object(text).or_else(|| parse_pairs(text)),

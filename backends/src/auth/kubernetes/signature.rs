@@ -26,6 +26,7 @@ pub fn pem_blocks(entries: &[String]) -> impl Iterator<Item = &str> {
 /// Returns the public key in a PEM key or certificate, and its signature algorithms. The algorithm
 /// is derived from the key, never from the token.
 pub fn parse_public_key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
+    let pem = tenure_core::types::text::without_bom(pem);
     // Reject private keys. Also limit the size, because the library parses nested DER recursively
     // and could overflow the stack.
     let has_label = |kind: &str| {

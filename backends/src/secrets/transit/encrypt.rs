@@ -17,6 +17,7 @@ use super::{
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
+    json::base64,
     limits::TRANSIT_INPUT_BYTES_MAX,
     request::{Request, Scope},
 };
@@ -208,9 +209,8 @@ fn decrypt_each(
     let jobs = batch.map_items(|item| {
         let text = required(item.text(&CIPHERTEXT)?, &CIPHERTEXT)?;
         let (version, text) = loaded.key.split_version(&text, "ciphertext")?;
-        let bytes = STANDARD.decode(text);
-        let bytes = bytes
-            .map_err(|_| RequestError::invalid("invalid ciphertext: could not decode base64"))?;
+        let bytes = base64(text)
+            .ok_or_else(|| RequestError::invalid("invalid ciphertext: could not decode base64"))?;
         let input = SecretBytes::new(bytes);
         build_job(request, loaded, item, Task::Decrypt, version, input)
     })?;

@@ -137,7 +137,7 @@ impl Key {
     ) -> Result<(u32, &'t str), RequestError> {
         let invalid =
             |problem: &str| RequestError::invalid(format!("invalid {input_kind}: {problem}"));
-        let rest = text.strip_prefix("vault:v");
+        let rest = tenure_core::types::text::trim(text).strip_prefix("vault:v");
         let rest = rest.ok_or_else(|| invalid("no prefix"))?;
         let (version, rest) = rest.split_once(':').ok_or_else(|| invalid("no version"))?;
         let version = version.parse::<u32>();

@@ -49,6 +49,7 @@ use self::{
 use crate::{
     backend::{Backend, Endpoint, EndpointHandler, MountKind, Verb},
     fields::Field,
+    limits::{TRANSIT_DATA_BYTES_MAX, TRANSIT_ENCRYPT_DATA_BYTES_MAX},
     refusals::NO_SUCH_PATH,
     unsupported::Unsupported,
 };
@@ -65,6 +66,7 @@ const fn crypto_endpoint(
         fields,
         unsupported,
         runs_on_standby: true,
+        data_bytes_max: TRANSIT_DATA_BYTES_MAX,
         ..Endpoint::new(Verb::Write, path, run, help)
     }
 }
@@ -192,6 +194,7 @@ pub static BACKEND: Backend = Backend {
         },
         Endpoint {
             exists: Some(exists),
+            data_bytes_max: TRANSIT_ENCRYPT_DATA_BYTES_MAX,
             ..crypto_endpoint(
                 "encrypt/{name}",
                 encrypt,

@@ -5,7 +5,7 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use serde_json::json;
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, types::text};
 
 use super::{
     batch::{BATCH_INPUT, Batch, CONTEXT, INPUT, Item, KEY_VERSION, fields, required},
@@ -148,9 +148,10 @@ impl SignatureOptions {
     }
 
     fn decode_signature(&self, signature: &str) -> Result<Vec<u8>, RequestError> {
+        let signature = text::join_lines(signature);
         let bytes = match self.scheme.jws_encoding {
-            true => URL_SAFE_NO_PAD.decode(signature),
-            false => STANDARD.decode(signature),
+            true => URL_SAFE_NO_PAD.decode(signature.as_bytes()),
+            false => STANDARD.decode(signature.as_bytes()),
         };
         bytes.map_err(|_| RequestError::invalid("invalid base64 signature value"))
     }
@@ -235,9 +236,8 @@ fn hmacs_to_verify(
         }
         let tag = required(item.text(&HMAC)?, &HMAC)?;
         let (version, tag) = loaded.key.split_version(&tag, "HMAC")?;
-        let signature = STANDARD.decode(tag);
-        let signature = signature
-            .map_err(|_| RequestError::invalid("invalid HMAC: could not decode base64"))?;
+        let signature = text::decode_base64(tag)
+            .ok_or_else(|| RequestError::invalid("invalid HMAC: could not decode base64"))?;
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
         let job = hmac_job(request, loaded, (Task::VerifyHmac, version), hash, input)?;
         Ok(Job { signature, ..job })

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Read};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use tenure_core::types::text;
 
 use crate::failure::Failure;
 
@@ -39,19 +39,19 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     Ok(decode(bytes))
 }
 
-/// Decodes base64, which may span lines. Other input is returned unchanged: the server detects
-/// binary and armored keys.
+/// Decodes base64, which may span lines. Other input only loses its byte order mark: the server
+/// detects binary and armored keys.
 fn decode(bytes: Vec<u8>) -> Vec<u8> {
-    let text: Vec<u8> = bytes
-        .iter()
-        .copied()
-        .filter(|byte| !byte.is_ascii_whitespace())
-        .collect();
-    STANDARD.decode(text).unwrap_or(bytes)
+    let Ok(saved) = text::from_utf8(&bytes) else {
+        return bytes;
+    };
+    text::decode_base64(saved).unwrap_or_else(|| text::without_bom(saved).into())
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD};
+
     use super::*;
 
     #[test]

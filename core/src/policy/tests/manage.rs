@@ -13,7 +13,7 @@ use crate::{
             races::{conflict, plan},
         },
     },
-    types::{PolicyName, TokenId},
+    types::{ClusterVersion, PolicyName, TokenId},
 };
 
 const TEXT: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
@@ -295,4 +295,27 @@ fn policy_and_path_with_the_same_name_hash_differently() {
     assert!(!stored.iter().any(|key| contains_path_hash(key)));
     let key = crate::policy::policy_key(&cluster.barrier, &name("db"));
     assert!(stored.contains(&key_of::<Policies>(&key)));
+}
+
+#[test]
+fn policies_that_older_nodes_cannot_parse_need_version_3() {
+    let (mut cluster, root) = TestCluster::with_root(30);
+    let rule = |team| format!("path \"secret/data/team{team}/*\" {{ capabilities = [\"read\"] }}\n");
+    let ttl = |ttl: &str| format!("path \"x\" {{ max_wrapping_ttl = \"{ttl}\" }}");
+    let padded = |bytes: usize| TEXT.to_owned() + &" ".repeat(bytes - TEXT.len());
+    for (text, on_version_2) in [
+        (ttl("1h30m"), "OK"),
+        (padded(256 << 10), "OK"),
+        ("path \"x\" {}\n".repeat(4_096), "OK"),
+        (ttl("1.5h"), "CLUSTER_VERSION_TOO_LOW"),
+        (ttl("60000ms"), "CLUSTER_VERSION_TOO_LOW"),
+        (padded((256 << 10) + 1), "CLUSTER_VERSION_TOO_LOW"),
+        ("path \"x\" {}\n".repeat(4_097), "CLUSTER_VERSION_TOO_LOW"),
+        ((0..5_000).map(rule).collect(), "CLUSTER_VERSION_TOO_LOW"),
+    ] {
+        cluster.store.set_cluster_version(ClusterVersion::V2);
+        assert_eq!(reason(put_policy(&mut cluster, &root, "p", &text)), on_version_2);
+        cluster.store.set_cluster_version(ClusterVersion::V3);
+        assert_eq!(reason(put_policy(&mut cluster, &root, "p", &text)), "OK");
+    }
 }

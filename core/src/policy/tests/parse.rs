@@ -17,13 +17,13 @@ fn parse_error(text: &str) -> PolicyError {
 }
 
 #[test]
-fn wrapping_ttls_keep_the_syntax_that_earlier_releases_can_read() {
+fn wrapping_ttls_accept_any_whole_number_of_seconds() {
     let policy = |ttl: &str| format!("path \"x\" {{ max_wrapping_ttl = {ttl} }}");
-    assert!(parse(&policy("\"1h30m\"")).is_ok());
-    for ttl in ["\"1.5h\"", "\"60000ms\"", "\"60.0s\"", "60.0"] {
-        let error = parse_error(&policy(ttl)).to_string();
-        assert!(error.contains("invalid duration"), "{ttl}: {error}");
+    for ttl in ["\"1h30m\"", "\"1.5h\"", "\"5400000ms\"", "\"5400.0s\""] {
+        assert_eq!(parse(&policy(ttl)).unwrap(), parse(&policy("5400")).unwrap());
     }
+    let error = parse_error(&policy("\"1.5s\"")).to_string();
+    assert!(error.contains("invalid duration"), "{error}");
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub use tenure_backends::json::{Fields, base64};
 use tenure_backends::unsupported::{
     SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields, warning,
 };
+use tenure_core::types::text;
 use tonic::{Status, body::Body};
 
 use super::route::percent_decode;
@@ -228,7 +229,12 @@ impl QueryParams {
 /// Returns the listener's error, or `INVALID_ARGUMENT` if the body was interrupted.
 pub async fn read(body: Body) -> Result<Bytes, Status> {
     match body.collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
+        Ok(collected) => {
+            let bytes = collected.to_bytes();
+            // `curl -d @file` sends the file's byte order mark.
+            let text = bytes.strip_prefix(text::BOM.as_bytes()).unwrap_or(&bytes);
+            Ok(bytes.slice_ref(text))
+        }
         Err(status) if !status.details().is_empty() => Err(status),
         Err(_) => Err(Error::invalid_argument("failed to read the request body").into()),
     }

@@ -289,6 +289,30 @@ fn custom_metadata_is_kept_and_patched() {
     assert_eq!(data["custom_metadata"], json!({"n": "1.50", "t": "1"}));
 }
 
+#[test]
+fn custom_metadata_is_validated_as_in_vault() {
+    let mut cluster = TestCluster::with_kv(40, 2);
+    let valid = json!({"owner é": "e\u{301} 😀, <a@b>"});
+    cluster.write("kv/metadata/a", json!({ "custom_metadata": valid })).unwrap();
+    for (invalid, expected) in [
+        (json!({"a": ""}), "empty value"),
+        (json!({"a": "x\n"}), "unprintable"),
+        (json!({"a": "x\u{a0}y"}), "unprintable"),
+        (json!({"a\u{200b}": "x"}), "unprintable"),
+        (json!({"a": "x".repeat(513)}), "512 bytes"),
+        (json!({"": "x"}), "128 bytes"),
+    ] {
+        let data = json!({ "custom_metadata": invalid });
+        let written = cluster.write("kv/metadata/a", data.clone());
+        for result in [written, cluster.patch("kv/metadata/a", data)] {
+            let error = result.unwrap_err().to_string();
+            assert!(error.starts_with("custom_metadata validation failed"), "{error}");
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+    assert_eq!(cluster.read("kv/metadata/a").unwrap()["custom_metadata"], valid);
+}
+
 /// An empty `cas` value means 0, so it must not overwrite an existing secret.
 #[test]
 fn empty_cas_means_version_zero() {

@@ -101,7 +101,7 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let changes = request.object(&DATA)?.unwrap_or_default();
     let merged = json::merge(text(&old.ok_or(NOT_FOUND)?)?, changes)?;
     match merged.len() > SECRET_DATA_BYTES_MAX {
-        true => Err(too_large()),
+        true => Err(too_large(SECRET_DATA_BYTES_MAX)),
         false => add_version(request, secret, &merged),
     }
 }

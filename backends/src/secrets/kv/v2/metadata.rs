@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, json};
-use tenure_core::{request_error::RequestError, token::ErrorKind, types::Meta};
+use tenure_core::{request_error::RequestError, token::ErrorKind, types::{Meta, limits::META_KEY_BYTES_MAX}};
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 use super::{
     CAS_REQUIRED, CUSTOM_METADATA, DELETE_VERSION_AFTER, METADATA_CAS, METADATA_CAS_REQUIRED,
@@ -65,6 +66,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let entries = entries.ok_or_else(|| {
             RequestError::argument(CUSTOM_METADATA.name, "values must be strings")
         })?;
+        for (key, value) in &entries {
+            check_custom_entry(key, value)?;
+        }
         secret.record.custom = parse_custom_metadata(entries)?;
     }
     store(request, secret)
@@ -88,7 +92,10 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         for (key, value) in changes {
             match value {
                 None => drop(entries.remove(&key)),
-                Some(value) => drop(entries.insert(key, value)),
+                Some(value) => {
+                    check_custom_entry(&key, &value)?;
+                    entries.insert(key, value);
+                }
             }
         }
         secret.record.custom = parse_custom_metadata(entries)?;
@@ -134,10 +141,36 @@ fn apply_settings(request: &Request<'_>, secret: &mut VersionedSecret) -> Result
     Ok(())
 }
 
+/// Applies Vault's rules to an entry of a request. Stored entries are exempt, because earlier
+/// releases accepted more.
+fn check_custom_entry(key: &str, value: &str) -> Result<(), RequestError> {
+    let is_printable = |character: char| match character.general_category_group() {
+        GeneralCategoryGroup::Other => false,
+        GeneralCategoryGroup::Separator => character == ' ',
+        _ => true,
+    };
+    let problem = if !key.chars().all(is_printable) {
+        "contains unprintable characters"
+    } else if value.is_empty() {
+        "has an empty value"
+    } else if !value.chars().all(is_printable) {
+        "has a value with unprintable characters, such as a line break"
+    } else {
+        return Ok(());
+    };
+    let key: String = key.chars().take(META_KEY_BYTES_MAX).collect();
+    Err(invalid_custom_metadata(format!("key {key:?} {problem}")))
+}
+
+/// Returns an error that starts with the same words as Vault's.
+fn invalid_custom_metadata(problem: impl std::fmt::Display) -> RequestError {
+    RequestError::invalid(format!("custom_metadata validation failed: {problem}"))
+}
+
 fn parse_custom_metadata(
     entries: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Meta, RequestError> {
-    Meta::new(entries).map_err(|error| RequestError::argument(CUSTOM_METADATA.name, error))
+    Meta::new(entries).map_err(invalid_custom_metadata)
 }
 
 fn store(request: &mut Request<'_>, mut secret: VersionedSecret) -> Result<Reply, RequestError> {

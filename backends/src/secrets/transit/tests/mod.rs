@@ -1,6 +1,7 @@
 //! Tests of the transit engine through its endpoints.
 
 mod keys;
+mod input;
 mod openbao;
 mod operations;
 
