@@ -71,7 +71,11 @@ pub fn require(
 pub fn require_for_cidrs(view: &View<'_>, cidrs: &Cidrs) -> Result<(), VersionTooLow> {
     match cidrs.len() <= BOUND_CIDRS_V2_MAX {
         true => Ok(()),
-        false => require(view, ClusterVersion::V3, "a list of more than 64 CIDR blocks"),
+        false => require(
+            view,
+            ClusterVersion::V3,
+            "a list of more than 64 CIDR blocks",
+        ),
     }
 }
 

@@ -261,8 +261,7 @@ def write_database(r: Recorder, url: str) -> str:
 
 def write_raised_limits(r: Recorder) -> None:
     """Stores values that need cluster version 3."""
-    version = r.node.request("GET", "sys/cluster-version")
-    if not version.ok or r.node.call("GET", "sys/cluster-version")["data"]["VERSIONKEY"] < 3:
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 3:
         return
     r.store("sys/policies/acl/decimal", {"policy": 'path "a" { max_wrapping_ttl = "1.5h" }'})
     networks = [f"10.0.{n}.0/24" for n in range(65)]

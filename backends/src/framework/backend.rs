@@ -4,7 +4,10 @@
 
 pub use tenure_core::mount::MountKind;
 use tenure_core::{
-    lease::LeaseInfo, policy::Operation, request_error::RequestError, token::TokenParams,
+    lease::LeaseInfo,
+    policy::Operation,
+    request_error::RequestError,
+    token::TokenParams,
     types::{Ttl, limits::SECRET_DATA_BYTES_MAX},
 };
 use zeroize::Zeroizing;

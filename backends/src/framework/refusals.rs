@@ -1,8 +1,6 @@
 //! Errors shared by all backends.
 
-use tenure_core::{
-    request_error::RequestError, token::ErrorKind,
-};
+use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 /// The resource does not exist.
 pub(crate) const NOT_FOUND: RequestError = RequestError::new(

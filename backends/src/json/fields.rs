@@ -13,8 +13,8 @@ use tenure_core::{
 };
 
 use super::{
-    Bounds, JsonError, Object, Reader, base64, boolean, inner_object, items, merge::push_name, object,
-    string,
+    Bounds, JsonError, Object, Reader, base64, boolean, inner_object, items, merge::push_name,
+    object, string,
 };
 use crate::{
     fields::FieldKind,
@@ -185,7 +185,8 @@ impl Fields {
     /// # Errors
     /// See [`Self::text`].
     pub fn identifier(&mut self, name: &'static str) -> Result<String, RequestError> {
-        self.text(name).map(|text| tenure_core::types::text::trim(&text).to_owned())
+        self.text(name)
+            .map(|text| tenure_core::types::text::trim(&text).to_owned())
     }
 
     /// Takes base64-encoded bytes, ignoring line breaks. Returns no bytes if the field is absent.

@@ -16,9 +16,9 @@ use tenure_core::{
 };
 
 pub use fields::Fields;
-pub use tenure_core::types::text::decode_base64 as base64;
 pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
+pub use tenure_core::types::text::decode_base64 as base64;
 
 /// The raw JSON of each field of an object. For duplicate names, the last wins.
 pub type Object<'a> = BTreeMap<String, &'a str>;

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, NameHash},
-    policy::Operation,
     cluster_version,
+    policy::Operation,
     random::Random,
     state::{
         ReadError, RoleTokenType, Row, RowCounts, Table, TokenRoleRecord, TokenRoles, Txn, View,

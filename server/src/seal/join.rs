@@ -212,5 +212,7 @@ async fn read_token(path: &std::path::Path) -> std::io::Result<Zeroizing<String>
         ));
     }
     let saved = Zeroizing::new(tokio::fs::read_to_string(path).await?);
-    Ok(Zeroizing::new(tenure_core::types::text::trim(&saved).to_owned()))
+    Ok(Zeroizing::new(
+        tenure_core::types::text::trim(&saved).to_owned(),
+    ))
 }

@@ -192,7 +192,8 @@ async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Fai
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| Failure::local(format!("Error reading standard input: {error}")))?;
         ids.extend(
-            tenure_core::types::text::without_bom(&text).split_whitespace()
+            tenure_core::types::text::without_bom(&text)
+                .split_whitespace()
                 .map(|id| trim_slashes(id).to_owned()),
         );
     }

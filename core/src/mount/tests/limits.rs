@@ -12,11 +12,13 @@ fn with_mounts(count: usize, description: &str) -> (TestCluster, TokenId) {
     let first = cluster.mount(&root, kv("team/0")).unwrap().mount;
     let stored = cluster.commit(|context, random| {
         let mut table = MountTable::load(context.view)?;
-        table.mounts_mut().extend((1..count).map(|index| MountRecord {
-            path: path(&format!("team/{index}")),
-            description: description.to_owned(),
-            ..first.clone()
-        }));
+        table
+            .mounts_mut()
+            .extend((1..count).map(|index| MountRecord {
+                path: path(&format!("team/{index}")),
+                description: description.to_owned(),
+                ..first.clone()
+            }));
         let mut txn = Txn::default();
         table.store(context.view, &mut txn, random)?;
         Ok::<_, MountError>(Plan { txn, response: () })

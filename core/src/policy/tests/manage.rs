@@ -300,7 +300,8 @@ fn policy_and_path_with_the_same_name_hash_differently() {
 #[test]
 fn policies_that_older_nodes_cannot_parse_need_version_3() {
     let (mut cluster, root) = TestCluster::with_root(30);
-    let rule = |team| format!("path \"secret/data/team{team}/*\" {{ capabilities = [\"read\"] }}\n");
+    let rule =
+        |team| format!("path \"secret/data/team{team}/*\" {{ capabilities = [\"read\"] }}\n");
     let ttl = |ttl: &str| format!("path \"x\" {{ max_wrapping_ttl = \"{ttl}\" }}");
     let padded = |bytes: usize| TEXT.to_owned() + &" ".repeat(bytes - TEXT.len());
     for (text, on_version_2) in [
@@ -314,7 +315,10 @@ fn policies_that_older_nodes_cannot_parse_need_version_3() {
         ((0..5_000).map(rule).collect(), "CLUSTER_VERSION_TOO_LOW"),
     ] {
         cluster.store.set_cluster_version(ClusterVersion::V2);
-        assert_eq!(reason(put_policy(&mut cluster, &root, "p", &text)), on_version_2);
+        assert_eq!(
+            reason(put_policy(&mut cluster, &root, "p", &text)),
+            on_version_2
+        );
         cluster.store.set_cluster_version(ClusterVersion::V3);
         assert_eq!(reason(put_policy(&mut cluster, &root, "p", &text)), "OK");
     }

@@ -20,7 +20,10 @@ fn parse_error(text: &str) -> PolicyError {
 fn wrapping_ttls_accept_any_whole_number_of_seconds() {
     let policy = |ttl: &str| format!("path \"x\" {{ max_wrapping_ttl = {ttl} }}");
     for ttl in ["\"1h30m\"", "\"1.5h\"", "\"5400000ms\"", "\"5400.0s\""] {
-        assert_eq!(parse(&policy(ttl)).unwrap(), parse(&policy("5400")).unwrap());
+        assert_eq!(
+            parse(&policy(ttl)).unwrap(),
+            parse(&policy("5400")).unwrap()
+        );
     }
     let error = parse_error(&policy("\"1.5s\"")).to_string();
     assert!(error.contains("invalid duration"), "{error}");

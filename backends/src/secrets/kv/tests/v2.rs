@@ -293,7 +293,9 @@ fn custom_metadata_is_kept_and_patched() {
 fn custom_metadata_is_validated_as_in_vault() {
     let mut cluster = TestCluster::with_kv(40, 2);
     let valid = json!({"owner é": "e\u{301} 😀, <a@b>"});
-    cluster.write("kv/metadata/a", json!({ "custom_metadata": valid })).unwrap();
+    cluster
+        .write("kv/metadata/a", json!({ "custom_metadata": valid }))
+        .unwrap();
     for (invalid, expected) in [
         (json!({"a": ""}), "empty value"),
         (json!({"a": "x\n"}), "unprintable"),
@@ -306,11 +308,17 @@ fn custom_metadata_is_validated_as_in_vault() {
         let written = cluster.write("kv/metadata/a", data.clone());
         for result in [written, cluster.patch("kv/metadata/a", data)] {
             let error = result.unwrap_err().to_string();
-            assert!(error.starts_with("custom_metadata validation failed"), "{error}");
+            assert!(
+                error.starts_with("custom_metadata validation failed"),
+                "{error}"
+            );
             assert!(error.contains(expected), "{error}");
         }
     }
-    assert_eq!(cluster.read("kv/metadata/a").unwrap()["custom_metadata"], valid);
+    assert_eq!(
+        cluster.read("kv/metadata/a").unwrap()["custom_metadata"],
+        valid
+    );
 }
 
 /// An empty `cas` value means 0, so it must not overwrite an existing secret.

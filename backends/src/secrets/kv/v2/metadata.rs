@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, json};
-use tenure_core::{request_error::RequestError, token::ErrorKind, types::{Meta, limits::META_KEY_BYTES_MAX}};
+use tenure_core::{
+    request_error::RequestError,
+    token::ErrorKind,
+    types::{Meta, limits::META_KEY_BYTES_MAX},
+};
 use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 use super::{

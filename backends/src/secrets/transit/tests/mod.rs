@@ -1,7 +1,7 @@
 //! Tests of the transit engine through its endpoints.
 
-mod keys;
 mod input;
+mod keys;
 mod openbao;
 mod operations;
 
