@@ -5,10 +5,7 @@
 //! decreases, so a check does not have to be part of a transaction's read set.
 
 pub use crate::types::ClusterVersion;
-use crate::{
-    state::View,
-    types::{Cidrs, limits::BOUND_CIDRS_V2_MAX},
-};
+use crate::{state::View, types::limits::BOUND_CIDRS_V2_MAX};
 
 /// The command that raises the cluster version.
 pub const RAISE_COMMAND: &str = "tenure operator cluster-version raise";
@@ -64,12 +61,12 @@ pub fn require(
     })
 }
 
-/// Checks that every node can read a record that holds these CIDR blocks.
+/// Checks that every node can read a record that holds `count` CIDR blocks.
 ///
 /// # Errors
 /// The list is too long for the cluster version.
-pub fn require_for_cidrs(view: &View<'_>, cidrs: &Cidrs) -> Result<(), VersionTooLow> {
-    match cidrs.len() <= BOUND_CIDRS_V2_MAX {
+pub fn require_for_cidrs(view: &View<'_>, count: usize) -> Result<(), VersionTooLow> {
+    match count <= BOUND_CIDRS_V2_MAX {
         true => Ok(()),
         false => require(
             view,

@@ -368,7 +368,7 @@ impl<'a> Request<'a> {
     pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
         let networks = self.field(field, Field::networks)?;
         if let Some(networks) = &networks {
-            cluster_version::require_for_cidrs(self.context.view, networks)?;
+            cluster_version::require_for_cidrs(self.context.view, networks.items().len())?;
         }
         Ok(networks)
     }

@@ -126,7 +126,7 @@ pub fn write_role(
     let before = found.as_ref().map(|row| row.value.clone());
     let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
     validate_role(&role)?;
-    cluster_version::require_for_cidrs(view, &role.bound_cidrs)?;
+    cluster_version::require_for_cidrs(view, role.bound_cidrs.items().len())?;
     let mut txn = Txn::default();
     match found {
         None => {

@@ -189,6 +189,6 @@ pub(super) fn bound_cidrs(
         let problem = "must be within the bound CIDRs of the role or the parent token";
         return Err(TokenError::argument("bound_cidrs", problem));
     }
-    cluster_version::require_for_cidrs(permit.context.view, requested)?;
+    cluster_version::require_for_cidrs(permit.context.view, requested.len())?;
     Ok(requested.clone())
 }

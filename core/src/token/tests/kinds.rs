@@ -1277,7 +1277,7 @@ fn long_lists_are_accepted_once_every_node_can_read_them() {
         cluster.store.set_cluster_version(version);
         let change = RoleChange {
             allowed: Some(jobs.clone().collect()),
-            bound_cidrs: Some(networks.clone()),
+            bound_cidrs: Some(networks.clone().into()),
             ..RoleChange::default()
         };
         assert_eq!(reason(cluster.write_role(&root, change)), expected);
