@@ -84,6 +84,7 @@ mod tokens;
 mod totp;
 mod transit;
 mod transit_seal;
+mod typed;
 mod unix_socket;
 mod upgrade;
 mod vault_clients;

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::{paths::Shell, run, run_with_input};
 
-const STS_REQUEST_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+pub const STS_REQUEST_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
 /// Returns the encoded headers of an STS `GetCallerIdentity` request, signed with `key`.
 pub fn signed_headers(key: &AwsKey, server_id: &str) -> Outcome<String> {

@@ -3,7 +3,7 @@
 
 mod interrupted;
 mod keys;
-mod login;
+pub mod login;
 mod seal;
 
 use std::time::Duration;

@@ -137,11 +137,11 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
         "database::interrupted::a_request_that_is",
         async |scenario| {
             let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-            let root = cluster.root();
-            let headers = format!(
-                "x-vault-token: {}\r\nx-tenure-request-id: once\r\n",
-                root.expose()
-            );
+            // With a use-limited token, a retry that has to wait fails at once instead.
+            let token = r#"{"policies":["root"],"num_uses":10000}"#;
+            let token = http.request("POST", "auth/token/create", token).await?;
+            let token = token.must_be(200)?.text("/auth/client_token")?;
+            let headers = format!("x-vault-token: {token}\r\nx-tenure-request-id: once\r\n");
             let mut send_request =
                 async || http.send("GET", "/v1/db/creds/slow", &headers, "").await;
             let (first, failover) = tokio::join!(send_request(), async {
@@ -152,6 +152,11 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
             });
             failover?;
             scenario.log(format!("the first attempt returned {}", first?.status));
+            cluster.wait_writable(DB_TIMEOUT).await?;
+            let retry = send_request().await?;
+            ensure(!retry.body.contains("still in progress"), || {
+                "the retry waited for the interrupted attempt".into()
+            })?;
             let created = wait_until("a retry succeeds", DB_TIMEOUT, async || {
                 send_request().await?.must_be(200)
             });
