@@ -178,8 +178,14 @@ fn render_service(
                 link
             }
         };
+        let level = method
+            .options
+            .as_ref()
+            .filter(|options| options.idempotency_level.is_some());
+        let level =
+            level.map(|options| format!(" ({})", options.idempotency_level().as_str_name()));
         let row = [
-            format!("`{}`", method.name()),
+            format!("`{}`{}", method.name(), level.unwrap_or_default()),
             message_type(method.client_streaming(), method.input_type()),
             message_type(method.server_streaming(), method.output_type()),
             escape_cell(comment(comments, &[path, &[2, index]].concat())),

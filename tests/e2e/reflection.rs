@@ -49,9 +49,10 @@ fn a_generic_client_uses_reflection() {
             let mut pool = DescriptorPool::new();
             fetch_descriptors(&channel, &mut pool, "tenure.v1.TokenService").await?;
             fetch_descriptors(&channel, &mut pool, "google.rpc.ErrorInfo").await?;
-            ensure(pool.get_message_by_name("google.rpc.RetryInfo").is_some(), || {
-                "reflection lacks the error details".into()
-            })?;
+            ensure(
+                pool.get_message_by_name("google.rpc.RetryInfo").is_some(),
+                || "reflection lacks the error details".into(),
+            )?;
             let service = pool
                 .get_service_by_name("tenure.v1.TokenService")
                 .ok_or("no service")?;

@@ -42,3 +42,50 @@ pub(super) fn replace(
         response: retry.response,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use tenure_core::{
+        barrier::{Barrier, Keyring},
+        cache::Cache,
+        state::View,
+        testing::{MemoryStore, TestRandom},
+        token::{Revocations, TtlConfig},
+        types::UnixMillis,
+    };
+
+    use super::*;
+
+    #[test]
+    fn retry_waits_if_it_needs_the_old_name_or_quota_slot() {
+        let now = UnixMillis::new(0);
+        let barrier = Barrier::new(&Keyring::generate(now, &mut TestRandom::new(1))).unwrap();
+        let store = MemoryStore::default();
+        let view = View::new(&store, &barrier);
+        let context = token::Context {
+            view: &view,
+            revocations: &Revocations::default(),
+            ttl: &TtlConfig::default(),
+            cache: &Cache::default(),
+            now,
+            parameters: &(),
+            remote: None,
+            wrap_ttl: None,
+        };
+        let attempt = |username: &str| IssueAttempt {
+            term: 1,
+            lease: barrier.name_chain([username].into_iter()),
+            username: username.to_owned(),
+        };
+        let reason = |username, error: Option<Error>| {
+            let retry = error.map_or_else(|| Ok(Planned::read_only(CallResponse::new(()))), Err);
+            let replaced = replace(context, &attempt("v-1"), Some(&attempt(username)), retry);
+            replaced.err().map(|error| error.reason)
+        };
+        assert_eq!(reason("v-2", None), None);
+        assert_eq!(reason("V-1", None), Some("REQUEST_PENDING"));
+        let quota = Error::new(Code::ResourceExhausted, "QUOTA_EXCEEDED", "");
+        assert_eq!(reason("v-2", Some(quota)), Some("REQUEST_PENDING"));
+        assert_eq!(reason("v-2", Some(Error::sealed())), Some("SEALED"));
+    }
+}

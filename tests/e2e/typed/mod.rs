@@ -3,6 +3,7 @@
 mod behaviour;
 mod cases;
 mod equivalence;
+mod service_config;
 
 use prost::Message;
 use serde_json::Value;
@@ -42,10 +43,15 @@ impl Caller {
     /// Checks that a call fails with this reason, and with a message that contains `phrase`.
     async fn expect_error<R: Rpc>(&self, request: R, reason: &str, phrase: &str) -> Outcome<()> {
         let Err(status) = self.try_call(request).await else {
-            return Err(format!("{}: succeeded instead of {reason}: {phrase}", R::METHOD));
+            return Err(format!(
+                "{}: succeeded instead of {reason}: {phrase}",
+                R::METHOD
+            ));
         };
         let matches = raw::details(&status)?.0 == reason && status.message().contains(phrase);
-        ensure(matches, || format!("{}: expected {reason}: {phrase}; got {status}", R::METHOD))
+        ensure(matches, || {
+            format!("{}: expected {reason}: {phrase}; got {status}", R::METHOD)
+        })
     }
 
     /// Writes a path through the generic service, and returns the response's data.
@@ -55,7 +61,10 @@ impl Caller {
             data: data.to_string().into_bytes(),
             ..Default::default()
         };
-        let response = self.call(request).await.map_err(|error| format!("{path}: {error}"))?;
+        let response = self
+            .call(request)
+            .await
+            .map_err(|error| format!("{path}: {error}"))?;
         Ok(serde_json::from_slice(&response.data).unwrap_or_default())
     }
 
@@ -80,5 +89,7 @@ macro_rules! request {
 use request;
 
 fn strings<const N: usize>(pairs: [(&str, &str); N]) -> std::collections::BTreeMap<String, String> {
-    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into()
 }

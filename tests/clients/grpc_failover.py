@@ -1,0 +1,117 @@
+"""Runs a gRPC example against a dev cluster, and then its writer through two failures.
+
+Usage: grpc_failover.py BINARY EXAMPLE WRITER. The last two are shell-quoted commands. The writer
+prints a secret's version after each write, and exits if a call fails.
+"""
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
+TIMEOUT_SECONDS = 120
+WRITES_PER_STEP = 30
+
+
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
+    start = time.monotonic()
+    while not condition():
+        assert time.monotonic() - start < TIMEOUT_SECONDS, f"timed out until {what}"
+        time.sleep(0.05)
+
+
+@contextlib.contextmanager
+def spawn(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
+    with log.open("w") as output, subprocess.Popen(command, stdout=output) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+@contextlib.contextmanager
+def dev_cluster(binary: str, home: Path) -> Iterator[dict[str, int]]:
+    """Yields the process ID of each node, by URL."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+    banner = home / "banner"
+    command = [binary, "server", "-dev-cluster", f"-dev-listen-address=127.0.0.1:{port}"]
+    with spawn(command, banner):
+        wait_until("the cluster is up", lambda: "Ctrl-C" in banner.read_text())
+        yield {url: int(pid) for url, pid in re.findall(r"(\S+)  pid (\d+)", banner.read_text())}
+
+
+def role(url: str) -> str | None:
+    """Returns "active" or "standby", or None if the node is not ready."""
+    try:
+        with urllib.request.urlopen(f"{url}/v1/sys/health?standbyok=true", timeout=5) as response:
+            return "standby" if json.load(response)["standby"] else "active"
+    except OSError:
+        return None
+
+
+def active_pid(nodes: dict[str, int]) -> int:
+    """Waits until all nodes are ready, and returns the active one."""
+    roles: dict[str | None, int] = {}
+
+    def is_healthy() -> bool:
+        roles.clear()
+        roles.update((role(url), pid) for url, pid in nodes.items())
+        return roles.keys() == {"active", "standby"}
+
+    wait_until("all nodes are ready", is_healthy)
+    return roles["active"]
+
+
+def check_writer(command: list[str], nodes: dict[str, int], log: Path) -> None:
+    with spawn(command, log) as writer:
+
+        def versions() -> list[int]:
+            assert writer.poll() is None, "a call failed"
+            return [int(line) for line in log.read_text().split("\n")[:-1]]
+
+        def expect_progress(situation: str) -> None:
+            target, start = len(versions()) + WRITES_PER_STEP, time.monotonic()
+            wait_until(f"writes succeed {situation}", lambda: len(versions()) >= target)
+            print(f"{WRITES_PER_STEP} writes {situation}: {time.monotonic() - start:.1f} s")
+
+        expect_progress("with all nodes up")
+        frozen = active_pid(nodes)
+        os.kill(frozen, signal.SIGSTOP)
+        try:
+            expect_progress("with the leader frozen")
+        finally:
+            os.kill(frozen, signal.SIGCONT)
+        os.kill(active_pid(nodes), signal.SIGKILL)
+        expect_progress("with the leader killed")
+        written = versions()
+        assert written == list(range(1, len(written) + 1)), "a write was lost or applied twice"
+
+
+def main(binary: str, example: str, writer: str) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        home = Path(directory)
+        (home / "tenure").symlink_to(binary)
+        os.environ.update(HOME=directory, TMPDIR=directory, PATH=f"{home}:{os.environ['PATH']}")
+        with dev_cluster(binary, home) as nodes:
+            os.environ["TENURE_ADDR"] = ",".join(nodes)
+            exports = subprocess.check_output([EXAMPLES / "setup.sh"], text=True)
+            os.environ.update(re.findall(r"(\w+)=(\S+)", exports))
+            output = subprocess.check_output(shlex.split(example), text=True, timeout=TIMEOUT_SECONDS)
+            assert output == "version 1: abc\ndecrypted: hello\n", output
+            check_writer(shlex.split(writer), nodes, home / "versions")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
