@@ -66,6 +66,7 @@ mod request_fields;
 mod requests;
 mod restart;
 mod seal_migration;
+mod sdk;
 mod sealed;
 mod secrecy;
 mod secrets;

@@ -1,0 +1,134 @@
+"""Auth methods, and the tokens that they issue."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from ._convert import to_seconds
+from ._errors import ConfigError
+from ._node import StrPath
+from ._secret import Secret
+from .v1 import auth_pb2, token_pb2
+
+if TYPE_CHECKING:
+    from ._client import Client
+
+
+@dataclass(frozen=True)
+class TokenInfo:
+    """A token and its details. `ttl` is in seconds, and `None` if the token never expires."""
+
+    token: Secret
+    accessor: str
+    policies: tuple[str, ...]
+    metadata: Mapping[str, str]
+    ttl: float | None
+    renewable: bool
+    num_uses: int | None
+
+    @classmethod
+    def from_auth(cls, auth: token_pb2.Auth) -> TokenInfo:
+        """Converts the `auth` of a login, creation or renewal."""
+        return cls(
+            token=Secret(auth.client_token),
+            accessor=auth.accessor,
+            policies=tuple(auth.policies),
+            metadata=dict(auth.meta),
+            ttl=to_seconds(auth.lease_duration) if auth.HasField("lease_duration") else None,
+            renewable=auth.renewable,
+            num_uses=auth.num_uses if auth.HasField("num_uses") else None,
+        )
+
+    @classmethod
+    def from_lookup(cls, info: token_pb2.TokenInfo) -> TokenInfo:
+        """Converts the result of a lookup."""
+        return cls(
+            token=Secret(info.id),
+            accessor=info.accessor,
+            policies=tuple(info.policies),
+            metadata=dict(info.meta),
+            ttl=to_seconds(info.ttl) if info.HasField("ttl") else None,
+            renewable=info.renewable,
+            num_uses=info.num_uses if info.HasField("num_uses") else None,
+        )
+
+
+class AuthMethod(Protocol):
+    """A way to log in. Implement it for other methods, and for credentials that change."""
+
+    def login(self, client: Client) -> TokenInfo:
+        """Logs in with `client`, which has no token."""
+
+
+@dataclass(frozen=True)
+class AppRole:
+    """Logs in with an AppRole. Every login spends one use of the secret ID."""
+
+    role_id: str = field(repr=False)
+    secret_id: str | Secret = field(default="", repr=False)
+    mount: str = "approle"
+
+    def login(self, client: Client) -> TokenInfo:
+        request = auth_pb2.LoginAppRoleRequest(
+            mount=self.mount, role_id=self.role_id, secret_id=Secret(self.secret_id).expose()
+        )
+        return TokenInfo.from_auth(client.call(request, auth_pb2.LoginAppRoleResponse).auth)
+
+
+@dataclass(frozen=True)
+class Userpass:
+    """Logs in with a username and password."""
+
+    username: str
+    password: str | Secret = field(repr=False)
+    mount: str = "userpass"
+
+    def login(self, client: Client) -> TokenInfo:
+        request = auth_pb2.LoginUserpassRequest(
+            mount=self.mount, username=self.username, password=Secret(self.password).expose()
+        )
+        return TokenInfo.from_auth(client.call(request, auth_pb2.LoginUserpassResponse).auth)
+
+
+@dataclass(frozen=True)
+class Kubernetes:
+    """Logs in with a service account token, whose file is read at every login."""
+
+    role: str
+    token_file: StrPath = "/var/run/secrets/kubernetes.io/serviceaccount/token"
+    mount: str = "kubernetes"
+
+    def login(self, client: Client) -> TokenInfo:
+        try:
+            jwt = Path(self.token_file).read_text(errors="replace").strip()
+        except OSError as error:
+            raise ConfigError(
+                f"failed to read the service account token {self.token_file}: {error.strerror}"
+            ) from None
+        request = auth_pb2.LoginKubernetesRequest(mount=self.mount, role=self.role, jwt=jwt)
+        return TokenInfo.from_auth(client.call(request, auth_pb2.LoginKubernetesResponse).auth)
+
+
+@dataclass(frozen=True)
+class GitHub:
+    """Logs in with a GitHub personal access token."""
+
+    token: str | Secret = field(repr=False)
+    mount: str = "github"
+
+    def login(self, client: Client) -> TokenInfo:
+        request = auth_pb2.LoginGithubRequest(mount=self.mount, token=Secret(self.token).expose())
+        return TokenInfo.from_auth(client.call(request, auth_pb2.LoginGithubResponse).auth)
+
+
+@dataclass(frozen=True)
+class Token:
+    """Uses an existing token. A session renews it, but cannot replace it."""
+
+    token: str | Secret = field(repr=False)
+
+    def login(self, client: Client) -> TokenInfo:
+        return client.with_token(self.token).lookup_self()

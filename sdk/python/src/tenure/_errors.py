@@ -1,0 +1,182 @@
+"""The SDK's exceptions. Their messages never contain secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import grpc
+from google.protobuf.message import DecodeError
+from google.rpc import error_details_pb2, status_pb2
+from grpc import StatusCode
+
+# Codes that the server uses only before it has changed anything.
+_CODES_WITHOUT_EFFECT = {
+    StatusCode.INVALID_ARGUMENT,
+    StatusCode.NOT_FOUND,
+    StatusCode.ALREADY_EXISTS,
+    StatusCode.PERMISSION_DENIED,
+    StatusCode.FAILED_PRECONDITION,
+    StatusCode.ABORTED,
+    StatusCode.OUT_OF_RANGE,
+    StatusCode.UNIMPLEMENTED,
+    StatusCode.UNAUTHENTICATED,
+}
+_TRANSIENT_CODES = {
+    StatusCode.UNAVAILABLE,
+    StatusCode.DEADLINE_EXCEEDED,
+    StatusCode.RESOURCE_EXHAUSTED,
+    StatusCode.ABORTED,
+}
+
+
+class TenureError(Exception):
+    """The base class of the SDK's exceptions.
+
+    Attributes:
+        message: A description for people. Match on `reason` instead.
+        code: The gRPC status code, or `None` for an error that the SDK itself found.
+        reason: The server's error reason, such as `SEALED`.
+        maybe_applied: Whether the call may have taken effect.
+        metadata: The metadata of the server's error details.
+        address: The address that the call was last sent to.
+        request_id: The ID under which the server logged the request.
+        retry_after: For a rate limit, the seconds to wait.
+    """
+
+    def __init__(self, message: str, code: StatusCode | None = None) -> None:
+        super().__init__(message)
+        self.message = message
+        self.code = code
+        self.reason: str | None = None
+        self.maybe_applied = code is not None and code not in _CODES_WITHOUT_EFFECT
+        self.metadata: Mapping[str, str] = {}
+        self.address: str | None = None
+        self.request_id: str | None = None
+        self.retry_after: float | None = None
+
+    @property
+    def is_transient(self) -> bool:
+        """Whether the call may succeed later. Check `maybe_applied` before repeating a write."""
+        permanent = ("QUOTA_EXCEEDED", "MESSAGE_TOO_LARGE")
+        return self.code in _TRANSIENT_CODES and self.reason not in permanent
+
+    def __str__(self) -> str:
+        text = self.message
+        if self.reason:
+            text += f" ({self.reason})"
+        if self.address:
+            text += f" [{self.address}]"
+        if self.request_id:
+            text += f" request id {self.request_id}"
+        return text
+
+
+class ConfigError(TenureError, ValueError):
+    """The client's configuration or an argument is invalid."""
+
+
+class ClosedError(TenureError):
+    """The client, session, handle or watch has been closed."""
+
+
+class ExpiredError(TenureError):
+    """A handle's credential has expired or was revoked, and has not been replaced yet."""
+
+
+class UnavailableError(TenureError):
+    """No node could be reached, or none could serve the call."""
+
+
+class DeadlineExceededError(TenureError):
+    """The call's time limit passed."""
+
+
+class InvalidTokenError(TenureError):
+    """The token is missing, unknown, expired or revoked."""
+
+
+class PermissionDeniedError(TenureError):
+    """The token's policies do not allow the call."""
+
+
+class NotFoundError(TenureError):
+    """The secret, lease or mount does not exist."""
+
+
+class InvalidArgumentError(TenureError):
+    """The server rejected a field of the request, or the credentials of a login."""
+
+
+class FailedPreconditionError(TenureError):
+    """The request is valid, but the current state does not allow it."""
+
+
+class CasMismatchError(FailedPreconditionError):
+    """The check-and-set version is not the secret's current version."""
+
+
+class ResourceExhaustedError(TenureError):
+    """A rate limit, quota or size limit was reached, or the server is overloaded."""
+
+
+class CompactedError(TenureError):
+    """The changes that a watch requested have been deleted. Start one without a revision."""
+
+
+_BY_REASON: dict[str, type[TenureError]] = {
+    "CAS_MISMATCH": CasMismatchError,
+    "COMPACTED": CompactedError,
+}
+_BY_CODE: dict[StatusCode, type[TenureError]] = {
+    StatusCode.UNAVAILABLE: UnavailableError,
+    StatusCode.DEADLINE_EXCEEDED: DeadlineExceededError,
+    StatusCode.UNAUTHENTICATED: InvalidTokenError,
+    StatusCode.PERMISSION_DENIED: PermissionDeniedError,
+    StatusCode.NOT_FOUND: NotFoundError,
+    StatusCode.INVALID_ARGUMENT: InvalidArgumentError,
+    StatusCode.FAILED_PRECONDITION: FailedPreconditionError,
+    StatusCode.RESOURCE_EXHAUSTED: ResourceExhaustedError,
+}
+
+
+def from_rpc_error(failure: grpc.RpcError, address: str) -> TenureError:
+    """Converts a status from the server or from the transport."""
+    assert isinstance(failure, grpc.Call)
+    trailers: dict[str, str | bytes] = dict(failure.trailing_metadata() or ())
+    info, retry = _parse_details(trailers.get("grpc-status-details-bin"))
+    code = failure.code()
+    # A proxy reports a broken stream as CANCELLED.
+    if code == StatusCode.CANCELLED and not info.reason:
+        code = StatusCode.UNAVAILABLE
+    kind = _BY_REASON.get(info.reason) or _BY_CODE.get(code, TenureError)
+    error = kind(failure.details() or code.name, code)
+    error.address = address
+    error.reason = info.reason or None
+    error.metadata = dict(info.metadata)
+    if "applied" in info.metadata:
+        error.maybe_applied = info.metadata["applied"] != "no"
+    if isinstance(request_id := trailers.get("x-request-id"), str):
+        error.request_id = request_id
+    if retry.HasField("retry_delay"):
+        error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
+    return error
+
+
+def _parse_details(
+    encoded: str | bytes | None,
+) -> tuple[error_details_pb2.ErrorInfo, error_details_pb2.RetryInfo]:
+    """Returns Tenure's error details. They are empty if absent, malformed or another service's."""
+    info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
+    try:
+        for detail in status_pb2.Status.FromString(_as_bytes(encoded)).details:
+            detail.Unpack(info)
+            detail.Unpack(retry)
+    except DecodeError:
+        info.Clear()
+    if info.domain != "tenure":
+        info.Clear()
+    return info, retry
+
+
+def _as_bytes(value: str | bytes | None) -> bytes:
+    return value if isinstance(value, bytes) else b""

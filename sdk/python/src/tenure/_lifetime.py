@@ -1,0 +1,86 @@
+"""The renewal schedule of one token or lease.
+
+It never relies on the server's clock. A TTL counts from before the request was sent, so the expiry
+on the server is never earlier than the local one.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import random
+import time
+from collections.abc import Callable
+
+from ._errors import InvalidTokenError, TenureError
+from ._transport import Backoff
+
+log = logging.getLogger("tenure")
+
+# The time before expiry that a renewal leaves for a failover, if the TTL is long enough.
+_FAILOVER_MARGIN_S = 5.0
+# A token or lease that is capped by its max TTL is not renewed once it has this little time left.
+_CUTOFF_S = 2.0
+# Tokens and leases that are invalid from the start must not cause a busy loop.
+_MIN_AGE_S = 1.0
+
+
+class Lifetime:
+    """One thread renews, and any thread may invalidate. Times use the monotonic clock."""
+
+    def __init__(self, requested_at: float, ttl: float | None, renewable: bool) -> None:
+        self._requested_at = requested_at
+        self._renewable = renewable
+        self._is_revoked = False
+        self._is_final = False
+        self._ttl = self._expires_at = self.renew_at = math.inf
+        self._backoff = Backoff(0.1)
+        if ttl is not None:
+            self._extend(requested_at, ttl)
+
+    @property
+    def expires_at(self) -> float:
+        """The expiry time without a further renewal."""
+        return self._requested_at if self._is_revoked else self._expires_at
+
+    @property
+    def replace_at(self) -> float:
+        """When the replacement is due, as far as is known."""
+        return max(self._requested_at + _MIN_AGE_S, 0 if self._is_final else self.expires_at)
+
+    def is_valid(self) -> bool:
+        return time.monotonic() < self.expires_at
+
+    def invalidate(self) -> None:
+        self._is_revoked = True
+
+    def renew_if_due(self, renew: Callable[[float], float]) -> None:
+        """Calls `renew`, which takes a time limit and returns the new TTL."""
+        now = time.monotonic()
+        if now < self.renew_at:
+            return
+        if not self._renewable or not self.is_valid():
+            self._is_final, self.renew_at = True, math.inf
+            return
+        remaining = self._expires_at - now
+        try:
+            ttl = renew(min(max(remaining / 3, 1), 10))
+        except TenureError as error:
+            if isinstance(error, InvalidTokenError) or error.reason == "LEASE_NOT_FOUND":
+                self.invalidate()
+                return
+            log.warning("failed to renew a token or lease: %s", error)
+            # The server may keep rejecting renewals, for example because a policy denies them.
+            self._is_final |= not error.is_transient
+            self.renew_at = time.monotonic() + self._backoff.next(min(max(remaining / 8, 0.25), 30))
+        else:
+            # A shorter TTL than before means that the max TTL capped it.
+            self._is_final |= ttl < self._ttl
+            self._extend(now, ttl)
+
+    def _extend(self, sent_at: float, ttl: float) -> None:
+        self._ttl, self._expires_at, self._backoff = ttl, sent_at + ttl, Backoff(0.1)
+        # Renew after two thirds of the TTL, or as early as one third if the TTL is short.
+        delay = ttl - max(min(_FAILOVER_MARGIN_S, ttl * 2 / 3), ttl / 3)
+        is_last = ttl <= 0 or (self._is_final and ttl <= _CUTOFF_S)
+        self.renew_at = math.inf if is_last else sent_at + delay * random.uniform(0.9, 1)

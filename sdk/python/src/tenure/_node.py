@@ -1,0 +1,112 @@
+"""One server address and its channel."""
+
+from __future__ import annotations
+
+import os
+import ssl
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import grpc
+
+from ._errors import ConfigError
+from ._version import __version__
+
+StrPath = str | os.PathLike[str]
+
+CONNECT_TIMEOUT_S = 2
+
+_CHANNEL_OPTIONS: dict[str, str | int] = {
+    "grpc.primary_user_agent": f"tenure-python/{__version__}",
+    "grpc.max_receive_message_length": 16 << 20,
+    # Pings find a frozen node or a broken link while a watch is idle.
+    "grpc.keepalive_time_ms": 5_000,
+    "grpc.keepalive_timeout_ms": 3_000,
+    "grpc.http2.ping_timeout_ms": 3_000,
+    "grpc.http2.max_pings_without_data": 0,
+    # Despite its name, this is the time limit of one attempt to connect.
+    "grpc.min_reconnect_backoff_ms": CONNECT_TIMEOUT_S * 1_000,
+    # By default, a restarted node would be ignored for up to two minutes.
+    "grpc.initial_reconnect_backoff_ms": 100,
+    "grpc.max_reconnect_backoff_ms": 1_000,
+    "grpc.dns_min_time_between_resolutions_ms": 1_000,
+    # A retry policy from DNS could apply a write twice.
+    "grpc.service_config_disable_resolution": 1,
+    "grpc.enable_http_proxy": 0,
+    "grpc.use_local_subchannel_pool": 1,
+}
+
+
+@dataclass(frozen=True)
+class TlsSettings:
+    """The TLS settings of all `https` addresses."""
+
+    ca_cert: StrPath | None
+    client_cert: StrPath | None
+    client_key: StrPath | None
+    server_name: str | None
+
+    def credentials(self) -> grpc.ChannelCredentials:
+        if (self.client_cert is None) != (self.client_key is None):
+            raise ConfigError("client_cert and client_key must be set together")
+        # Without a file, gRPC would trust its own bundled roots instead of the system's.
+        roots = ssl.get_default_verify_paths().cafile if self.ca_cert is None else self.ca_cert
+        return grpc.ssl_channel_credentials(
+            _read_pem(roots, "CERTIFICATE"),
+            _read_pem(self.client_key, "PRIVATE KEY"),
+            _read_pem(self.client_cert, "CERTIFICATE"),
+        )
+
+
+@dataclass
+class Node:
+    address: str
+    channel: grpc.Channel = field(repr=False)
+    # Whether the last attempt at this node succeeded.
+    is_responsive: bool = False
+
+    @classmethod
+    def create(cls, address: str, tls: TlsSettings) -> Node:
+        """Creates a node that connects on first use."""
+        uses_tls, target = _parse_address(address)
+        options = dict(_CHANNEL_OPTIONS)
+        if not uses_tls:
+            return cls(address, grpc.insecure_channel(target, list(options.items())))
+        if tls.server_name:
+            options["grpc.ssl_target_name_override"] = tls.server_name
+        return cls(address, grpc.secure_channel(target, tls.credentials(), list(options.items())))
+
+
+def _parse_address(address: str) -> tuple[bool, str]:
+    """Returns whether an address uses TLS, and its gRPC target."""
+    if "@" in address:
+        raise ConfigError("invalid address: must not contain credentials")
+    try:
+        url = urlsplit(address)
+        host, port = url.hostname, url.port
+    except ValueError as error:
+        raise ConfigError(f"invalid address {address!r}: {error}") from None
+    if url.scheme not in ("https", "http") or not host:
+        raise ConfigError(f"invalid address {address!r}: must be a URL such as https://host:port")
+    if url.path.strip("/") or url.query or url.fragment:
+        raise ConfigError(f"invalid address {address!r}: must not have a path")
+    uses_tls = url.scheme == "https"
+    if port is None:
+        port = 443 if uses_tls else 80
+    return uses_tls, f"dns:///[{host}]:{port}" if ":" in host else f"dns:///{host}:{port}"
+
+
+def _read_pem(path: StrPath | None, label: str) -> bytes | None:
+    if path is None:
+        return None
+    # The value is not quoted here, because it may be a private key.
+    if "-----BEGIN" in str(path):
+        raise ConfigError("a certificate or key must be the path of a file, not its content")
+    try:
+        pem = Path(path).read_bytes()
+    except OSError as error:
+        raise ConfigError(f"failed to read {path}: {error.strerror}") from None
+    if f"{label}-----".encode() not in pem:
+        raise ConfigError(f"{path} contains no PEM {label.lower()}")
+    return pem

@@ -1,0 +1,134 @@
+"""Stays logged in, and keeps secrets and credentials current, in background threads.
+
+A token or lease is renewed until the server grants less time than before, which means that its max
+TTL is near. At least a third of a TTL is left then, and it is replaced at once. A lease is revoked
+with its token, so every new token also replaces the credentials of the old one. Nothing is revoked
+early: the application has the remaining time to switch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ._auth import AuthMethod
+from ._credentials import AwsCredential, DatabaseCredential
+from ._errors import ClosedError, TenureError
+from ._handle import Handle, HandleWorker, T
+from ._kv import KvSecret
+from ._login import LoginWorker
+from ._secret import Secret
+from ._updaters import CredentialUpdater, SecretUpdater
+
+if TYPE_CHECKING:
+    from ._client import Client
+
+
+class Session:
+    """A login that renews its token, and logs in again before its max TTL or after a revocation.
+
+    It is thread-safe, and runs until it or its client is closed. Failures in the background are
+    retried, and logged to the `tenure` logger.
+
+    Attributes:
+        client: A client that always sends the session's current token. A lease that it obtains
+            belongs to that token, and is revoked when the token expires.
+    """
+
+    def __init__(self, client: Client, method: AuthMethod) -> None:
+        self._worker = LoginWorker(client, method)
+        self.client = client._with(token=self._current_token)
+
+    @property
+    def last_error(self) -> TenureError | None:
+        """Why the session could not log in again, or `None` if its last login succeeded."""
+        return self._worker.error
+
+    def maintain_database_credential(
+        self, role: str, *, mount: str = "database"
+    ) -> Handle[DatabaseCredential]:
+        """Creates a database user, and returns a handle that always holds a valid one.
+
+        The lease is renewed, and the user is replaced before its max TTL, when the session logs in
+        again, and after a revocation. Unless it was revoked, the previous user stays valid for
+        about a third of the lease's or the token's TTL, whichever is shorter. Reconnect within that
+        time. Raises if the first user cannot be created.
+        """
+
+        def issue(client: Client) -> DatabaseCredential:
+            return client.issue_database_credential(role, mount=mount)
+
+        return _start(CredentialUpdater(self._open_worker(), issue))
+
+    def maintain_aws_credential(
+        self,
+        role: str,
+        *,
+        ttl: float | None = None,
+        role_arn: str = "",
+        sts: bool = False,
+        mount: str = "aws",
+    ) -> Handle[AwsCredential]:
+        """Like `maintain_database_credential`, for `Client.issue_aws_credential`."""
+
+        def issue(client: Client) -> AwsCredential:
+            return client.issue_aws_credential(
+                role, ttl=ttl, role_arn=role_arn, sts=sts, mount=mount
+            )
+
+        return _start(CredentialUpdater(self._open_worker(), issue))
+
+    def track_secret(self, path: str, *, mount: str = "secret") -> Handle[KvSecret]:
+        """Reads a kv secret, and returns a handle that always holds its latest version.
+
+        The server pushes changes. If it cannot, the secret is read at least every 10 seconds.
+        Raises if the first read fails, for example because the secret does not exist.
+        """
+        return self._track(mount or "secret", path, lambda client: client.kv.get(path, mount=mount))
+
+    def track_static_credential(
+        self, role: str, *, mount: str = "database"
+    ) -> Handle[DatabaseCredential]:
+        """Like `track_secret`, for the password of a static database role."""
+        return self._track(
+            mount or "database",
+            role,
+            lambda client: client.get_static_credential(role, mount=mount),
+        )
+
+    def close(self) -> None:
+        """Stops the session and its handles. The token then expires at the end of its TTL."""
+        self._worker.stop()
+
+    def logout(self) -> None:
+        """Closes the session, and revokes the current token with its leases.
+
+        If the session has just logged in again, the previous token expires by itself.
+        """
+        self.close()
+        self._worker.login.client.revoke_self()
+
+    def __enter__(self) -> Session:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _track(self, mount: str, path: str, read: Callable[[Client], T]) -> Handle[T]:
+        kv, worker = self.client.kv, self._open_worker()
+        return _start(
+            SecretUpdater(worker, read, lambda: kv.watch(path, omit_data=True, mount=mount))
+        )
+
+    def _current_token(self) -> Secret:
+        return self._open_worker().login.info.token
+
+    def _open_worker(self) -> LoginWorker:
+        if self._worker.is_stopped:
+            raise ClosedError("the session has been closed")
+        return self._worker
+
+
+def _start(worker: HandleWorker[T]) -> Handle[T]:
+    worker.start("handle")
+    return Handle(worker)

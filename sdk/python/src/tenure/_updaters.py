@@ -1,0 +1,170 @@
+"""The threads that keep a handle's credential valid, or its secret current."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from grpc import StatusCode
+
+from ._credentials import AwsCredential, DatabaseCredential
+from ._errors import ConfigError, InvalidTokenError, TenureError
+from ._handle import HandleWorker, T
+from ._lifetime import Lifetime
+from ._login import Login, LoginWorker
+from ._watch import KvWatch
+from ._worker import Retry
+
+if TYPE_CHECKING:
+    from ._client import Client
+
+log = logging.getLogger("tenure")
+
+C = TypeVar("C", bound=DatabaseCredential | AwsCredential)
+
+# The maximum time between two reads of a secret that cannot be watched.
+_POLL_MAX_S = 10.0
+_REJECTIONS = (
+    StatusCode.NOT_FOUND,
+    StatusCode.PERMISSION_DENIED,
+    StatusCode.INVALID_ARGUMENT,
+    StatusCode.FAILED_PRECONDITION,
+)
+
+
+class _Issued(Generic[C]):
+    """A credential, its lease and the token that owns it."""
+
+    def __init__(self, issue: Callable[[Client], C], owner: Login) -> None:
+        requested_at = time.monotonic()
+        self.credential: C = issue(owner.client)
+        lease = self.credential.lease
+        assert lease is not None
+        self.lease_id = lease.id
+        self.owner = owner
+        self.lifetime = owner.leases[lease.id] = Lifetime(requested_at, lease.ttl, lease.renewable)
+        self.lifetimes = (self.lifetime, owner.lifetime)
+
+    def renew(self, timeout: float) -> float:
+        return self.owner.client.with_timeout(timeout).renew_lease(self.lease_id).ttl
+
+
+class CredentialUpdater(HandleWorker[C]):
+    """Renews a credential, and replaces it before its lease or its token expires."""
+
+    def __init__(self, session: LoginWorker, issue: Callable[[Client], C]) -> None:
+        self._issue: Callable[[Client], C] = issue
+        self._issued: _Issued[C] = _Issued(issue, session.login)
+        self._retry = Retry()
+        # The token of the last attempt to get a credential.
+        self._attempted_with = self._issued.owner
+        super().__init__(session, self._issued.credential, self._issued.lifetimes)
+
+    def step(self) -> float:
+        self._issued.lifetime.renew_if_due(self._issued.renew)
+        login = self.session.login
+        if login is not self._attempted_with:
+            self._attempted_with, self._retry = login, Retry()
+        if time.monotonic() >= self._replace_at(login):
+            self._replace(login)
+        return min(self._issued.lifetime.renew_at, self._replace_at(login))
+
+    def _replace_at(self, login: Login) -> float:
+        issued = self._issued
+        due = min(issued.lifetime.replace_at, issued.owner.lifetime.expires_at)
+        return max(due if issued.owner is login else 0, self._retry.at)
+
+    def _replace(self, login: Login) -> None:
+        if not login.lifetime.is_valid():
+            self._fail(self.session.error or InvalidTokenError("the session is logging in again"))
+            return
+        try:
+            issued = _Issued(self._issue, login)
+        except TenureError as error:
+            self.session.check_error(login, error)
+            self._fail(error)
+            return
+        log.info("replaced the lease %s with %s", self._issued.lease_id, issued.lease_id)
+        self._issued, self._retry = issued, Retry()
+        self.publish(issued.credential, issued.lifetimes)
+
+    def _fail(self, error: TenureError) -> None:
+        self.error = error
+        self._retry.failed(error)
+        if not self.is_stopped:
+            log.warning("failed to replace a credential: %s", error)
+
+
+class SecretUpdater(HandleWorker[T]):
+    """Reads a secret after each change that a watch reports, or polls it without a watch."""
+
+    def __init__(
+        self, session: LoginWorker, read: Callable[[Client], T], watch: Callable[[], KvWatch]
+    ) -> None:
+        super().__init__(session, read(session.login.client))
+        self._read = read
+        self._new_watch = watch
+        self._watch = watch()
+        self._login = session.login
+        self._watch_retry = Retry()
+        # Set while the secret must be read.
+        self._read_retry: Retry | None = None
+
+    def step(self) -> float:
+        if self._login is not self.session.login:
+            self._login, self._watch_retry = self.session.login, Retry()
+            self._read_retry = self._read_retry and Retry()
+        if self._read_retry is not None:
+            if self._read_retry.is_due():
+                self._refresh(self._read_retry)
+            return self._read_retry.at if self._read_retry else 0
+        if not self._watch_retry.is_due():
+            return self._watch_retry.at
+        try:
+            changes = next(self._watch)
+        except StopIteration:
+            self.stop()
+            return math.inf
+        except TenureError as error:
+            log.debug("failed to watch a secret; polling it: %s", error)
+            self._watch, self._read_retry = self._new_watch(), Retry()
+            self._watch_retry.postpone(_POLL_MAX_S)
+            return 0
+        if changes.is_state or changes.events or self.error is not None:
+            self._read_retry = Retry()
+        # Only a watch that stays open resets the backoff.
+        if not changes.is_state:
+            self._watch_retry = Retry()
+        return 0
+
+    def _refresh(self, retry: Retry) -> None:
+        """Reads the secret. The value stays during an outage, and while the session logs in."""
+        try:
+            self.publish(self._read(self._login.client))
+            self._read_retry = None
+        except TenureError as error:
+            self.session.check_error(self._login, error)
+            if _is_rejection(error):
+                self.withdraw(error)
+                self._read_retry = None
+                return
+            cause = self.session.error
+            if isinstance(error, InvalidTokenError) and cause and _is_rejection(cause):
+                self.withdraw(cause)
+            else:
+                self.error = error
+            retry.failed(error)
+            if not self.is_stopped:
+                log.warning("failed to read a secret: %s", error)
+
+    def stop(self) -> None:
+        super().stop()
+        self._watch.close()
+
+
+def _is_rejection(error: TenureError) -> bool:
+    """Returns whether the request itself is unacceptable, as opposed to a fault of the cluster."""
+    return isinstance(error, ConfigError) or error.code in _REJECTIONS

@@ -1,0 +1,65 @@
+"""The background threads of sessions and handles."""
+
+from __future__ import annotations
+
+import threading
+import time
+
+from ._errors import TenureError
+from ._transport import Backoff
+
+RETRY_FIRST_S = 0.25
+# The maximum delay while the cluster is unavailable, and while the server rejects the call.
+_RETRY_MAX_S = 5.0
+REJECTED_RETRY_MAX_S = 30.0
+
+
+class Worker:
+    """A daemon thread that calls `step` until it is stopped.
+
+    `step` returns the monotonic time of its next call. `wake` causes an earlier one.
+    """
+
+    def __init__(self) -> None:
+        self.is_stopped = False
+        self._wake = threading.Event()
+
+    def step(self) -> float:
+        raise NotImplementedError
+
+    def start(self, name: str) -> None:
+        threading.Thread(target=self._run, name=f"tenure-{name}", daemon=True).start()
+
+    def wake(self) -> None:
+        self._wake.set()
+
+    def stop(self) -> None:
+        self.is_stopped = True
+        self.wake()
+
+    def _run(self) -> None:
+        try:
+            while not self.is_stopped:
+                delay = self.step() - time.monotonic()
+                self._wake.wait(min(max(delay, 0), threading.TIMEOUT_MAX))
+                self._wake.clear()
+        finally:
+            # After an unexpected exception, a handle must not keep serving its last value.
+            self.stop()
+
+
+class Retry:
+    """The time of the next attempt of a background call."""
+
+    def __init__(self) -> None:
+        self.at = 0.0
+        self._backoff = Backoff(RETRY_FIRST_S)
+
+    def failed(self, error: TenureError) -> None:
+        self.postpone(_RETRY_MAX_S if error.is_transient else REJECTED_RETRY_MAX_S)
+
+    def postpone(self, maximum: float) -> None:
+        self.at = time.monotonic() + self._backoff.next(maximum)
+
+    def is_due(self) -> bool:
+        return time.monotonic() >= self.at

@@ -1,0 +1,39 @@
+"""Helpers that the tests share."""
+
+import logging
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+import tenure
+
+T = TypeVar("T")
+
+# The limit of every call and wait, which a busy machine must not exceed.
+TIMEOUT_S = 60
+
+# The tests cause failures on purpose.
+logging.getLogger("tenure").setLevel(logging.ERROR)
+
+
+def eventually(attempt: Callable[[], T | None]) -> T:
+    """Calls `attempt` until it returns a true value without raising a `TenureError`."""
+    deadline = time.monotonic() + TIMEOUT_S
+    last_error = None
+    while time.monotonic() < deadline:
+        try:
+            if result := attempt():
+                return result
+        except tenure.TenureError as error:
+            last_error = error
+        time.sleep(0.02)
+    raise AssertionError(f"timed out; the last error was: {last_error}")
+
+
+def error_of(attempt: Callable[[], object], kind: type[T]) -> T | None:
+    """Returns the exception that `attempt` raises, if it is of this kind."""
+    try:
+        attempt()
+    except tenure.TenureError as error:
+        return error if isinstance(error, kind) else None
+    return None

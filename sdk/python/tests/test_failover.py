@@ -1,0 +1,200 @@
+"""Tests retries, failover and resumption against scripted servers."""
+
+from __future__ import annotations
+
+import socket
+import threading
+import unittest
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import grpc
+from google.protobuf.message import Message
+from google.rpc import error_details_pb2, status_pb2
+from grpc import StatusCode
+from support import TIMEOUT_S, eventually
+
+import tenure
+from tenure.v1 import auth_pb2, kv_pb2, kv_watch_pb2, token_pb2
+
+# A status code, a reason, and whether the call was applied.
+Failure = tuple[StatusCode, str, str]
+Step = Message | Failure | threading.Event
+
+LOST: Failure = (StatusCode.UNAVAILABLE, "ACTIVE_NODE_LOST", "maybe")
+SEALED: Failure = (StatusCode.UNAVAILABLE, "SEALED", "no")
+LOGIN = auth_pb2.LoginUserpassResponse(auth=token_pb2.Auth(client_token="token"))
+USER = tenure.Userpass("ann", "canary")
+
+
+class ScriptedServer:
+    """Plays the next script of a method for each call. The last script repeats."""
+
+    def __init__(self, test: unittest.TestCase, **scripts: list[list[Step]]) -> None:
+        self.scripts = scripts
+        self.requests: dict[str, list[bytes]] = {name: [] for name in scripts}
+        handlers: list[Any] = [self]
+        server = grpc.server(ThreadPoolExecutor(4), handlers)
+        self.address = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        test.addCleanup(server.stop, 0)
+
+    def service(self, details: grpc.HandlerCallDetails) -> Any:
+        name = details.method.rpartition("/")[2]
+
+        def play(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
+            self.requests[name].append(request)
+            scripts = self.scripts[name]
+            for step in scripts.pop(0) if len(scripts) > 1 else scripts[0]:
+                if isinstance(step, Message):
+                    yield step.SerializeToString()
+                elif isinstance(step, threading.Event):
+                    step.wait()
+                else:
+                    fail(context, *step)
+
+        return grpc.unary_stream_rpc_method_handler(play) if name in self.scripts else None
+
+
+def fail(context: Any, code: StatusCode, reason: str, applied: str) -> None:
+    status = status_pb2.Status()
+    info = error_details_pb2.ErrorInfo(
+        reason=reason, domain="tenure", metadata={"applied": applied}
+    )
+    status.details.add().Pack(info)
+    context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+    context.abort(code, "scripted")
+
+
+def changes(path: str, revision: int, state_complete: bool = False) -> Message:
+    return kv_watch_pb2.KvServiceWatchResponse(
+        events=[kv_watch_pb2.KvEvent(path=path)], revision=revision, state_complete=state_complete
+    )
+
+
+def secret(version: int) -> Message:
+    return kv_pb2.GetSecretResponse(secret=kv_pb2.KvSecret(json="{}", version=version))
+
+
+class FailoverTest(unittest.TestCase):
+    def client(self, *addresses: str) -> tenure.Client:
+        client = tenure.Client(addresses, timeout=TIMEOUT_S)
+        self.addCleanup(client.close)
+        return client
+
+    def dead_address(self) -> str:
+        """Returns an address that refuses connections, and that no other process can take."""
+        reserved = socket.socket()
+        self.addCleanup(reserved.close)
+        reserved.bind(("127.0.0.1", 0))
+        return f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+    def hang(self) -> threading.Event:
+        event = threading.Event()
+        self.addCleanup(event.set)
+        return event
+
+    def test_a_write_is_resent_with_the_same_request_id(self) -> None:
+        lost = ScriptedServer(self, PutSecret=[[LOST]])
+        other = ScriptedServer(self, PutSecret=[[kv_pb2.PutSecretResponse(version=1)]])
+        kv = self.client(self.dead_address(), lost.address, other.address).kv
+        self.assertEqual(kv.put("a", {"k": "v"}), 1)
+        first = other.requests["PutSecret"][0]
+        self.assertEqual(set(lost.requests["PutSecret"]), {first})
+        self.assertTrue(kv_pb2.PutSecretRequest.FromString(first).request_id)
+        kv.put("a", {"k": "v"})
+        self.assertNotEqual(other.requests["PutSecret"][-1], first)
+
+    def test_a_login_is_resent_only_if_it_was_not_applied(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[SEALED], [LOGIN], [LOST], [LOGIN]])
+        client = self.client(self.dead_address(), server.address)
+        self.assertEqual(client.login(USER).token.expose(), "token")
+        with self.assertRaises(tenure.UnavailableError) as raised:
+            client.login(USER)
+        self.assertEqual(raised.exception.reason, "ACTIVE_NODE_LOST")
+        self.assertTrue(raised.exception.maybe_applied)
+        self.assertEqual(len(server.requests["LoginUserpass"]), 3)
+
+    def test_a_rejected_retry_is_still_maybe_applied(self) -> None:
+        denied = (StatusCode.PERMISSION_DENIED, "PERMISSION_DENIED", "no")
+        server = ScriptedServer(self, PutSecret=[[LOST], [SEALED], [denied]])
+        with self.assertRaises(tenure.PermissionDeniedError) as raised:
+            self.client(server.address).kv.put("a", {"k": "v"})
+        self.assertTrue(raised.exception.maybe_applied)
+
+    def test_a_write_to_an_unreachable_cluster_is_not_applied(self) -> None:
+        with self.assertRaises(tenure.TenureError) as raised:
+            self.client(self.dead_address()).with_timeout(0.2).kv.put("a", {"k": "v"})
+        self.assertTrue(raised.exception.is_transient)
+        self.assertFalse(raised.exception.maybe_applied)
+
+    def test_a_timeout_reports_the_limit_of_the_call(self) -> None:
+        server = ScriptedServer(self, GetSecret=[[self.hang()]])
+        with self.assertRaisesRegex(tenure.DeadlineExceededError, "timed out after 0.3 s"):
+            self.client(server.address).with_timeout(0.3).kv.get("a")
+
+    def test_a_watch_neither_repeats_nor_skips_events(self) -> None:
+        scripts: list[list[Step]] = [
+            [changes("stale", 0), SEALED],
+            [changes("a", 0), changes("b", 7, True), LOST],
+            [changes("c", 9)],
+            [(StatusCode.OUT_OF_RANGE, "COMPACTED", "no")],
+        ]
+        server = ScriptedServer(self, Watch=scripts)
+        watch = self.client(self.dead_address(), server.address).kv.watch("", prefix=True)
+        self.assertEqual([event.path for event in next(watch).events], ["a", "b"])
+        self.assertEqual([event.path for event in next(watch).events], ["c"])
+        self.assertRaises(tenure.CompactedError, next, watch)
+        requests = map(kv_watch_pb2.KvServiceWatchRequest.FromString, server.requests["Watch"])
+        self.assertEqual([request.start_revision for request in requests], [0, 0, 8, 10])
+
+    def test_a_secret_is_polled_without_a_watch_and_survives_an_outage(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[LOGIN]], GetSecret=[[secret(1)]])
+        handle = self.client(server.address).session(USER).track_secret("a")
+        server.scripts["GetSecret"] = [[(StatusCode.INTERNAL, "INTERNAL", "no")]]
+        eventually(lambda: handle.last_error)
+        self.assertEqual(handle.current().version, 1)
+        server.scripts["GetSecret"] = [[secret(2)]]
+        eventually(lambda: handle.current().version == 2)
+        self.assertIsNone(handle.last_error)
+
+    def test_closing_the_client_ends_every_thread_and_iterator(self) -> None:
+        server = ScriptedServer(
+            self, LoginUserpass=[[LOGIN]], GetSecret=[[secret(1)]], Watch=[[self.hang()]]
+        )
+        client = self.client(server.address)
+        handle = client.session(USER).track_secret("a")
+        with ThreadPoolExecutor() as pool:
+            values = pool.submit(list, handle)
+            events = pool.submit(list, client.kv.watch("a"))
+            try:
+                eventually(lambda: len(server.requests["Watch"]) == 3)
+            finally:
+                client.close()
+        self.assertLessEqual(len(values.result()), 1)
+        self.assertEqual(events.result(), [])
+        self.assertRaises(tenure.ClosedError, handle.current)
+        self.assertRaises(tenure.ClosedError, client.kv.get, "a")
+        eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("tenure-")])
+
+    def test_bad_settings_are_rejected_without_printing_secrets(self) -> None:
+        tls = "https://127.0.0.1:1"
+        cases: list[tuple[str, dict[str, Any]]] = [
+            ("", {}),
+            ("127.0.0.1:1", {}),
+            ("http://127.0.0.1:port", {}),
+            ("http://127.0.0.1:1/v1", {}),
+            ("http://ann:canary@127.0.0.1:1", {}),
+            (tls, {"token": "canary\n"}),
+            (tls, {"timeout": 0}),
+            (tls, {"ca_cert": "/nonexistent"}),
+            (tls, {"ca_cert": ""}),
+            (tls, {"ca_cert": __file__}),
+            (tls, {"client_cert": __file__}),
+            (tls, {"client_cert": __file__, "client_key": "-----BEGIN canary"}),
+        ]
+        for address, settings in cases:
+            with self.subTest(address, **settings), self.assertRaises(tenure.ConfigError) as raised:
+                tenure.Client(address, **settings)
+            self.assertNotIn("canary", str(raised.exception))

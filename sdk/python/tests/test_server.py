@@ -1,0 +1,228 @@
+"""Tests the SDK against a real node, PostgreSQL and an AWS simulator.
+
+`tests/e2e/sdk` in the repository starts and configures them: `.ci/nextest sdk::python`.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+
+from pg8000.native import Connection, DatabaseError
+from support import TIMEOUT_S, error_of, eventually
+
+import tenure
+from tenure.v1 import token_pb2
+
+PROJECT = Path(__file__).resolve().parents[1]
+
+
+def can_log_in(user: tenure.DatabaseCredential) -> bool:
+    host, port = os.environ["PGHOST"], int(os.environ["PGPORT"])
+    try:
+        Connection(user.username, host, "postgres", port, user.password.expose()).close()
+    except DatabaseError:
+        return False
+    return True
+
+
+def replacement(
+    handle: tenure.Handle[tenure.DatabaseCredential], old: tenure.DatabaseCredential
+) -> tenure.DatabaseCredential:
+    """Waits until the handle has another credential that can log in."""
+    return eventually(lambda: new if (new := handle.current()) != old and can_log_in(new) else None)
+
+
+def examples(page: Path) -> list[str]:
+    return re.findall(r"^```python\n(.*?)^```", page.read_text(), re.MULTILINE | re.DOTALL)
+
+
+class ServerTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.root = tenure.Client.from_env().with_timeout(TIMEOUT_S)
+        self.addCleanup(self.root.close)
+
+    def session(self, role: str = "app") -> tenure.Session:
+        return self.root.session(tenure.AppRole(role, os.environ["SECRET_ID"]))
+
+    def run_example(self, code: str) -> str:
+        """Runs code from the documentation against the test's own servers."""
+        local = f'"{os.environ["PGHOST"]}", "postgres", {os.environ["PGPORT"]}'
+        code = code.replace('"db.example.com", "shop", 5432', local)
+        self.assertNotIn("example.com", code)
+        done = subprocess.run(
+            [sys.executable, "-c", code], capture_output=True, text=True, timeout=TIMEOUT_S
+        )
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        return done.stdout
+
+    def test_the_readme_example_takes_ten_lines(self) -> None:
+        [code] = examples(PROJECT / "README.md")
+        self.assertLessEqual(len(code.splitlines()), 10)
+        self.assertEqual(self.run_example(code), "[[0]]\n")
+
+    def test_the_examples_of_the_guide_run(self) -> None:
+        first, *others = examples(PROJECT.parents[1] / "docs/clients/python-sdk.md")
+        self.assertEqual([first], examples(PROJECT / "README.md"))
+        self.root.write("transit/keys/orders")
+        code = "\n".join([first, *others])
+        expected = re.findall(r"# prints: (.*)", code)
+        self.assertEqual(self.run_example(code).splitlines(), ["[[0]]", *expected])
+
+    def test_the_server_certificate_is_verified(self) -> None:
+        address, ca_cert = os.environ["TENURE_ADDR"], os.environ["TENURE_CACERT"]
+        untrusted = tenure.Client(address, timeout=0.3)
+        other_name = tenure.Client(address, ca_cert=ca_cert, tls_server_name="other", timeout=0.3)
+        for client in (untrusted, other_name):
+            with client:
+                error = eventually(lambda: error_of(client.lookup_self, tenure.UnavailableError))  # noqa: B023
+            self.assertRegex(error.message, "(?i)certificate|verification")
+
+    def test_kv(self) -> None:
+        kv = self.root.kv
+        data = {"password": "canary", "big": 2**70, "nested": {"é": [None, 1.5]}}
+        self.assertEqual(kv.put("kv/a", {**data, "password": tenure.Secret("canary")}, cas=0), 1)
+        self.assertEqual(kv.get("kv/a").data, data)
+        self.assertNotIn("canary", repr(kv.get("kv/a")))
+        with self.assertRaises(tenure.CasMismatchError) as raised:
+            kv.put("kv/a", data, cas=0)
+        error = raised.exception
+        self.assertEqual((error.reason, error.maybe_applied), ("CAS_MISMATCH", False))
+        self.assertTrue(error.request_id)
+        self.assertEqual(kv.patch("kv/a", {"big": None, "nested": None}), 2)
+        self.assertEqual(kv.get("kv/a").data, {"password": "canary"})
+        self.assertEqual(kv.get("kv/a", version=1).data, data)
+        self.assertRaises(tenure.ConfigError, kv.delete, "kv/a", [])
+        self.assertRaises(tenure.ConfigError, kv.put, "kv/a", {"raw": b"bytes"})
+        kv.delete("kv/a")
+        self.assertRaises(tenure.NotFoundError, kv.get, "kv/a")
+        kv.undelete("kv/a", [2])
+        kv.destroy("kv/a", [1])
+        versions = [(v.version, v.destroyed, v.delete_time) for v in kv.metadata("kv/a").versions]
+        self.assertEqual(versions, [(1, True, None), (2, False, None)])
+        kv.put("kv/dir/b", data)
+        self.assertEqual(kv.list("kv"), ["a", "dir/"])
+        self.assertEqual(kv.list("kv", recursive=True), ["a", "dir/b"])
+
+    def test_transit(self) -> None:
+        transit = self.root.transit
+        self.root.write("transit/keys/aes")
+        self.root.write("transit/keys/ed", {"type": "ed25519"})
+        ciphertext = transit.encrypt("aes", b"\0\xff")
+        self.assertEqual(transit.decrypt("aes", transit.rewrap("aes", ciphertext)), b"\0\xff")
+        key = transit.generate_data_key("aes")
+        self.assertEqual(transit.decrypt("aes", key.ciphertext), key.plaintext)
+        encrypted = map(str, transit.batch_encrypt("aes", [b"a"]))
+        rewrapped = map(str, transit.batch_rewrap("aes", encrypted))
+        good, bad = transit.batch_decrypt("aes", [*rewrapped, "vault:v1:AAAA"])
+        self.assertEqual(good, b"a")
+        self.assertIsInstance(bad, tenure.InvalidArgumentError)
+        signature = transit.sign("ed", b"a")
+        self.assertTrue(transit.verify("ed", b"a", signature=signature))
+        self.assertEqual(transit.batch_sign("ed", [b"a"]), [signature])
+        signed = [(b"a", signature), (b"b", signature), (b"a", "malformed")]
+        self.assertEqual(transit.batch_verify("ed", signed), [True, False, False])
+        self.assertTrue(transit.verify("aes", b"a", hmac=transit.hmac("aes", b"a")))
+        self.assertEqual(transit.batch_hmac("aes", [b"a"]), [transit.hmac("aes", b"a")])
+
+    def test_logins_and_their_errors(self) -> None:
+        self.root.write("sys/auth/userpass", {"type": "userpass"})
+        self.root.write("auth/userpass/users/ann", {"password": "canary", "token_num_uses": 9})
+        self.assertEqual(self.root.read("auth/userpass/users/ann").data["token_num_uses"], 9)
+        method = tenure.Userpass("ann", "canary")
+        info = self.root.login(method)
+        self.assertNotRegex(repr((method, info)), f"canary|{re.escape(info.token.expose())}")
+        self.assertRaises(
+            tenure.PermissionDeniedError, self.root.with_token(info.token).kv.get, "a"
+        )
+        self.assertRaises(tenure.InvalidTokenError, self.root.with_token("unknown").lookup_self)
+        self.assertRaisesRegex(tenure.ConfigError, "token_num_uses", self.root.session, method)
+        self.assertRaisesRegex(tenure.InvalidArgumentError, "WRONG_CREDENTIALS", self.session, "x")
+        missing = tenure.Kubernetes("app", "/nonexistent")
+        self.assertRaisesRegex(tenure.ConfigError, "/nonexistent", self.root.session, missing)
+        with self.root.session(tenure.Token(os.environ["TENURE_TOKEN"])) as session:
+            self.assertIsNone(session.client.lookup_self().ttl)
+
+    def test_watch(self) -> None:
+        self.root.kv.put("watched/a", {"n": 1})
+        with self.root.kv.watch("watched", prefix=True) as watch:
+            state = next(watch)
+        self.assertTrue(state.is_state)
+        self.assertEqual([(e.path, e.data) for e in state.events], [("watched/a", {"n": 1})])
+        self.root.kv.put("watched/a", {"n": 2})
+        with self.root.kv.watch("watched", prefix=True, start_revision=state.revision + 1) as watch:
+            [event] = next(changes.events for changes in watch if changes.events)
+        self.assertEqual((event.operation, event.data), (tenure.KvOperation.WRITE, {"n": 2}))
+
+    def test_a_secret_handle_follows_changes(self) -> None:
+        session = self.session()
+        self.assertRaises(tenure.NotFoundError, session.track_secret, "tracked")
+        self.root.kv.put("tracked", {"n": 1})
+        handle = session.track_secret("tracked")
+        values = iter(handle)
+        self.assertEqual(next(values).data, {"n": 1})
+        self.root.kv.delete("tracked")
+        eventually(lambda: error_of(handle.current, tenure.NotFoundError))
+        self.root.kv.put("tracked", {"n": 2})
+        eventually(handle.current)
+        self.assertEqual(next(values).data, {"n": 2})
+
+        report = session.track_static_credential("report")
+        before = report.current()
+        self.root.write("database/rotate-role/report")
+        replacement(report, before)
+
+    def revoke_token(self, accessor: str) -> None:
+        request = token_pb2.RevokeAccessorRequest(accessor=accessor)
+        self.root.call(request, token_pb2.RevokeAccessorResponse)
+
+    def test_revocations_cause_replacements(self) -> None:
+        """The TTLs are one hour, so only the session's watch can find the revocations."""
+        session = self.session()
+        handle = session.maintain_database_credential("orders")
+        first = handle.current()
+        assert first.lease is not None
+        self.assertNotIn(first.password.expose(), f"{first} {first.password}")
+        self.root.revoke_lease(first.lease.id)
+        second = replacement(handle, first)
+        self.revoke_token(session.client.lookup_self().accessor)
+        third = replacement(handle, second)
+        session.logout()
+        self.assertRaises(tenure.ClosedError, handle.current)
+        eventually(lambda: not can_log_in(third))
+
+    def test_max_ttls_cause_replacements(self) -> None:
+        """A stall may outlast these TTLs, so this does not check that replacements are in time."""
+        long, short = self.session(), self.session("short")
+        handles = [
+            eventually(lambda: long.maintain_database_credential("short")),
+            eventually(lambda: short.maintain_database_credential("orders")),
+        ]
+        for handle, first in [(handle, eventually(handle.current)) for handle in handles]:
+            replacement(handle, first)
+
+    def test_withdrawn_access_is_reported(self) -> None:
+        role = "auth/approle/role/withdrawn"
+        self.root.write(role, {"token_policies": "app", "role_id": "withdrawn"})
+        self.root.write(f"{role}/custom-secret-id", {"secret_id": os.environ["SECRET_ID"]})
+        self.root.kv.put("withdrawn", {"n": 1})
+        session = self.session("withdrawn")
+        secret = session.track_secret("withdrawn")
+        database = session.maintain_database_credential("orders")
+        self.root.delete(role)
+        self.revoke_token(session.client.lookup_self().accessor)
+        eventually(lambda: error_of(secret.current, tenure.InvalidArgumentError))
+        eventually(
+            lambda: "WRONG_CREDENTIALS" in str(error_of(database.current, tenure.ExpiredError))
+        )
+
+    def test_aws(self) -> None:
+        handle = self.session().maintain_aws_credential("web", ttl=900)
+        keys = handle.current()
+        self.assertTrue(keys.session_token and not keys.lease.renewable)
+        self.assertLessEqual(handle.expires_in or 0, 900)
+        self.assertNotIn(keys.secret_key.expose(), repr(keys))

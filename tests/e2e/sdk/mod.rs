@@ -1,0 +1,149 @@
+//! The Rust and Python SDKs against real servers: typed calls, sessions and handles.
+
+mod python;
+mod rust;
+mod services;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tenure_client::{AuthMethod, Client, Secret, proto};
+use tenure_tests::Scenario;
+use tenure_tests::moto::Moto;
+use tenure_tests::postgres::Postgres;
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerNode, ServerOptions};
+
+use crate::{start, text};
+
+/// The deadline of the tests' own calls, which a busy machine must not exceed.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+const DATABASE_SQL: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
+    CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION;
+    CREATE ROLE report LOGIN PASSWORD 'report-pw'; GRANT report TO admin WITH ADMIN OPTION;
+    CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
+const CREATION_SQL: &str = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';
+    GRANT app TO "{{name}}""#;
+const APP_POLICY: &str = r#"
+path "database/creds/*" { capabilities = ["read"] }
+path "database/static-creds/*" { capabilities = ["read"] }
+path "aws/creds/*" { capabilities = ["read"] }
+path "secret/data/*" { capabilities = ["read"] }
+"#;
+/// The secret ID of every AppRole. A role's ID is its name.
+const SECRET_ID: &str = "sdk-secret-id";
+
+/// A cluster with the kv, transit and database engines at their default mounts. The AppRole `app`
+/// and the database role `orders` have TTLs of one hour.
+struct Fixture {
+    cluster: ServerCluster,
+    database: Postgres,
+    root: Client,
+    ca_file: PathBuf,
+}
+
+impl Fixture {
+    async fn start(scenario: &Scenario, nodes: usize) -> Outcome<Self> {
+        let database = Postgres::start_quiet(&scenario.logs())?;
+        database.sql(DATABASE_SQL)?;
+        let cluster = start(scenario, ServerOptions::new(nodes)?).await?;
+        let ca_file = scenario.dir().join("sdk-ca.pem");
+        std::fs::write(&ca_file, cluster.ca.pem()).map_err(text)?;
+        let root = cluster.client()?.with_deadline(CALL_TIMEOUT);
+        root.write_policy("app", APP_POLICY).await.map_err(text)?;
+        let connection = json!({
+            "plugin_name": "postgresql-database-plugin",
+            "connection_url": format!(
+                "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
+                database.address
+            ),
+            "username": "admin",
+            "password": "admin-pw",
+            "allowed_roles": "*",
+        });
+        let fixture = Self { cluster, database, root, ca_file };
+        let report = json!({"db_name": "pg", "username": "report", "rotation_period": "24h"});
+        for (path, data) in [
+            ("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}})),
+            ("sys/mounts/transit", json!({"type": "transit"})),
+            ("sys/mounts/database", json!({"type": "database"})),
+            ("sys/auth/approle", json!({"type": "approle"})),
+            ("database/config/pg", connection),
+            ("database/static-roles/report", report),
+        ] {
+            fixture.write(path, data).await?;
+        }
+        fixture.write_approle("app", 3600, 3600).await?;
+        fixture.write_database_role("orders", 3600, 3600).await?;
+        Ok(fixture)
+    }
+
+    async fn write(&self, path: &str, data: Value) -> Outcome<()> {
+        let request = proto::WriteRequest {
+            path: path.to_owned(),
+            data: data.to_string().into_bytes(),
+            ..proto::WriteRequest::default()
+        };
+        let written = self.root.write(request).await;
+        written.map(drop).map_err(|error| format!("{path}: {error}"))
+    }
+
+    async fn write_approle(&self, name: &str, ttl: u64, max_ttl: u64) -> Outcome<()> {
+        let path = format!("auth/approle/role/{name}");
+        let role = json!({"token_policies": "app", "token_ttl": ttl, "token_max_ttl": max_ttl});
+        self.write(&path, role).await?;
+        self.write(&format!("{path}/role-id"), json!({"role_id": name})).await?;
+        self.write(&format!("{path}/custom-secret-id"), json!({"secret_id": SECRET_ID})).await
+    }
+
+    async fn write_database_role(&self, name: &str, ttl: u64, max_ttl: u64) -> Outcome<()> {
+        let role = json!({
+            "db_name": "pg",
+            "creation_statements": CREATION_SQL,
+            "default_ttl": ttl,
+            "max_ttl": max_ttl,
+        });
+        self.write(&format!("database/roles/{name}"), role).await
+    }
+
+    /// Mounts the AWS engine, with the role `web` that assumes an IAM role.
+    async fn enable_aws(&self, scenario: &Scenario) -> Outcome<Moto> {
+        let moto = Moto::start(&scenario.logs())?;
+        let config = json!({
+            "access_key": moto.admin.id,
+            "secret_key": moto.admin.secret,
+            "iam_endpoint": moto.url(),
+            "sts_endpoint": moto.url(),
+            "region": "us-east-1",
+        });
+        let role = json!({"credential_type": "assumed_role", "role_arns": moto.role});
+        self.write("sys/mounts/aws", json!({"type": "aws"})).await?;
+        self.write("aws/config/root", config).await?;
+        self.write("aws/roles/web", role).await?;
+        Ok(moto)
+    }
+
+    /// Returns a Python command whose environment points to the cluster and the database.
+    fn python(&self, interpreter: &Path, approle: &str) -> Command {
+        let addresses: Vec<_> = self.cluster.nodes.iter().map(ServerNode::url).collect();
+        let mut command = tenure_tests::command(interpreter);
+        command
+            .env("PYTHONDONTWRITEBYTECODE", "1")
+            .env("TENURE_ADDR", addresses.join(","))
+            .env("TENURE_CACERT", &self.ca_file)
+            .env("ROLE_ID", approle)
+            .env("SECRET_ID", SECRET_ID)
+            .env("PGHOST", self.database.address.ip().to_string())
+            .env("PGPORT", self.database.address.port().to_string());
+        command
+    }
+}
+
+fn approle(name: &str) -> AuthMethod {
+    AuthMethod::approle(name, Secret::new(SECRET_ID))
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}

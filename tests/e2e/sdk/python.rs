@@ -1,0 +1,41 @@
+//! Builds the Python SDK's wheel, and runs `sdk/python/tests` on it against one node.
+
+use std::process::Command;
+
+use tenure_tests::ensure_installed;
+
+use super::*;
+use crate::{ensure, run};
+
+fn require_success(command: &mut Command) -> Outcome<()> {
+    let output = command.output().map_err(text)?;
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    println!("{printed}");
+    ensure(output.status.success(), || format!("Python failed:\n{printed}"))
+}
+
+#[test]
+fn the_wheel_passes_its_tests() {
+    run("sdk::python", async |scenario| {
+        let python = ensure_installed("python-sdk", &["python"])?;
+        let (project, dist) = (repository().join("sdk/python"), scenario.dir().join("dist"));
+        let mut build = tenure_tests::command(&python);
+        build.args(["-B", "-m", "hatchling", "build", "--target", "wheel", "--directory"]);
+        require_success(build.arg(&dist).current_dir(&project))?;
+        let wheel = std::fs::read_dir(&dist).map_err(text)?.flatten().next();
+        let wheel = wheel.ok_or("no wheel was built")?.path();
+
+        let fixture = Fixture::start(scenario, 1).await?;
+        fixture.write_approle("short", 4, 6).await?;
+        fixture.write_database_role("short", 4, 6).await?;
+        let _moto = fixture.enable_aws(scenario).await?;
+        let mut tests = fixture.python(&python, "app");
+        tests
+            .args(["-m", "unittest", "discover", "--verbose"])
+            .current_dir(project.join("tests"))
+            .env("PYTHONPATH", wheel)
+            .env("TENURE_TOKEN", fixture.cluster.root().expose());
+        require_success(&mut tests)
+    });
+}
