@@ -64,7 +64,11 @@ impl Service<http::Request<Body>> for ScriptedServer {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let server = self.clone();
-        Box::pin(async move { Ok(Grpc::new(BytesCodec).server_streaming(server, request).await) })
+        Box::pin(async move {
+            Ok(Grpc::new(BytesCodec)
+                .server_streaming(server, request)
+                .await)
+        })
     }
 }
 
@@ -77,14 +81,20 @@ fn watch(scripts: impl IntoIterator<Item = Script>) -> (KvWatch, ScriptedServer)
         .read_attempt(Duration::from_secs(60))
         .deadline(Duration::from_secs(60));
     tokio::spawn(Server::builder().serve_with_incoming(server.clone(), incoming));
-    let watch = client.build().unwrap().kv_watch(KvServiceWatchRequest::default());
+    let watch = client
+        .build()
+        .unwrap()
+        .kv_watch(KvServiceWatchRequest::default());
     (watch, server)
 }
 
 fn message(path: &str, revision: u64, state_complete: bool) -> KvServiceWatchResponse {
     let path = path.to_owned();
     KvServiceWatchResponse {
-        events: vec![KvEvent { path, ..KvEvent::default() }],
+        events: vec![KvEvent {
+            path,
+            ..KvEvent::default()
+        }],
         revision,
         state_complete,
     }
@@ -103,7 +113,10 @@ async fn next_paths(watch: &mut KvWatch) -> Vec<String> {
 #[tokio::test]
 async fn broken_streams_neither_repeat_nor_skip_events() {
     let (mut watch, server) = watch([
-        vec![Ok(message("stale", 0, false)), Err(status(Code::Unavailable, "STOPPING"))],
+        vec![
+            Ok(message("stale", 0, false)),
+            Err(status(Code::Unavailable, "STOPPING")),
+        ],
         vec![
             Ok(message("a", 0, false)),
             Ok(message("b", 7, true)),
@@ -116,14 +129,20 @@ async fn broken_streams_neither_repeat_nor_skip_events() {
     assert_eq!(next_paths(&mut watch).await, ["c"]);
     assert!(watch.next().await.unwrap_err().is_compacted());
     assert_eq!(watch.revision(), Some(9));
-    assert_eq!(*server.starts.lock().unwrap(), [None, None, Some(8), Some(10)]);
+    assert_eq!(
+        *server.starts.lock().unwrap(),
+        [None, None, Some(8), Some(10)]
+    );
 }
 
 #[tokio::test]
 async fn unsupported_watches_are_recognized() {
     for (status, is_unsupported) in [
         (Status::unimplemented("an older server"), true),
-        (status(Code::FailedPrecondition, "CLUSTER_VERSION_TOO_LOW"), true),
+        (
+            status(Code::FailedPrecondition, "CLUSTER_VERSION_TOO_LOW"),
+            true,
+        ),
         (status(Code::InvalidArgument, "NOT_WATCHABLE"), true),
         (status(Code::PermissionDenied, "PERMISSION_DENIED"), false),
     ] {

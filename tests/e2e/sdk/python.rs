@@ -12,7 +12,9 @@ fn require_success(command: &mut Command) -> Outcome<()> {
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed);
     println!("{printed}");
-    ensure(output.status.success(), || format!("Python failed:\n{printed}"))
+    ensure(output.status.success(), || {
+        format!("Python failed:\n{printed}")
+    })
 }
 
 #[test]
@@ -21,10 +23,26 @@ fn the_wheel_passes_its_tests() {
         let python = ensure_installed("python-sdk", &["python"])?;
         let (project, dist) = (repository().join("sdk/python"), scenario.dir().join("dist"));
         let mut build = tenure_tests::command(&python);
-        build.args(["-B", "-m", "hatchling", "build", "--target", "wheel", "--directory"]);
+        build.args([
+            "-B",
+            "-m",
+            "hatchling",
+            "build",
+            "--target",
+            "wheel",
+            "--directory",
+        ]);
         require_success(build.arg(&dist).current_dir(&project))?;
         let wheel = std::fs::read_dir(&dist).map_err(text)?.flatten().next();
         let wheel = wheel.ok_or("no wheel was built")?.path();
+        let expected = concat!(
+            "tenure_sdk-",
+            env!("CARGO_PKG_VERSION"),
+            "-py3-none-any.whl"
+        );
+        ensure(wheel.ends_with(expected), || {
+            format!("update sdk/python's version: {wheel:?} is not {expected}")
+        })?;
 
         let fixture = Fixture::start(scenario, 1).await?;
         fixture.write_approle("short", 4, 6).await?;

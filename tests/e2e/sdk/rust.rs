@@ -32,7 +32,12 @@ async fn put(fixture: &Fixture, path: &str, value: &str) -> Outcome<u64> {
         data: [("key".to_owned(), value.to_owned())].into(),
         ..Default::default()
     };
-    Ok(fixture.root.put_secret(request).await.map_err(text)?.version)
+    Ok(fixture
+        .root
+        .put_secret(request)
+        .await
+        .map_err(text)?
+        .version)
 }
 
 async fn log_in(fixture: &Fixture, role: &str) -> Outcome<Session> {
@@ -55,11 +60,18 @@ async fn wait_for<T>(
 }
 
 async fn wait_for_value(handle: &mut Handle<proto::KvSecret>, value: &str) -> Outcome<()> {
-    wait_for(handle, value, |next| next.as_ref().is_ok_and(|secret| secret.data["key"] == value)).await
+    wait_for(handle, value, |next| {
+        next.as_ref()
+            .is_ok_and(|secret| secret.data["key"] == value)
+    })
+    .await
 }
 
 async fn wait_for_error<T>(handle: &mut Handle<T>, code: Code) -> Outcome<()> {
-    wait_for(handle, code.description(), |next| next.as_ref().is_err_and(|error| error.code() == code)).await
+    wait_for(handle, code.description(), |next| {
+        next.as_ref().is_err_and(|error| error.code() == code)
+    })
+    .await
 }
 
 /// Waits until the handle has another credential than `old` that can log in, and returns it.
@@ -70,7 +82,10 @@ async fn wait_for_replacement(
 ) -> Outcome<Arc<DatabaseCredential>> {
     wait_until("the credential is replaced", CALL_TIMEOUT, async || {
         let new = handle.current().map_err(text)?;
-        let works = *new != *old && fixture.database.can_log_in(&new.username, new.password.expose());
+        let works = *new != *old
+            && fixture
+                .database
+                .can_log_in(&new.username, new.password.expose());
         ensure(works, || format!("{new:?}")).map(|()| new)
     })
     .await
@@ -106,11 +121,16 @@ async fn kv_and_transit_calls(fixture: &Fixture) -> Outcome<()> {
     let stale = root.patch_secret(patch(1)).await.unwrap_err();
     assert_eq!(stale.reason(), Some("CAS_MISMATCH"));
     let secret = root.get_secret("secret", "calls").await.map_err(text)?;
-    assert_eq!((&*secret.data["key"], &*secret.data["port"]), ("canary", "5432"));
+    assert_eq!(
+        (&*secret.data["key"], &*secret.data["port"]),
+        ("canary", "5432")
+    );
     assert!(!format!("{secret:?}").contains("canary"));
     let first = root.get_secret_version("secret", "calls", 1).await;
     assert_eq!(first.map_err(text)?.data.len(), 1);
-    let listed = root.list_secrets(proto::ListSecretsRequest::default()).await;
+    let listed = root
+        .list_secrets(proto::ListSecretsRequest::default())
+        .await;
     assert_eq!(listed.map_err(text)?.keys, ["calls"]);
 
     fixture.write("transit/keys/orders", json!({})).await?;
@@ -124,23 +144,36 @@ async fn kv_and_transit_calls(fixture: &Fixture) -> Outcome<()> {
         ciphertext: root.encrypt(encrypt).await.map_err(text)?.ciphertext,
         ..Default::default()
     };
-    assert_eq!(root.decrypt(decrypt).await.map_err(text)?.plaintext, [0, 255]);
+    assert_eq!(
+        root.decrypt(decrypt).await.map_err(text)?.plaintext,
+        [0, 255]
+    );
     Ok(())
 }
 
 async fn bad_logins_fail_at_once(fixture: &Fixture) -> Outcome<()> {
     fixture.write_approle("limited", 60, 60).await?;
-    fixture.write("auth/approle/role/limited", json!({"token_num_uses": 5})).await?;
+    fixture
+        .write("auth/approle/role/limited", json!({"token_num_uses": 5}))
+        .await?;
     let missing_file = AuthMethod::kubernetes_with_token_file("app", "/nonexistent/token");
     for (method, expected) in [
         (approle("unknown"), "WRONG_CREDENTIALS"),
         (approle("limited"), "token_num_uses=0"),
         (missing_file, "/nonexistent/token"),
-        (AuthMethod::token(fixture.cluster.root()).mount("x"), "a mount cannot be set"),
-        (AuthMethod::custom(|_| async { Err("no key".into()) }), "no key"),
+        (
+            AuthMethod::token(fixture.cluster.root()).mount("x"),
+            "a mount cannot be set",
+        ),
+        (
+            AuthMethod::custom(|_| async { Err("no key".into()) }),
+            "no key",
+        ),
     ] {
         let error = fixture.root.session(method).await.unwrap_err().to_string();
-        ensure(error.contains(expected), || format!("no {expected:?} in {error}"))?;
+        ensure(error.contains(expected), || {
+            format!("no {expected:?} in {error}")
+        })?;
     }
     Ok(())
 }
@@ -150,8 +183,14 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> Outcome<()> {
     let missing = session.track_secret("secret", "tracked").await.unwrap_err();
     assert_eq!(missing.code(), Code::NotFound);
     put(fixture, "tracked", "one").await?;
-    let mut secret = session.track_secret("secret", "tracked").await.map_err(text)?;
-    let report = session.track_static_credential("database", "report").await.map_err(text)?;
+    let mut secret = session
+        .track_secret("secret", "tracked")
+        .await
+        .map_err(text)?;
+    let report = session
+        .track_static_credential("database", "report")
+        .await
+        .map_err(text)?;
     // The handles keep the session running.
     drop(session);
     wait_for_value(&mut secret, "one").await?;
@@ -167,8 +206,12 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> Outcome<()> {
     wait_for_value(&mut secret, "three").await?;
 
     let before = report.current().map_err(text)?;
-    fixture.write("database/rotate-role/report", json!({})).await?;
-    wait_for_replacement(fixture, &report, &before).await.map(drop)
+    fixture
+        .write("database/rotate-role/report", json!({}))
+        .await?;
+    wait_for_replacement(fixture, &report, &before)
+        .await
+        .map(drop)
 }
 
 /// The TTLs are one hour, so only the session's watch can find these revocations.
@@ -177,14 +220,21 @@ async fn revocations_cause_replacements(fixture: &Fixture) -> Outcome<()> {
     let client = session.client();
     let mut watch = client.kv_watch(watch_request("relogin"));
     assert!(watch.next().await.map_err(text)?.state_complete);
-    let handle = session.maintain_database_credential("database", "orders").await.map_err(text)?;
+    let handle = session
+        .maintain_database_credential("database", "orders")
+        .await
+        .map_err(text)?;
     let first = handle.current().map_err(text)?;
     assert!(!format!("{first:?} {handle:?}").contains(first.password.expose()));
     let lease = first.lease_id.as_deref().ok_or("no lease")?;
     fixture.root.revoke_lease(lease).await.map_err(text)?;
     let second = wait_for_replacement(fixture, &handle, &first).await?;
 
-    fixture.root.revoke_accessor(&accessor(&session).await?).await.map_err(text)?;
+    fixture
+        .root
+        .revoke_accessor(&accessor(&session).await?)
+        .await
+        .map_err(text)?;
     let third = wait_for_replacement(fixture, &handle, &second).await?;
     // A client and a watch from before the revocation move to the new token.
     assert_eq!(put(fixture, "relogin", "after").await?, 1);
@@ -194,7 +244,9 @@ async fn revocations_cause_replacements(fixture: &Fixture) -> Outcome<()> {
     session.logout().await.map_err(text)?;
     assert!(handle.current().is_err());
     wait_until("the logout revokes the user", CALL_TIMEOUT, async || {
-        ensure(!fixture.database.users()?.contains(&third.username), || third.username.clone())
+        ensure(!fixture.database.users()?.contains(&third.username), || {
+            third.username.clone()
+        })
     })
     .await
 }
@@ -205,7 +257,10 @@ async fn aws_handle_holds_temporary_credentials(fixture: &Fixture) -> Outcome<()
         role: "web".to_owned(),
         ..Default::default()
     };
-    let handle = session.maintain_aws_credential(request).await.map_err(text)?;
+    let handle = session
+        .maintain_aws_credential(request)
+        .await
+        .map_err(text)?;
     let keys = handle.current().map_err(text)?;
     assert!(keys.session_token.is_some() && handle.expires_at().is_some());
     assert!(!format!("{keys:?}").contains(keys.secret_key.expose()));
@@ -220,7 +275,9 @@ async fn max_ttls_cause_replacements(fixture: &Fixture) -> Outcome<()> {
     let check = async |approle: &str, database_role: &str| {
         let session = log_in(fixture, approle).await?;
         let (handle, first) = wait_until("a user is issued", CALL_TIMEOUT, async || {
-            let handle = session.maintain_database_credential("database", database_role).await?;
+            let handle = session
+                .maintain_database_credential("database", database_role)
+                .await?;
             handle.current().map(|first| (handle, first))
         })
         .await?;
@@ -242,27 +299,56 @@ async fn secret_is_polled_when_no_stream_is_available(fixture: &Fixture) -> Outc
             _ => streams.push(watch),
         }
     }
-    let mut secret = session.track_secret("secret", "polled").await.map_err(text)?;
+    let mut secret = session
+        .track_secret("secret", "polled")
+        .await
+        .map_err(text)?;
     put(fixture, "polled", "two").await?;
     wait_for_value(&mut secret, "two").await
 }
 
 async fn withdrawn_access_is_reported(fixture: &Fixture) -> Outcome<()> {
     let session = log_in(fixture, "app").await?;
-    let mut secret = session.track_secret("secret", "tracked").await.map_err(text)?;
-    let mut database = session.maintain_database_credential("database", "orders").await.map_err(text)?;
+    let mut secret = session
+        .track_secret("secret", "tracked")
+        .await
+        .map_err(text)?;
+    let mut database = session
+        .maintain_database_credential("database", "orders")
+        .await
+        .map_err(text)?;
     let without_kv = APP_POLICY.replace("secret/", "other/");
-    fixture.root.write_policy("app", &without_kv).await.map_err(text)?;
+    fixture
+        .root
+        .write_policy("app", &without_kv)
+        .await
+        .map_err(text)?;
     wait_for_error(&mut secret, Code::PermissionDenied).await?;
-    fixture.root.write_policy("app", APP_POLICY).await.map_err(text)?;
+    fixture
+        .root
+        .write_policy("app", APP_POLICY)
+        .await
+        .map_err(text)?;
     wait_for_value(&mut secret, "three").await?;
 
     // Without its role, the session cannot log in again.
     let accessor = accessor(&session).await?;
-    fixture.root.delete("auth/approle/role/app").await.map_err(text)?;
-    fixture.root.revoke_accessor(&accessor).await.map_err(text)?;
+    fixture
+        .root
+        .delete("auth/approle/role/app")
+        .await
+        .map_err(text)?;
+    fixture
+        .root
+        .revoke_accessor(&accessor)
+        .await
+        .map_err(text)?;
     wait_for_error(&mut secret, Code::InvalidArgument).await?;
-    wait_for(&mut database, "the expiry", |next| next.as_ref().is_err_and(|error| error.kind() == ErrorKind::Expired)).await?;
+    wait_for(&mut database, "the expiry", |next| {
+        next.as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Expired)
+    })
+    .await?;
     let cause = session.last_error().ok_or("the session reports no error")?;
     assert_eq!(cause.reason(), Some("WRONG_CREDENTIALS"));
     Ok(())

@@ -30,12 +30,15 @@ type Queries = Vec<String>;
 fn no_query_fails_across_leader_kills_and_max_ttls() {
     run("sdk::services", async |scenario| {
         let python = std::env::var_os("TENURE_TEST_SDK_PYTHON");
-        let python = python.ok_or("TENURE_TEST_SDK_PYTHON is not set: run tests/clients/sdk/run")?;
+        let python =
+            python.ok_or("TENURE_TEST_SDK_PYTHON is not set: run tests/clients/sdk/run")?;
         let mut fixture = Fixture::start(scenario, 3).await?;
         let (ttl, max_ttl) = CREDENTIAL_TTLS;
         fixture.write_database_role("orders", ttl, max_ttl).await?;
         for name in ["rust", "python"] {
-            fixture.write_approle(name, TOKEN_TTLS.0, TOKEN_TTLS.1).await?;
+            fixture
+                .write_approle(name, TOKEN_TTLS.0, TOKEN_TTLS.1)
+                .await?;
         }
         // Both services start at the active node, so that they have to fail over.
         let active = fixture.cluster.wait_active().await?;
@@ -44,10 +47,15 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
         let mut command = fixture.python(Path::new(&python), "python");
         command
             .arg(repository().join("tests/clients/sdk/service.py"))
-            .env("TENURE_ADDR", client.addresses().collect::<Vec<_>>().join(","));
+            .env(
+                "TENURE_ADDR",
+                client.addresses().collect::<Vec<_>>().join(","),
+            );
         let mut service = Process::spawn(command, &scenario.logs(), "service").map_err(text)?;
         wait_until("the Python service queries", CALL_TIMEOUT, async || {
-            ensure(!python_queries(&service)?.is_empty(), || service.log_tail(30))
+            ensure(!python_queries(&service)?.is_empty(), || {
+                service.log_tail(30)
+            })
         })
         .await?;
         let session = client.session(approle("rust")).await.map_err(text)?;
@@ -68,12 +76,18 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
             is_done.store(true, Ordering::Relaxed);
             Ok(())
         };
-        let (rust_queries, ()) = tokio::try_join!(rust_service(&session, database, &is_done), faults)?;
-        ensure(service.exited().is_none(), || format!("the Python service failed:\n{}", service.log_tail(30)))?;
+        let (rust_queries, ()) =
+            tokio::try_join!(rust_service(&session, database, &is_done), faults)?;
+        ensure(service.exited().is_none(), || {
+            format!("the Python service failed:\n{}", service.log_tail(30))
+        })?;
         service.kill();
 
         let remaining = fixture.database.users()?;
-        for (name, queries) in [("Rust", rust_queries), ("Python", python_queries(&service)?)] {
+        for (name, queries) in [
+            ("Rust", rust_queries),
+            ("Python", python_queries(&service)?),
+        ] {
             let users: BTreeSet<_> = queries.iter().collect();
             let report = format!("{name}: {} queries as {} users", queries.len(), users.len());
             scenario.log(&report);
@@ -81,7 +95,9 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
             let exists = |user: Option<&String>| user.is_some_and(|user| remaining.contains(user));
             let is_current = !exists(queries.first()) && exists(queries.last());
             // Too many users would mean that credentials are replaced instead of renewed.
-            ensure(is_current && (3..=9).contains(&users.len()), || format!("{report}; {remaining:?} remain"))?;
+            ensure(is_current && (3..=9).contains(&users.len()), || {
+                format!("{report}; {remaining:?} remain")
+            })?;
         }
         Ok(())
     });
@@ -99,7 +115,10 @@ async fn rust_service(
     database: std::net::SocketAddr,
     is_done: &AtomicBool,
 ) -> Outcome<Queries> {
-    let handle = session.maintain_database_credential("database", "orders").await.map_err(text)?;
+    let handle = session
+        .maintain_database_credential("database", "orders")
+        .await
+        .map_err(text)?;
     let mut credential = handle.current().map_err(text)?;
     let mut connection = connect(database, &credential).await?;
     let mut queries = Queries::new();
@@ -137,6 +156,8 @@ async fn connect(
 
 async fn query(connection: &tokio_postgres::Client) -> Outcome<String> {
     let row = connection.query_one("SELECT current_user::text, count(*) FROM orders", &[]);
-    let row = row.await.map_err(|error| format!("a query failed: {error:?}"))?;
+    let row = row
+        .await
+        .map_err(|error| format!("a query failed: {error:?}"))?;
     Ok(row.get(0))
 }
