@@ -272,3 +272,16 @@ def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
     r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})
     r.read("sys/mounts/flagged")
+
+
+def write_cloud_version_3(r: Recorder) -> None:
+    sts_role = {"sts_role": "arn:aws:iam::210987654321:role/lookup", "external_id": "shared"}
+    r.write("sys/auth/aws3", {"type": "aws"})
+    r.store("auth/aws3/config/sts/210987654321", sts_role)
+    client = {"endpoint": "ec2.invalid", "allowed_sts_header_values": "X-Amz-Own"}
+    r.store("auth/aws3/config/client", client | {"sts_endpoint": "sts.invalid"})
+    r.write("sys/mounts/aws3", {"type": "aws"})
+    fallback = {"sts_fallback_endpoints": "sts.invalid", "sts_fallback_regions": "eu-west-1"}
+    r.store("aws3/config/root", fallback)
+    r.write("sys/auth/kubernetes3", {"type": "kubernetes"})
+    r.store("auth/kubernetes3/config", {"kubernetes_host": "kubernetes.invalid/"})
