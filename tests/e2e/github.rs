@@ -228,6 +228,8 @@ fn members_log_in_through_any_node() {
         http.request("POST", RENEW, "{}").await?.must_be(503)?;
         http.request("GET", LOOKUP_SELF, "").await?.must_be(200)?;
         github.stub.set_unavailable(false);
+        // A brief outage is retried.
+        github.stub.fail_next(2);
         http.request("POST", RENEW, "{}").await?.must_be(200)?;
         github.remove_member(ann);
         http.request("POST", RENEW, "{}").await?.must_be(400)?;

@@ -31,6 +31,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     };
     let (status, body) = handler(&head, &body)?;
     let length = body.len();
-    let reply = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
+    let reply =
+        format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
     stream.write_all(reply.as_bytes()).await.map_err(text)
 }

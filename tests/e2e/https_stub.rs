@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls_pki_types::pem::PemObject;
@@ -21,6 +21,7 @@ pub struct HttpsStub {
     /// The listen address.
     pub address: SocketAddr,
     unavailable: Arc<AtomicBool>,
+    failures_left: Arc<AtomicUsize>,
     barrier: Arc<Mutex<Arc<Barrier>>>,
 }
 
@@ -44,6 +45,15 @@ impl HttpsStub {
             .with_no_client_auth()
             .with_single_cert(chain, key)
             .map_err(text)?;
+        let failures_left = Arc::new(AtomicUsize::default());
+        let failures = Arc::clone(&failures_left);
+        let handler = move |head: &str, body: &str| {
+            let take_one = |left: usize| left.checked_sub(1);
+            match failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
+                Ok(_) => ("503 Service Unavailable", Value::Null),
+                Err(_) => handler(head, body),
+            }
+        };
         let (tls, handler) = (TlsAcceptor::from(Arc::new(config)), Arc::new(handler));
         let unavailable = Arc::new(AtomicBool::default());
         let is_unavailable = Arc::clone(&unavailable);
@@ -74,6 +84,7 @@ impl HttpsStub {
         Ok(Self {
             address,
             unavailable,
+            failures_left,
             barrier,
         })
     }
@@ -81,6 +92,11 @@ impl HttpsStub {
     /// While set, the server closes every connection immediately.
     pub fn set_unavailable(&self, unavailable: bool) {
         self.unavailable.store(unavailable, Ordering::Relaxed);
+    }
+
+    /// Responds to the next `requests` requests with 503.
+    pub fn fail_next(&self, requests: usize) {
+        self.failures_left.store(requests, Ordering::Relaxed);
     }
 
     /// Holds each request until `requests` of them have arrived, then responds to all of them.

@@ -161,6 +161,9 @@ fn nodes_in_pods_need_no_credentials() {
         log_in(&orders).await?.must_be(503)?;
         fs::write(pod.join("token"), "reviewer-2\n").map_err(text)?;
         log_in(&orders).await?.must_be(200)?;
+        // A brief outage is retried.
+        api.stub.fail_next(2);
+        log_in(&orders).await?.must_be(200)?;
         api.stub.set_unavailable(true);
         log_in(&orders).await?.must_be(503).map(drop)
     });

@@ -17,13 +17,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const PRELUDE: &str = "
 import boto3, json, os, sys
 from botocore.config import Config
-def client(name):
-    return boto3.client(name, region_name='us-east-1', endpoint_url=os.environ['MOTO'],
+def client(name, **keys):
+    return boto3.client(name, **keys, region_name='us-east-1', endpoint_url=os.environ['MOTO'],
                         config=Config(retries={'total_max_attempts': 1}, connect_timeout=5, read_timeout=20))
 ";
 
 /// Creates an administrator with an access key, a role that anyone in the account can assume, a
-/// bucket and a KMS key.
+/// bucket and a KMS key. The account 210987654321 gets the roles `lookup` and `/jobs/batch`.
 const ACCOUNT_SETUP_SCRIPT: &str = r#"
 iam, everything = client('iam'), {'Version': '2012-10-17', 'Statement': [{'Effect': 'Allow', 'Action': '*', 'Resource': '*'}]}
 iam.create_user(UserName='admin')
@@ -34,6 +34,12 @@ iam.put_role_policy(RoleName='web', PolicyName='all', PolicyDocument=json.dumps(
 reader = {'Version': '2012-10-17', 'Statement': [{'Effect': 'Allow', 'Action': 's3:ListAllMyBuckets', 'Resource': '*'}]}
 policy = iam.create_policy(PolicyName='reader', PolicyDocument=json.dumps(reader))
 iam.create_group(GroupName='apps')
+other = client('sts').assume_role(RoleArn='arn:aws:iam::210987654321:role/lookup', RoleSessionName='setup')['Credentials']
+other = client('iam', aws_access_key_id=other['AccessKeyId'], aws_secret_access_key=other['SecretAccessKey'],
+               aws_session_token=other['SessionToken'])
+for path, name in [('/', 'lookup'), ('/jobs/', 'batch')]:
+    other.create_role(RoleName=name, Path=path, AssumeRolePolicyDocument=json.dumps(trust))
+    other.put_role_policy(RoleName=name, PolicyName='all', PolicyDocument=json.dumps(everything))
 client('s3').create_bucket(Bucket='orders')
 key = iam.create_access_key(UserName='admin')['AccessKey']
 print(json.dumps({'id': key['AccessKeyId'], 'secret': key['SecretAccessKey'], 'role': role['Role']['Arn'],
@@ -145,10 +151,14 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
 
     /// Returns temporary credentials for the role, like those of an EC2 instance.
     pub fn assume_role(&self) -> Outcome<AwsKey> {
+        self.assume(&self.role)
+    }
+
+    /// Returns temporary credentials for the role with this ARN.
+    pub fn assume(&self, arn: &str) -> Outcome<AwsKey> {
         let script = format!(
-            "key = client('sts').assume_role(RoleArn='{}', RoleSessionName='machine')['Credentials']
-print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])",
-            self.role
+            "key = client('sts').assume_role(RoleArn='{arn}', RoleSessionName='machine')['Credentials']
+print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])"
         );
         let output = self.run(&self.admin, &script)?;
         let mut words = output.split(' ').map(str::to_owned);

@@ -204,6 +204,24 @@ def write_auth_methods(r: Recorder) -> None:
     r.store("auth/aws/config/client", {"iam_server_id_header_value": "tenure.example.com"})
     principal = {"bound_iam_principal_arn": "arn:aws:iam::123456789012:role/app"}
     r.store("auth/aws/role/app", principal | {"resolve_aws_unique_ids": False} | grants)
+    write_cloud_settings(r)
+
+
+def write_cloud_settings(r: Recorder) -> None:
+    """Stores the AWS and Kubernetes settings that need cluster version 3."""
+    path = "sys/cluster-version"
+    if not r.supports(path) or r.node.call("GET", path)["data"]["cluster_version"] < 3:
+        return
+    sts_role = {"sts_role": "arn:aws:iam::210987654321:role/lookup", "external_id": "shared"}
+    r.write("sys/auth/aws3", {"type": "aws"})
+    r.store("auth/aws3/config/sts/210987654321", sts_role)
+    client = {"endpoint": "ec2.invalid", "allowed_sts_header_values": "X-Amz-Own"}
+    r.store("auth/aws3/config/client", client | {"sts_endpoint": "sts.invalid"})
+    r.write("sys/mounts/aws3", {"type": "aws"})
+    fallback = {"sts_fallback_endpoints": "sts.invalid", "sts_fallback_regions": "eu-west-1"}
+    r.store("aws3/config/root", fallback)
+    r.write("sys/auth/kubernetes3", {"type": "kubernetes"})
+    r.store("auth/kubernetes3/config", {"kubernetes_host": "kubernetes.invalid/"})
 
 
 def write_engines(r: Recorder) -> None:
@@ -272,16 +290,3 @@ def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
     r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})
     r.read("sys/mounts/flagged")
-
-
-def write_cloud_version_3(r: Recorder) -> None:
-    sts_role = {"sts_role": "arn:aws:iam::210987654321:role/lookup", "external_id": "shared"}
-    r.write("sys/auth/aws3", {"type": "aws"})
-    r.store("auth/aws3/config/sts/210987654321", sts_role)
-    client = {"endpoint": "ec2.invalid", "allowed_sts_header_values": "X-Amz-Own"}
-    r.store("auth/aws3/config/client", client | {"sts_endpoint": "sts.invalid"})
-    r.write("sys/mounts/aws3", {"type": "aws"})
-    fallback = {"sts_fallback_endpoints": "sts.invalid", "sts_fallback_regions": "eu-west-1"}
-    r.store("aws3/config/root", fallback)
-    r.write("sys/auth/kubernetes3", {"type": "kubernetes"})
-    r.store("auth/kubernetes3/config", {"kubernetes_host": "kubernetes.invalid/"})

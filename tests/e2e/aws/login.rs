@@ -108,6 +108,27 @@ fn iam_users_and_roles_log_in() {
         let rejected = log_in(&mut anonymous, "admin", &signed_headers(&forged, server)?).await?;
         ensure(rejected.status == 403, || format!("{rejected:?}"))?;
 
+        // A role of another account is looked up through the role in `config/sts`.
+        let other = "arn:aws:iam::210987654321:role";
+        let batch = moto.assume(&format!("{other}/jobs/batch"))?;
+        for (path, data) in [
+            (
+                "config/sts/210987654321",
+                json!({"sts_role": format!("{other}/lookup")}),
+            ),
+            ("role/batch", role(&format!("{other}/jobs/batch"))),
+            ("role/jobs", role(&format!("{other}/jobs/*"))),
+        ] {
+            http.request("POST", &format!("auth/aws/{path}"), &data.to_string())
+                .await?
+                .must_be(204)?;
+        }
+        for (role, status) in [("batch", 200), ("jobs", 200), ("apps", 403)] {
+            log_in(&mut anonymous, role, &signed_headers(&batch, server)?)
+                .await?
+                .must_be(status)?;
+        }
+
         // The CLI signs the request itself.
         let mut shell = Shell::new(&cluster, 1, scenario.dir())?;
         shell.token.clear();
