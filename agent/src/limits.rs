@@ -15,8 +15,14 @@ pub const TEMPLATE_BYTES_MAX: usize = 8 << 20;
 pub const TEMPLATE_ITERATIONS_MAX: u64 = 1_000_000;
 /// Maximum indentation, in spaces.
 pub const TEMPLATE_INDENT_MAX: usize = 1_000;
-/// Maximum recursion depth of `executeTemplate`.
-pub const TEMPLATE_DEPTH_MAX: usize = 10;
+/// Maximum nesting of blocks and template calls during a rendering.
+pub const TEMPLATE_DEPTH_MAX: usize = 200;
+/// Maximum size of a rendered file.
+pub const TEMPLATE_OUTPUT_BYTES_MAX: usize = 64 << 20;
+/// Maximum nesting of the lists and maps in a template value.
+pub const TEMPLATE_VALUE_DEPTH_MAX: usize = 200;
+/// Maximum total elements of the lists and maps in a template value.
+pub const TEMPLATE_VALUE_ELEMENTS_MAX: usize = 2_000_000;
 /// Default interval for re-reading a secret that has no lease.
 pub const TEMPLATE_INTERVAL_MS: u64 = 300_000;
 /// Poll interval for files that a template reads.

@@ -16,8 +16,7 @@ const FUNCTIONS_HEADING: &str = "\n## Functions\n";
 fn the_page_lists_all_functions() {
     let mut functions = String::from(FUNCTIONS_HEADING);
     functions.push_str(
-        "\nThese functions are available in addition to those of Go's text/template. A \
-         piped value is passed as the last argument.\n",
+        "\nA piped value is passed as the last argument. Names in one row are equivalent.\n",
     );
     for (title, group) in GROUPS {
         write!(
@@ -27,7 +26,8 @@ fn the_page_lists_all_functions() {
         .unwrap();
         for function in group.iter().copied().flatten() {
             let about = function.about.replace('|', "\\|");
-            writeln!(functions, "| `{}` | {about} |", function.name).unwrap();
+            let names = function.names().collect::<Vec<_>>().join("`, `");
+            writeln!(functions, "| `{names}` | {about} |").unwrap();
         }
     }
     functions.push_str("\n### Unsupported functions\n\n| Function | Reason |\n|---|---|\n");

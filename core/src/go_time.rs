@@ -1,20 +1,26 @@
-//! Formats UTC times with Go layout strings, such as `2006-01-02T15:04:05Z07:00`. Used by username
+//! Formats and parses times with Go layout strings, such as `2006-01-02T15:04:05Z07:00`. Used by username
 //! templates and agent templates.
 
-use time::UtcDateTime;
+mod parse;
 
+use time::{OffsetDateTime, UtcDateTime};
+
+pub use self::parse::parse;
 use crate::types::UnixMillis;
 
 /// A layout element and the function that formats it.
-type LayoutElement = (&'static str, fn(UtcDateTime) -> String);
+type LayoutElement = (&'static str, fn(OffsetDateTime) -> String);
 
 /// The supported layout elements. The first match wins.
-const ELEMENTS: [LayoutElement; 41] = [
+const ELEMENTS: &[LayoutElement] = &[
     ("January", |time| time.month().to_string()),
     ("Jan", |time| abbreviate(&time.month().to_string())),
     ("Monday", |time| time.weekday().to_string()),
     ("Mon", |time| abbreviate(&time.weekday().to_string())),
-    ("MST", |_| "UTC".to_owned()),
+    ("MST", |time| match time.offset().is_utc() {
+        true => "UTC".to_owned(),
+        false => offset(time, "", 2),
+    }),
     ("2006", |time| format!("{:04}", time.year())),
     ("__2", |time| format!("{:3}", time.ordinal())),
     ("_2", |time| format!("{:2}", time.day())),
@@ -33,26 +39,24 @@ const ELEMENTS: [LayoutElement; 41] = [
     ("5", |time| time.second().to_string()),
     ("PM", |time| meridiem(time, "AM", "PM")),
     ("pm", |time| meridiem(time, "am", "pm")),
-    ("-07:00:00", |_| "+00:00:00".to_owned()),
-    ("-070000", |_| "+000000".to_owned()),
-    ("-07:00", |_| "+00:00".to_owned()),
-    ("-0700", |_| "+0000".to_owned()),
-    ("-07", |_| "+00".to_owned()),
-    ("Z07:00:00", |_| "Z".to_owned()),
-    ("Z070000", |_| "Z".to_owned()),
-    ("Z07:00", |_| "Z".to_owned()),
-    ("Z0700", |_| "Z".to_owned()),
-    ("Z07", |_| "Z".to_owned()),
-    (".000000000", |time| {
-        format!(".{:03}000000", time.millisecond())
-    }),
-    (".000000", |time| format!(".{:03}000", time.millisecond())),
-    (".000", |time| format!(".{:03}", time.millisecond())),
-    (".00", |time| format!(".{:02}", time.millisecond() / 10)),
-    (".0", |time| format!(".{}", time.millisecond() / 100)),
-    (".999999999", fraction),
-    (".999999", fraction),
-    (".999", fraction),
+    ("-07:00:00", |time| offset(time, ":", 3)),
+    ("-070000", |time| offset(time, "", 3)),
+    ("-07:00", |time| offset(time, ":", 2)),
+    ("-0700", |time| offset(time, "", 2)),
+    ("-07", |time| offset(time, "", 1)),
+    ("Z07:00:00", |time| z_or_offset(time, ":", 3)),
+    ("Z070000", |time| z_or_offset(time, "", 3)),
+    ("Z07:00", |time| z_or_offset(time, ":", 2)),
+    ("Z0700", |time| z_or_offset(time, "", 2)),
+    ("Z07", |time| z_or_offset(time, "", 1)),
+    (".000000000", |time| fraction(time, 9)),
+    (".000000", |time| fraction(time, 6)),
+    (".000", |time| fraction(time, 3)),
+    (".00", |time| fraction(time, 2)),
+    (".0", |time| fraction(time, 1)),
+    (".999999999", |time| short_fraction(time, 9)),
+    (".999999", |time| short_fraction(time, 6)),
+    (".999", |time| short_fraction(time, 3)),
 ];
 
 /// Formats `at` according to the Go layout string `layout`. Times after the year 9999 are
@@ -60,17 +64,30 @@ const ELEMENTS: [LayoutElement; 41] = [
 pub fn format(at: UnixMillis, layout: &str) -> String {
     let nanos = i128::from(at.get()) * 1_000_000;
     let time = UtcDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(UtcDateTime::MAX);
-    let (mut text, mut rest) = (String::new(), layout);
-    while let Some(first) = rest.chars().next() {
+    format_time(time.into(), layout)
+}
+
+/// Formats `time` in its own offset.
+pub fn format_time(time: OffsetDateTime, layout: &str) -> String {
+    let write = |(text, element): (&str, Option<&LayoutElement>)| match element {
+        Some((_, write)) => write(time),
+        None => text.to_owned(),
+    };
+    split_layout(layout).map(write).collect()
+}
+
+/// Splits a layout into its elements and literal characters.
+fn split_layout(mut rest: &str) -> impl Iterator<Item = (&str, Option<&'static LayoutElement>)> {
+    std::iter::from_fn(move || {
+        let first = rest.chars().next()?;
         let element = ELEMENTS
             .iter()
             .find(|(element, _)| starts_with_element(element, rest));
-        let matched = element.map(|(element, write)| (element.len(), write(time)));
-        let (length, formatted) = matched.unwrap_or_else(|| (first.len_utf8(), first.to_string()));
-        text.push_str(&formatted);
-        rest = rest.get(length..).unwrap_or_default();
-    }
-    text
+        let (text, after) =
+            rest.split_at_checked(element.map_or(first.len_utf8(), |(text, _)| text.len()))?;
+        rest = after;
+        Some((text, element))
+    })
 }
 
 fn starts_with_element(element: &str, text: &str) -> bool {
@@ -92,23 +109,49 @@ fn abbreviate(name: &str) -> String {
     name.chars().take(3).collect()
 }
 
-fn hour12(time: UtcDateTime) -> u8 {
+fn hour12(time: OffsetDateTime) -> u8 {
     match time.hour() % 12 {
         0 => 12,
         hour => hour,
     }
 }
 
-fn meridiem(time: UtcDateTime, am: &str, pm: &str) -> String {
+fn meridiem(time: OffsetDateTime, am: &str, pm: &str) -> String {
     match time.hour() < 12 {
         true => am.to_owned(),
         false => pm.to_owned(),
     }
 }
 
+/// Returns the sign and the first `parts` of the offset's hours, minutes and seconds.
+fn offset(time: OffsetDateTime, separator: &str, parts: usize) -> String {
+    let (hours, minutes, seconds) = time.offset().as_hms();
+    let numbers = [hours, minutes, seconds].into_iter().take(parts);
+    let numbers: Vec<_> = numbers
+        .map(|number| format!("{:02}", number.abs()))
+        .collect();
+    let sign = if time.offset().is_negative() {
+        '-'
+    } else {
+        '+'
+    };
+    format!("{sign}{}", numbers.join(separator))
+}
+
+fn z_or_offset(time: OffsetDateTime, separator: &str, parts: usize) -> String {
+    match time.offset().is_utc() {
+        true => "Z".to_owned(),
+        false => offset(time, separator, parts),
+    }
+}
+
+fn fraction(time: OffsetDateTime, digits: usize) -> String {
+    format!(".{:.digits$}", format!("{:09}", time.nanosecond()))
+}
+
 /// Returns the fractional seconds without trailing zeros.
-fn fraction(time: UtcDateTime) -> String {
-    let text = format!(".{:03}", time.millisecond());
+fn short_fraction(time: OffsetDateTime, digits: usize) -> String {
+    let text = fraction(time, digits);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 

@@ -34,6 +34,12 @@ pub const AUTO_AUTH: KeyTable = KeyTable {
             "Destination for the token. Repeat the stanza for each destination.",
         ),
         key(
+            "sinks",
+            ValueType::Stanza,
+            no_default,
+            "In JSON, a list of sinks: `[{\"sink\": {\"type\": \"file\", …}}]`.",
+        ),
+        key(
             "enable_reauth_on_new_credentials",
             ValueType::Flag,
             default_false,
@@ -144,7 +150,9 @@ impl AutoAuth {
         let mut method = MethodConfig::read(&kind, method_section, warnings)?;
         method.reauth_on_new_credentials = reauth_on_new_credentials;
         let mut sinks = Vec::new();
-        for (kind, sink_section) in section.stanzas("sink", true)? {
+        let mut sink_sections = section.stanzas("sink", true)?;
+        sink_sections.extend(section.stanzas("sinks", true)?);
+        for (kind, sink_section) in sink_sections {
             sinks.push(SinkConfig::read(&kind, sink_section, warnings)?);
         }
         if method.wrap_ttl.is_some() {
@@ -165,7 +173,7 @@ impl AutoAuth {
 
 impl MethodConfig {
     fn read(kind: &str, section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        let mut section = section.with_table(&METHOD);
+        let mut section = section.with_table(&METHOD).without_empty_strings();
         let mount = section.parse("mount_path", |value| parse_mount_path(&as_string(value)?))?;
         let config = section.block("config")?;
         let method = Method::read(kind, &section, config, warnings)?;

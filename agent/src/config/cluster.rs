@@ -6,15 +6,12 @@ use std::time::{Duration, SystemTime};
 use tenure_client::{Builder, Client, Secret};
 use tenure_core::hcl::NodeKind;
 use tenure_edge::config::{
-    ApiUrl, ConfigError, Environment, HostPort, Section, Value, as_string, defaults,
+    ApiUrl, ConfigError, Environment, HostPort, Section, Value, as_bool, as_string, defaults,
 };
 
 use super::options::{Options, from_env};
 use super::{keys, override_with};
 use crate::limits::CLUSTER_CALL_MS_MAX;
-
-const SKIP_VERIFY_ERROR: &str =
-    "certificate verification cannot be disabled; set ca_cert to the CA certificate instead";
 
 /// How the agent connects to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +42,7 @@ pub(super) struct Draft {
     client_key: Option<PathBuf>,
     tls_server_name: Option<String>,
     never_retry: Option<bool>,
+    skip_verify: Option<bool>,
 }
 
 impl Draft {
@@ -53,7 +51,7 @@ impl Draft {
         section: Section,
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
-        let mut section = section.with_table(&keys::CLUSTER);
+        let mut section = section.with_table(&keys::CLUSTER).without_empty_strings();
         if let Some(configured) = section.parse("address", parse_addresses)? {
             self.addresses = Some(configured.value);
         }
@@ -71,6 +69,11 @@ impl Draft {
             &mut self.tls_server_name,
             name.map(|configured| configured.value),
         );
+        let skip_verify = section.parse("tls_skip_verify", as_bool)?;
+        override_with(
+            &mut self.skip_verify,
+            skip_verify.map(|configured| configured.value),
+        );
         if let Some(retry) = section.block("retry")? {
             let mut retry = retry.with_table(&keys::RETRY);
             let retries = retry.parse("num_retries", parse_never_retry)?;
@@ -87,13 +90,22 @@ impl Draft {
         self,
         options: &Options,
         env: &Environment,
+        warnings: &mut Vec<String>,
     ) -> Result<ClusterConfig, ConfigError> {
         let path = |parse_string| from_env(env, parse_string, |text| Ok(PathBuf::from(text)));
-        let reject_skip_verify = |text: &str| match text {
-            "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(()),
-            _ => Err(SKIP_VERIFY_ERROR.to_owned()),
+        let parse_flag = |text: &str| {
+            Ok(!matches!(
+                text,
+                "0" | "f" | "F" | "false" | "False" | "FALSE"
+            ))
         };
-        from_env(env, "SKIP_VERIFY", reject_skip_verify)?;
+        let skip_verify = match from_env(env, "SKIP_VERIFY", parse_flag)? {
+            Some(skip) => skip.then_some("TENURE_SKIP_VERIFY, VAULT_SKIP_VERIFY"),
+            None => self
+                .skip_verify
+                .unwrap_or_default()
+                .then_some("vault: tls_skip_verify"),
+        };
         let client_cert = options.client_cert.clone().or(path("CLIENT_CERT")?);
         let client_key = options.client_key.clone().or(path("CLIENT_KEY")?);
         let client_identity = match (
@@ -124,12 +136,23 @@ impl Draft {
             host.map(|host| vec![ApiUrl::new(true, host)])
                 .unwrap_or_default()
         };
+        let addresses = overridden
+            .or(self.addresses)
+            .unwrap_or_else(default_addresses);
+        match skip_verify {
+            Some(key) if addresses.iter().any(ApiUrl::is_tls) => {
+                return Err(ConfigError::Missing {
+                    key,
+                    problem: "not supported: certificate verification cannot be disabled; set ca_cert to the CA certificate instead",
+                });
+            }
+            Some(key) => warnings.push(format!("{key}: ignored: no server address uses TLS")),
+            None => {}
+        }
         let parse_string = |text: &str| Ok(text.to_owned());
         let tls_server_name = options.tls_server_name.clone();
         Ok(ClusterConfig {
-            addresses: overridden
-                .or(self.addresses)
-                .unwrap_or_else(default_addresses),
+            addresses,
             ca_cert: options.ca_cert.clone().or(path("CACERT")?).or(self.ca_cert),
             ca_path: path("CAPATH")?.or(self.ca_path),
             ca_pem: from_env(env, "CACERT_BYTES", parse_string)?,

@@ -1,7 +1,7 @@
 //! The top-level and `vault` configuration keys. `docs/agent-configuration.md` is generated from
 //! these tables and those of the other stanzas, which are listed here.
 
-use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessFalse};
+use tenure_edge::config::keys::UnsupportedKey::Ignored;
 use tenure_edge::config::keys::{
     KeyTable, LOG_FORMAT, LOG_LEVEL, PATH, TEXT, UnsupportedKeys, ValueType, default_false, key,
     no_default,
@@ -112,6 +112,10 @@ pub const TOP: KeyTable = KeyTable {
 
 /// Top-level keys of Vault's and OpenBao's agents that Tenure ignores.
 const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
+    (
+        "disable_mlock",
+        Ignored("the agent does not lock its memory"),
+    ),
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
     ("log_rotate_duration", Ignored(STDERR_LOGS)),
@@ -176,6 +180,12 @@ pub const CLUSTER: KeyTable = KeyTable {
             "Name to verify in the servers' certificates.",
         ),
         key(
+            "tls_skip_verify",
+            ValueType::Flag,
+            default_false,
+            "Certificate verification cannot be disabled. `true` is an error if any address uses HTTPS, and is otherwise ignored with a warning. The same applies to `VAULT_SKIP_VERIFY`.",
+        ),
+        key(
             "retry",
             ValueType::Stanza,
             no_default,
@@ -183,13 +193,6 @@ pub const CLUSTER: KeyTable = KeyTable {
         ),
     ],
     unsupported: &[
-        (
-            "tls_skip_verify",
-            RejectedUnlessFalse(
-                "certificate verification cannot be disabled; set ca_cert to the CA \
-                 certificate instead",
-            ),
-        ),
         (
             "namespace",
             Ignored("namespaces are not supported; only the root namespace exists"),

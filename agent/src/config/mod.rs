@@ -107,7 +107,7 @@ fn override_with<T>(slot: &mut Option<T>, later: Option<T>) {
 
 impl Draft {
     fn read(&mut self, file: Arc<Path>, document: Document) -> Result<(), ConfigError> {
-        let mut top = Section::top_level(file, document, &keys::TOP);
+        let mut top = Section::top_level(file, document, &keys::TOP).without_empty_strings();
         let path = |value: &_| as_string(value).map(PathBuf::from);
         let level = top.parse("log_level", |value| LogLevel::parse(&as_string(value)?))?;
         override_with(&mut self.log_level, level);
@@ -151,7 +151,7 @@ impl Draft {
         let format = options::from_env(env, "LOG_FORMAT", LogFormat::parse)?;
         let format = options.log_format.or(format);
         let format = format.or(self.log_format.map(|configured| configured.value));
-        let cluster = self.cluster.finish(options, env)?;
+        let cluster = self.cluster.finish(options, env, &mut self.warnings)?;
         let exit_after_auth = options.exit_after_auth
             || self
                 .exit_after_auth

@@ -30,7 +30,7 @@ auto_auth {
 "#;
 
 /// Equivalent forms, as written by the injector and in older configuration files.
-const EQUIVALENT_CONFIGS: [&str; 3] = [
+const EQUIVALENT_CONFIGS: [&str; 6] = [
     r#"{"vault": {"address": "http://10.0.0.1:8200"},
         "auto_auth": {"method": {"type": "kubernetes", "mount_path": "auth/k8s/one", "config": {"role": "app"}},
                       "sink": [{"type": "file", "config": {"path": "/run/token"}}]}}"#,
@@ -39,7 +39,19 @@ const EQUIVALENT_CONFIGS: [&str; 3] = [
                      sink { type = "file" config { path = "/run/token" } } }"#,
     r#"{"vault": [{"address": "http://10.0.0.1:8200"}],
         "auto_auth": [{"method": [{"kubernetes": [{"mount_path": "auth/k8s/one", "config": [{"role": "app"}]}]}],
-                       "sinks": null, "sink": [{"file": [{"config": [{"path": "/run/token", "mode": 416}]}]}]}]}"#,
+                       "sink": [{"file": [{"config": [{"path": "/run/token", "mode": 416}]}]}]}]}"#,
+    r#"{"vault": {"address": "http://10.0.0.1:8200"},
+        "auto_auth": {"method": [{"type": "kubernetes", "mount_path": "auth/k8s/one", "config": {"role": "app"}}],
+                      "sinks": [{"sink": {"type": "file", "config": {"path": "/run/token"}}}]}}"#,
+    r#"{"vault": {"address": "http://10.0.0.1:8200"},
+        "auto_auth": {"method": [{"type": "kubernetes", "mount_path": "auth/k8s/one", "config": {"role": "app"}}],
+                      "sinks": [{"type": "file", "config": {"path": "/run/token"}}]}}"#,
+    r#"pid_file = ""
+       vault { address = "http://10.0.0.1:8200" ca_cert = "" tls_server_name = "" tls_skip_verify = true }
+       auto_auth {
+         method "kubernetes" { mount_path = "auth/k8s/one" namespace = "" config = { role = "app" } }
+         sink "file" { wrap_ttl = "" dh_type = "" config = { path = "/run/token" } }
+       }"#,
 ];
 
 #[test]
@@ -51,10 +63,36 @@ fn equivalent_syntaxes_parse_identically() {
         0o640
     );
     for other in EQUIVALENT_CONFIGS {
-        let other = other.replace(r#""sinks": null, "#, "");
-        let config = load(&other, &empty_env()).unwrap();
+        let config = load(other, &empty_env()).unwrap();
         assert_eq!(config.auto_auth, expected.auto_auth, "{other}");
         assert_eq!(config.cluster, expected.cluster, "{other}");
+    }
+}
+
+#[test]
+fn skip_verify_is_accepted_only_without_tls() {
+    let skipping = r#"vault { address = "http://a:1" tls_skip_verify = true }"#;
+    let warnings = load(skipping, &empty_env()).unwrap().warnings.join("\n");
+    assert!(warnings.contains("tls_skip_verify: ignored"), "{warnings}");
+    for (text, variables, is_accepted) in [
+        (
+            skipping,
+            [("VAULT_ADDR", "http://a:1,https://b:2"), ("UNUSED", "")],
+            false,
+        ),
+        (
+            "",
+            [("VAULT_ADDR", "https://a:1"), ("VAULT_SKIP_VERIFY", "true")],
+            false,
+        ),
+        (
+            "",
+            [("VAULT_ADDR", "http://a:1"), ("VAULT_SKIP_VERIFY", "true")],
+            true,
+        ),
+    ] {
+        let loaded = load(text, &Environment::from_pairs(variables, None));
+        assert_eq!(loaded.is_ok(), is_accepted, "{variables:?}");
     }
 }
 

@@ -92,8 +92,7 @@ impl Proxy {
             (Protocol::Grpc, None) => grpc::lease_info(exchange.request.uri().path(), response),
             (Protocol::Http, None) => http::lease_info(response),
         };
-        let Some(info) = info.filter(|info| info.renewable || exchange.mode.tracks_non_renewable)
-        else {
+        let Some(info) = info.filter(|info| info.renewable || exchange.mode.is_internal) else {
             return FlightOutcome::Uncacheable;
         };
         let accessor = match &exchange.caller {

@@ -72,8 +72,9 @@ struct Shared {
 struct ProxyMode {
     token: TokenUse,
     caches: bool,
-    /// Whether non-renewable leases are tracked too, so that templates learn of their expiry.
-    tracks_non_renewable: bool,
+    /// Whether the request is a template's. Templates may see the auto-auth token, and their
+    /// non-renewable leases are tracked too, so that they learn of their expiry.
+    is_internal: bool,
 }
 
 /// A request being proxied.
@@ -125,7 +126,7 @@ impl Proxy {
             default_mode: ProxyMode {
                 token: config.token,
                 caches: config.caches,
-                tracks_non_renewable: false,
+                is_internal: false,
             },
             unary: grpc::unary_methods(),
             revocation_slots: Arc::new(Semaphore::new(SHARED_CALLS_MAX)),
@@ -149,7 +150,7 @@ impl Proxy {
         let mode = ProxyMode {
             token: TokenUse::IfMissing,
             caches: true,
-            tracks_non_renewable: true,
+            is_internal: true,
         };
         let response = self.execute(request, mode).await.into_response();
         let (head, body) = response.into_parts();
@@ -357,6 +358,7 @@ impl Proxy {
                 .evict_revoked(revocation, exchange.caller.token());
         }
         if exchange.plan.returns_own_token
+            && !exchange.mode.is_internal
             && exchange.caller.leaks_agent_token(&relayed_response.body)
         {
             match exchange.protocol {

@@ -23,6 +23,12 @@ pub const SINK: KeyTable = KeyTable {
          and then encrypted.",
     keys: &[
         key(
+            "type",
+            ValueType::Text("`file`"),
+            || "the stanza's label".into(),
+            "Type of the sink.",
+        ),
+        key(
             "config",
             ValueType::Stanza,
             required,
@@ -152,7 +158,12 @@ impl SinkConfig {
         section: Section,
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
-        let mut section = section.with_table(&SINK);
+        let mut section = section.with_table(&SINK).without_empty_strings();
+        // In a JSON `sinks` list, the label is "sink" and the type is inside the stanza.
+        let explicit_kind = section.parse("type", as_string)?;
+        let kind = explicit_kind
+            .as_ref()
+            .map_or(kind, |configured| configured.value.as_str());
         if kind != "file" {
             return Err(section.error("type", format!("must be \"file\", not {kind:?}")));
         }

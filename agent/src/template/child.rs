@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fs::File;
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::ExitStatus;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -72,12 +74,24 @@ fn start(exec: &Exec, variables: Variables) -> Result<Child, String> {
     let (program, arguments) = exec.command.split_first().ok_or("the command is empty")?;
     let mut command = Command::new(program);
     command.args(arguments).envs(variables);
+    command.stdout(open_output(exec.stdout.as_deref())?);
+    command.stderr(open_output(exec.stderr.as_deref())?);
     // Use a separate process group, so that the child and its descendants get signals only through
     // the agent.
     command.process_group(0).kill_on_drop(true);
     command
         .spawn()
         .map_err(|error| format!("{program}: {error}"))
+}
+
+/// Opens a file for appending, or else inherits the agent's stream.
+fn open_output(path: Option<&Path>) -> Result<Stdio, String> {
+    let Some(path) = path else {
+        return Ok(Stdio::inherit());
+    };
+    let file = File::options().create(true).append(true).open(path);
+    file.map(Stdio::from)
+        .map_err(|error| format!("{}: {error}", path.display()))
 }
 
 async fn wait_for_restart(variables: &mut watch::Receiver<Option<Variables>>, restarts: bool) {

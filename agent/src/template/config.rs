@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use tenure_core::hcl::NodeKind;
+use tenure_core::hcl::{Element, NodeKind};
+use tenure_core::types::duration;
 use tenure_edge::config::{
     ConfigError, Configured, MODE_BITS, Section, Value, as_bool, as_group, as_string, as_user,
 };
@@ -86,6 +87,10 @@ pub struct Exec {
     pub restart_on_change: bool,
     /// `restart_stop_signal`.
     pub stop_signal: Signal,
+    /// `child_process_stdout`: a file that replaces the agent's standard output.
+    pub stdout: Option<PathBuf>,
+    /// `child_process_stderr`.
+    pub stderr: Option<PathBuf>,
 }
 
 /// `template_config`.
@@ -138,7 +143,9 @@ impl TemplateConfig {
                 let problem = "requires a valid variable name: env_template \"NAME\" { … }";
                 return Err(section.error("env_template", problem));
             }
-            let mut section = section.with_table(&keys::ENV_TEMPLATE);
+            let mut section = section
+                .with_table(&keys::ENV_TEMPLATE)
+                .without_empty_strings();
             let body = parse_body(&mut section)?;
             section.finish(warnings)?;
             self.variables.push((name, body));
@@ -178,10 +185,26 @@ fn flag(section: &mut Section, key: &str, default_value: bool) -> Result<bool, C
     Ok(value(section.parse(key, as_bool)?).unwrap_or(default_value))
 }
 
+/// Parses a list of strings, which may be empty.
 fn string_list(value: &Value) -> Result<Vec<String>, String> {
+    let string = |element: &Element| match &element.node.kind {
+        NodeKind::Text(word) if word.text.is_empty() => Ok(String::new()),
+        _ => as_string(&element.node),
+    };
     match &value.kind {
-        NodeKind::List(all, _) => all.iter().map(|one| as_string(&one.node)).collect(),
+        NodeKind::List(elements, _) => elements.iter().map(string).collect(),
         _ => Err("must be a list of strings".to_owned()),
+    }
+}
+
+/// Parses a list of names, or a comma-separated string.
+fn name_list(value: &Value) -> Result<Vec<String>, String> {
+    match &value.kind {
+        NodeKind::List(..) => string_list(value),
+        _ => Ok(as_string(value)?
+            .split(',')
+            .map(|name| name.trim().to_owned())
+            .collect()),
     }
 }
 
@@ -200,7 +223,7 @@ fn parse_body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
         left,
         right,
         strict: section.flag("error_on_missing_key")?,
-        denied: value(section.parse("function_denylist", string_list)?).unwrap_or_default(),
+        denied: value(section.parse("function_denylist", name_list)?).unwrap_or_default(),
         sandbox: value(section.parse("sandbox_path", path)?),
     };
     let fatal = flag(section, "error_fatal", true)?;
@@ -215,9 +238,9 @@ fn parse_file_template(
     section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<FileTemplate, ConfigError> {
-    let mut section = section.with_table(&keys::TEMPLATE);
+    let mut section = section.with_table(&keys::TEMPLATE).without_empty_strings();
     let mut body = parse_body(&mut section)?;
-    let denied = value(section.parse("function_blacklist", string_list)?);
+    let denied = value(section.parse("function_blacklist", name_list)?);
     body.options.denied.extend(denied.unwrap_or_default());
     let destination = value(section.parse("destination", path)?);
     let user = value(section.parse("user", as_user)?);
@@ -225,32 +248,37 @@ fn parse_file_template(
     let file = Destination {
         path: destination.ok_or_else(|| section.error("destination", "is required"))?,
         create_dirs: flag(&mut section, "create_dest_dirs", true)?,
-        mode: section.mode("perms", MODE_BITS)?,
+        // As in Vault Agent, 0 selects the default.
+        mode: section.mode("perms", MODE_BITS)?.filter(|mode| *mode != 0),
         user: user.or(value(section.parse("uid", as_user)?)),
         group: group.or(value(section.parse("gid", as_group)?)),
         backup: section.flag("backup")?,
     };
-    let shorthand_command = value(section.parse("command", parse_command)?);
-    let timeout = section.duration("command_timeout")?;
+    let shorthand_command = value(section.parse("command", parse_command)?).flatten();
+    let timeout = section.lenient_duration("command_timeout")?;
     let shorthand_command =
         shorthand_command.map(|words| Command::new(words, timeout_or_default(timeout)));
     let exec_command = match section.block("exec")? {
         Some(exec) => {
-            let mut exec = exec.with_table(&keys::TEMPLATE_EXEC);
-            let words = value(exec.parse("command", parse_command)?);
-            let timeout = timeout_or_default(exec.duration("timeout")?);
-            let words = words.ok_or_else(|| exec.error("command", "is required"))?;
+            let mut exec = exec
+                .with_table(&keys::TEMPLATE_EXEC)
+                .without_empty_strings();
+            let words = value(exec.parse("command", parse_command)?).flatten();
+            let timeout = timeout_or_default(exec.lenient_duration("timeout")?);
             exec.finish(warnings)?;
-            Some(Command::new(words, timeout))
+            words.map(|words| Command::new(words, timeout))
         }
         None => None,
     };
     if shorthand_command.is_some() && exec_command.is_some() {
         return Err(section.error("command", "cannot be combined with exec"));
     }
-    let wait = match section.block("wait")? {
-        Some(wait) => Some(parse_wait_range(wait, warnings)?),
-        None => None,
+    let wait = match section.has_string("wait") {
+        true => value(section.parse("wait", parse_wait_string)?),
+        false => section
+            .block("wait")?
+            .map(|wait| parse_wait_range(wait, warnings))
+            .transpose()?,
     };
     section.finish(warnings)?;
     Ok(FileTemplate {
@@ -266,8 +294,9 @@ fn timeout_or_default(configured: Option<Configured<Duration>>) -> Duration {
 }
 
 /// Parses a command. A string, or a list of one string, runs in a shell. A list that only names a
-/// program runs directly, because the image may have no shell.
-fn parse_command(value: &Value) -> Result<Vec<String>, String> {
+/// program runs directly, because the image may have no shell. An empty list means no
+/// command.
+fn parse_command(value: &Value) -> Result<Option<Vec<String>>, String> {
     let words = match &value.kind {
         NodeKind::List(..) => string_list(value)?,
         _ => vec![as_string(value)?],
@@ -276,9 +305,25 @@ fn parse_command(value: &Value) -> Result<Vec<String>, String> {
     let is_list = matches!(value.kind, NodeKind::List(..));
     let is_program = |word: &str| is_list && !word.is_empty() && word.chars().all(is_path_char);
     match words.as_slice() {
-        [] => Err("must not be empty".to_owned()),
-        [one] if !is_program(one) => Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()]),
-        _ => Ok(words),
+        [] => Ok(None),
+        [one] if !is_program(one) => Ok(Some(vec!["sh".to_owned(), "-c".to_owned(), one.clone()])),
+        _ => Ok(Some(words)),
+    }
+}
+
+/// Parses `"2s:10s"`, or `"2s"`, whose maximum is four times as long.
+fn parse_wait_string(value: &Value) -> Result<(Duration, Duration), String> {
+    let text = as_string(value)?;
+    let bounds = text
+        .split(':')
+        .map(|bound| duration::parse(bound, keys::DAY));
+    match bounds.collect::<Result<Vec<_>, _>>().as_deref() {
+        Ok(&[min]) => Ok((min, min * 4)),
+        Ok(&[min, max]) if min <= max => Ok((min, max)),
+        _ => Err(
+            "must be a minimum and an optional maximum of at most 24h, such as \"2s:10s\""
+                .to_owned(),
+        ),
     }
 }
 
@@ -299,17 +344,17 @@ fn parse_wait_range(
 }
 
 fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, ConfigError> {
-    let mut section = section.with_table(&keys::SETTINGS);
+    let mut section = section.with_table(&keys::SETTINGS).without_empty_strings();
     let default_value = Settings::default();
     let fraction = |value: &Value| match as_string(value)?.parse() {
         Ok(fraction) if 0.0 < fraction && fraction < 1.0 => Ok(fraction),
         _ => Err("must be a number between 0 and 1".to_owned()),
     };
-    let connections = section.number("max_connections_per_host")?;
+    let connections = section.lenient_number("max_connections_per_host")?;
     let connections = connections.and_then(|number| usize::try_from(number).ok());
     let settings = Settings {
         exit_on_failure: section.flag("exit_on_retry_failure")?,
-        render_interval: value(section.duration("static_secret_render_interval")?)
+        render_interval: value(section.lenient_duration("static_secret_render_interval")?)
             .unwrap_or(default_value.render_interval),
         max_connections: connections.unwrap_or(default_value.max_connections),
         renewal_threshold: value(section.parse("lease_renewal_threshold", fraction)?)
@@ -320,7 +365,7 @@ fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settin
 }
 
 fn parse_exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigError> {
-    let mut section = section.with_table(&keys::EXEC);
+    let mut section = section.with_table(&keys::EXEC).without_empty_strings();
     // This must be a list. An intermediate shell would receive the program's signals, and its exit
     // would be mistaken for the program's.
     let command = value(section.parse("command", string_list)?).unwrap_or_default();
@@ -347,8 +392,12 @@ fn parse_exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, Conf
             .map(|(_, signal)| *signal)
             .ok_or_else(|| format!("{name:?} is not a supported stop signal"))
     })?;
+    let stdout = value(section.parse("child_process_stdout", path)?);
+    let stderr = value(section.parse("child_process_stderr", path)?);
     section.finish(warnings)?;
     Ok(Exec {
+        stdout,
+        stderr,
         command,
         restart_on_change: value(restarts).unwrap_or(true),
         stop_signal: value(signal).unwrap_or(Signal::TERM),

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use gotmpl::Value;
 use http::{Method, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use serde_json::Value as Json;
 use tokio::io::AsyncReadExt as _;
 
-use super::language::{Query, json, to_text};
+use super::LOG;
+use super::language::{Query, Value, clean_path, json, to_text};
+use super::response::{Fetched, Validity, list, lookup, to_secret};
 use crate::limits::TEMPLATE_BYTES_MAX;
 use crate::proxy::Proxy;
 
@@ -28,26 +27,6 @@ impl Upstream for Proxy {
     }
 }
 
-/// A fetched value and its validity.
-#[derive(Debug)]
-pub(super) struct Fetched {
-    pub value: Value,
-    pub validity: Validity,
-}
-
-/// How long a fetched value is valid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Validity {
-    /// The response has no TTL, so the value is polled.
-    Unknown,
-    /// The value is valid for the TTL of its lease or token.
-    Leased(Duration),
-    /// The value is valid until the server rotates it, after this duration.
-    UntilRotation(Duration),
-    /// A local file, which is polled.
-    File,
-}
-
 /// Characters to percent-encode in a path. `?` is left alone, because it starts the query.
 const ESCAPED: &AsciiSet = &CONTROLS
     .add(b' ')
@@ -61,6 +40,39 @@ const ESCAPED: &AsciiSet = &CONTROLS
     .add(b'{')
     .add(b'|')
     .add(b'}');
+
+/// The kv version 2 endpoints that `secret` can name. Any other path is the name of a secret.
+const SECRET_ENDPOINTS: &[&str] = &["data/", "metadata/", "subkeys/"];
+/// The same for `secrets`.
+const LIST_ENDPOINTS: &[&str] = &["metadata/"];
+
+/// A response's status and parsed body.
+struct Reply {
+    status: StatusCode,
+    body: Value,
+}
+
+impl Reply {
+    /// Returns the strings in the body's `errors` or `warnings`.
+    fn messages(&self, field: &str) -> String {
+        match self.body.field(field) {
+            Some(Value::List(messages)) => messages
+                .iter()
+                .filter_map(Value::as_str)
+                .collect::<Vec<_>>()
+                .join("; "),
+            _ => String::new(),
+        }
+    }
+
+    fn into_body(self) -> Result<Value, String> {
+        match self.status {
+            status if status.is_success() => Ok(self.body),
+            StatusCode::NOT_FOUND => Err("no secret exists at this path".to_owned()),
+            status => Err(format!("{status}: {}", self.messages("errors"))),
+        }
+    }
+}
 
 /// Reads, writes and lists paths.
 #[derive(Clone)]
@@ -80,95 +92,146 @@ impl<U: Upstream> Fetcher<U> {
 
     /// Executes a query.
     pub async fn fetch(&self, query: &Query) -> Result<Fetched, String> {
-        match query {
-            Query::File(path) => read_file(path).await,
-            Query::Read(path) => {
-                let path = self.kv2_path(path, "data").await;
-                secret_from_response(&self.send(Method::GET, &path, None).await?)
-            }
-            Query::Write(path, data) => {
-                let data = serde_json::to_vec(data).map_err(|error| error.to_string())?;
-                secret_from_response(&self.send(Method::PUT, path, Some(data)).await?)
-            }
-            Query::List(path) => {
-                let path = self.kv2_path(path, "metadata").await;
-                let sign = if path.contains('?') { '&' } else { '?' };
-                let path = format!("{path}{sign}list=true");
-                let response = self.send(Method::GET, &path, None).await?;
-                let keys = response.pointer("/data/keys").and_then(Json::as_array);
-                let keys = keys.ok_or("the response has no list of keys")?;
-                Ok(Fetched {
-                    value: Value::List(keys.iter().map(json::read).collect()),
-                    validity: Validity::Unknown,
-                })
-            }
+        let fetched = match query {
+            Query::File(path) => return read_file(path).await,
+            Query::Read(path) => self.read(path).await,
+            Query::Write(path, data) => self.write(path, data).await,
+            Query::List(path) => self.list(path).await,
+        };
+        if fetched.is_err() {
+            // The mount may have been replaced by one of another kv version.
+            self.mounts().clear();
         }
+        fetched
     }
 
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
-    ) -> Result<Json, String> {
-        let path = utf8_percent_encode(path, ESCAPED);
-        let request = Request::builder().method(method).uri(format!("/v1/{path}"));
-        let request = request.body(Bytes::from(body.unwrap_or_default()));
+    fn mounts(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
+        self.mounts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read(&self, target: &str) -> Result<Fetched, String> {
+        let (path, parameters) = target.split_at(target.find('?').unwrap_or(target.len()));
+        let path = clean_path(path);
+        let path = self
+            .kv2_path(&path, SECRET_ENDPOINTS)
+            .await?
+            .unwrap_or(path);
+        let reply = self
+            .send(Method::GET, &(path + parameters), Vec::new())
+            .await?;
+        Ok(to_secret(&reply.into_body()?))
+    }
+
+    async fn write(&self, path: &str, data: &BTreeMap<String, String>) -> Result<Fetched, String> {
+        let path = clean_path(path);
+        let (path, body) = match self.kv2_path(&path, SECRET_ENDPOINTS).await? {
+            Some(path) => (path, serde_json::json!({"data": data})),
+            None => (path, serde_json::json!(data)),
+        };
+        let reply = self
+            .send(Method::PUT, &path, body.to_string().into())
+            .await?;
+        Ok(to_secret(&reply.into_body()?))
+    }
+
+    async fn list(&self, path: &str) -> Result<Fetched, String> {
+        let (path, parameters) = path.split_once('?').unwrap_or((path, ""));
+        let path = clean_path(path);
+        // A path of the wrong kv version would look like an empty directory, so check it each time.
+        self.mounts()
+            .retain(|mount, _| !format!("{path}/").starts_with(mount.as_str()));
+        let path = self.kv2_path(&path, LIST_ENDPOINTS).await?.unwrap_or(path);
+        let target = format!("{path}?list=true&{parameters}");
+        let reply = self
+            .send(Method::GET, target.trim_end_matches('&'), Vec::new())
+            .await?;
+        let body = match reply.status {
+            StatusCode::NOT_FOUND => {
+                let errors = reply.messages("errors");
+                if !errors.is_empty() {
+                    tracing::warn!(target: LOG, path, errors, "the path cannot be listed; rendering it as empty");
+                }
+                Value::Nil
+            }
+            _ => reply.into_body()?,
+        };
+        Ok(Fetched {
+            value: list(lookup(&body, &["data", "keys"])),
+            validity: Validity::Static(None),
+        })
+    }
+
+    async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Reply, String> {
+        let uri = format!("/v1/{}", utf8_percent_encode(path, ESCAPED));
+        let request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .body(Bytes::from(body));
         let response = self
             .upstream
-            .execute(request.map_err(|_| "invalid path".to_owned())?)
+            .execute(request.map_err(|_| "invalid path")?)
             .await;
-        let body = serde_json::from_slice(response.body()).unwrap_or(Json::Null);
-        match response.status() {
-            StatusCode::NOT_FOUND => Err("no secret exists at this path".to_owned()),
-            status if status.is_success() => Ok(body),
-            status => {
-                let errors = body.get("errors").and_then(Json::as_array);
-                let errors = errors.into_iter().flatten().filter_map(Json::as_str);
-                let errors = errors.collect::<Vec<_>>().join("; ");
-                Err(format!("{status}: {errors}"))
+        let status = response.status();
+        let body = match json::parse_response(response.body()) {
+            Some(body) => body,
+            None if status == StatusCode::NO_CONTENT || !status.is_success() => Value::Nil,
+            None => {
+                return Err("the response is not valid JSON, or is nested too deeply".to_owned());
             }
+        };
+        let reply = Reply { status, body };
+        let warnings = reply.messages("warnings");
+        if !warnings.is_empty() {
+            tracing::warn!(target: LOG, path, warnings, "the server returned a warning");
         }
+        Ok(reply)
     }
 
-    /// Inserts `data` or `metadata` into a kv version 2 path if the template omitted it.
-    async fn kv2_path(&self, path: &str, segment: &str) -> String {
-        if path.split('/').nth(1) == Some(segment) {
-            return path.to_owned();
-        }
-        let Some((mount, true)) = self.find_mount(path).await else {
-            return path.to_owned();
-        };
-        match format!("{path}/").strip_prefix(&mount) {
-            Some(rest) if !rest.starts_with(&format!("{segment}/")) => {
-                let rest = rest.trim_end_matches('/');
-                format!("{mount}{segment}/{rest}")
-            }
-            _ => path.to_owned(),
-        }
+    /// Returns the API path if `path` is in a kv version 2 mount. The first of `endpoints` is
+    /// inserted unless the template named one of them.
+    async fn kv2_path(&self, path: &str, endpoints: &[&str]) -> Result<Option<String>, String> {
+        let directory = format!("{path}/");
+        let mount = self
+            .find_mount(&directory)
+            .await?
+            .filter(|(_, is_kv2)| *is_kv2);
+        Ok(mount.and_then(|(mount, _)| {
+            let rest = directory.strip_prefix(&mount)?;
+            // `secret "secret/data"` reads the secret that is named "data".
+            let is_named = |endpoint: &&str| {
+                rest.starts_with(endpoint) && (rest != *endpoint || endpoints == LIST_ENDPOINTS)
+            };
+            Some(match endpoints.iter().any(is_named) {
+                true => path.to_owned(),
+                false => clean_path(&format!("{mount}{}{rest}", endpoints.first()?)),
+            })
+        }))
     }
 
-    async fn find_mount(&self, path: &str) -> Option<(String, bool)> {
-        let find_cached = |mounts: &BTreeMap<String, bool>| {
-            let path = format!("{path}/");
-            let mut mounts = mounts.iter();
-            let found = mounts.find(|(mount, _)| path.starts_with(mount.as_str()));
-            found.map(|(mount, versioned)| (mount.clone(), *versioned))
-        };
-        let found = find_cached(&self.mounts.lock().unwrap_or_else(PoisonError::into_inner));
-        if found.is_some() {
-            return found;
+    /// Returns the mount that contains `directory`, and whether it is a kv version 2 engine.
+    async fn find_mount(&self, directory: &str) -> Result<Option<(String, bool)>, String> {
+        let cached = self
+            .mounts()
+            .iter()
+            .find(|(mount, _)| directory.starts_with(mount.as_str()))
+            .map(|(mount, is_kv2)| (mount.clone(), *is_kv2));
+        if cached.is_some() || directory.starts_with("auth/") || directory.starts_with("sys/") {
+            return Ok(cached);
         }
-        let bare = path.split('?').next().unwrap_or(path);
-        let lookup_path = format!("sys/internal/ui/mounts/{bare}");
-        // If the mount cannot be looked up, the path is used unchanged.
-        let response = self.send(Method::GET, &lookup_path, None).await.ok()?;
-        let mount = response.pointer("/data/path")?.as_str()?.to_owned();
-        let version = response.pointer("/data/options/version");
-        let versioned = version.and_then(Json::as_str) == Some("2");
-        let mut mounts = self.mounts.lock().unwrap_or_else(PoisonError::into_inner);
-        mounts.insert(mount.clone(), versioned);
-        Some((mount, versioned))
+        let path = format!("sys/internal/ui/mounts/{}", directory.trim_end_matches('/'));
+        let reply = self.send(Method::GET, &path, Vec::new()).await?;
+        // The path is used unchanged if the token may not see its mount. After a transient failure
+        // that would be a guess, which could read another secret.
+        if matches!(reply.status.as_u16(), 400 | 403 | 404) {
+            return Ok(None);
+        }
+        let body = reply.into_body()?;
+        let is_kv2 = lookup(&body, &["data", "options", "version"]).as_str() == Some("2");
+        let mount = lookup(&body, &["data", "path"])
+            .as_str()
+            .map(|mount| (mount.to_owned(), is_kv2));
+        self.mounts().extend(mount.clone());
+        Ok(mount)
     }
 }
 
@@ -190,101 +253,81 @@ async fn read_file(path: &Path) -> Result<Fetched, String> {
     })
 }
 
-/// Converts a response to the value that templates see.
-fn secret_from_response(response: &Json) -> Result<Fetched, String> {
-    let field = |name: &str| response.get(name).unwrap_or(&Json::Null);
-    let as_integer = |value: &Json| value.as_u64().unwrap_or_default();
-    let seconds = as_integer(field("lease_duration"));
-    let data = field("data");
-    let map_fields = |from: &Json, names: &[(&str, &str)]| match from {
-        Json::Object(_) => Value::Map(Arc::new(
-            names
-                .iter()
-                .map(|(name, key)| {
-                    let value = json::read(from.get(*key).unwrap_or(&Json::Null));
-                    (Arc::from(*name), value)
-                })
-                .collect(),
-        )),
-        _ => Value::Nil,
-    };
-    let text = |name: &str| Value::from(field(name).as_str().unwrap_or_default());
-    let warnings = field("warnings").as_array().map(Vec::as_slice);
-    let entries = [
-        ("RequestID", text("request_id")),
-        ("LeaseID", text("lease_id")),
-        (
-            "LeaseDuration",
-            Value::Int(i64::try_from(seconds).unwrap_or(i64::MAX)),
-        ),
-        (
-            "Renewable",
-            Value::Bool(field("renewable").as_bool().unwrap_or_default()),
-        ),
-        ("Data", json::read(data)),
-        (
-            "Warnings",
-            Value::List(
-                warnings
-                    .unwrap_or_default()
-                    .iter()
-                    .map(json::read)
-                    .collect(),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has a kv version 2 engine at `team/kv/`, and echoes each request in the field `keys`.
+    #[derive(Clone)]
+    struct Echo {
+        mount_status: u16,
+    }
+
+    impl Upstream for Echo {
+        async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
+            let (uri, body) = (
+                request.uri().to_string(),
+                String::from_utf8_lossy(request.body()),
+            );
+            let (status, data) = match &uri {
+                uri if uri.contains("/ui/mounts/") => (
+                    self.mount_status,
+                    serde_json::json!({"path": "team/kv/", "options": {"version": "2"}}),
+                ),
+                uri if uri.contains("/empty") => (404, serde_json::json!({})),
+                uri => (200, serde_json::json!({"keys": [format!("{uri}{body}")]})),
+            };
+            let body = serde_json::json!({"data": data}).to_string();
+            Response::builder()
+                .status(status)
+                .body(body.into())
+                .unwrap()
+        }
+    }
+
+    #[tokio::test]
+    async fn kv2_paths_are_resolved_as_in_vault() {
+        let (read, list) = (
+            |path: &str| Query::Read(path.into()),
+            |path: &str| Query::List(path.into()),
+        );
+        let write = Query::Write("team/kv/a".into(), [("k".into(), "v".into())].into());
+        for (mount_status, query, expected) in [
+            (
+                200,
+                read("team/kv/a?version=2"),
+                "[/v1/team/kv/data/a?version=2]",
             ),
-        ),
-        ("Auth", map_fields(field("auth"), AUTH_FIELDS)),
-        ("WrapInfo", map_fields(field("wrap_info"), WRAP_INFO_FIELDS)),
-    ];
-    let token_ttl = as_integer(field("auth").get("lease_duration").unwrap_or(&Json::Null));
-    let rotation_ttl = data
-        .get("rotation_period")
-        .and(data.get("ttl"))
-        .and_then(Json::as_u64);
-    let validity = match (field("lease_id").as_str(), rotation_ttl) {
-        (Some(id), _) if !id.is_empty() => Validity::Leased(Duration::from_secs(seconds)),
-        _ if token_ttl > 0 => Validity::Leased(Duration::from_secs(token_ttl)),
-        (_, Some(ttl)) => Validity::UntilRotation(Duration::from_secs(ttl)),
-        _ => Validity::Unknown,
-    };
-    let entries = entries.map(|(name, value)| (Arc::from(name), value));
-    Ok(Fetched {
-        value: Value::Map(Arc::new(entries.into_iter().collect())),
-        validity,
-    })
-}
-
-const AUTH_FIELDS: &[(&str, &str)] = &[
-    ("ClientToken", "client_token"),
-    ("Accessor", "accessor"),
-    ("Policies", "policies"),
-    ("Metadata", "metadata"),
-    ("LeaseDuration", "lease_duration"),
-    ("Renewable", "renewable"),
-];
-
-const WRAP_INFO_FIELDS: &[(&str, &str)] = &[
-    ("Token", "token"),
-    ("TTL", "ttl"),
-    ("CreationTime", "creation_time"),
-    ("WrappedAccessor", "wrapped_accessor"),
-];
-
-/// Returns the lease ID of a secret, or its accessor if it is a token.
-pub(super) fn lease_or_accessor(value: &Value) -> Option<&str> {
-    let accessor = value.field("Auth").and_then(|auth| auth.field("Accessor"));
-    let names = [value.field("LeaseID"), accessor].into_iter().flatten();
-    names
-        .filter_map(Value::as_str)
-        .find(|name| !name.is_empty())
-}
-
-/// Returns whether two values are equal, ignoring fields that differ in every response.
-pub(super) fn is_same(one: &Value, other: &Value) -> bool {
-    let (Value::Map(_), Value::Map(_)) = (one, other) else {
-        return one == other;
-    };
-    let fields = ["Data", "LeaseID", "Auth", "WrapInfo"];
-    fields
-        .iter()
-        .all(|name| one.field(name) == other.field(name))
+            (200, read("team/kv/data//a"), "[/v1/team/kv/data/a]"),
+            (200, read("team/kv/data"), "[/v1/team/kv/data/data]"),
+            (
+                200,
+                read("team/kv/database/a"),
+                "[/v1/team/kv/data/database/a]",
+            ),
+            (200, read("team/kv/metadata/a"), "[/v1/team/kv/metadata/a]"),
+            (200, read("team/kv/subkeys/a"), "[/v1/team/kv/subkeys/a]"),
+            (200, write, r#"[/v1/team/kv/data/a{"data":{"k":"v"}}]"#),
+            (200, list("team/kv"), "[/v1/team/kv/metadata?list=true]"),
+            (
+                200,
+                list("team/kv/metadata"),
+                "[/v1/team/kv/metadata?list=true]",
+            ),
+            (200, list("team/kv/empty"), "[]"),
+            (403, read("team/kv/a"), "[/v1/team/kv/a]"),
+            // Guessing the path would render an empty list.
+            (503, list("team/kv/empty"), "503 Service Unavailable: "),
+        ] {
+            let fetched = Fetcher::new(Echo { mount_status }).fetch(&query).await;
+            let seen = fetched.map_or_else(
+                |problem| problem,
+                |fetched| match query {
+                    Query::List(_) => fetched.value.to_string(),
+                    _ => lookup(&fetched.value, &["Data", "keys"]).to_string(),
+                },
+            );
+            assert_eq!(seen, expected);
+        }
+    }
 }

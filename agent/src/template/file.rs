@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use super::config::Destination;
@@ -12,6 +12,8 @@ use crate::atomic_file;
 
 /// Default mode of a new file, as in Vault Agent.
 const DEFAULT_MODE: u32 = 0o644;
+/// Mode of a new directory before the umask is applied, as in Vault Agent.
+const DIRECTORY_MODE: u32 = 0o755;
 
 /// Writes `text` unless the file already has this content, mode and owner. Returns whether the
 /// content changed.
@@ -36,7 +38,10 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
         && existing.is_none()
         && let Some(dir) = destination.path.parent()
     {
-        fs::create_dir_all(dir)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(DIRECTORY_MODE)
+            .create(dir)?;
     }
     let mode = destination
         .mode

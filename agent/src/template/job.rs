@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::config::{Destination, TemplateBody, TemplateConfig, TemplateSource};
-use super::language::{Program, Query};
+use super::language::{Program, Query, to_text};
 use super::store::backoff;
 use crate::wait::Backoff;
 
@@ -23,7 +23,6 @@ pub(super) enum Target {
 pub(super) struct Job {
     pub name: String,
     pub program: Arc<Program>,
-    pub sandbox: Option<std::path::PathBuf>,
     pub target: Target,
     pub command: Option<Command>,
     pub wait: Option<(Duration, Duration)>,
@@ -58,12 +57,18 @@ pub(super) fn build_jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
 
 fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, String> {
     let (name, text) = match &body.text {
-        TemplateSource::Inline(text) => ("(dynamic)".to_owned(), text.clone()),
+        TemplateSource::Inline(text) => ("(dynamic)".to_owned(), to_text(text.as_bytes())),
         TemplateSource::File(path) => {
-            let text = std::fs::read_to_string(path);
+            let text = std::fs::read(path);
             let name = path.display().to_string();
             let text = text.map_err(|error| format!("{name}: {error}"))?;
-            (name, text)
+            // Its actions would not be recognized, and the source would be copied unchanged.
+            if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
+                return Err(format!(
+                    "{name}: starts with a UTF-16 byte order mark; save it as UTF-8"
+                ));
+            }
+            (name, to_text(&text))
         }
     };
     let program = Program::parse(&name, &text, &body.options);
@@ -71,7 +76,6 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
     Ok(Job {
         name: format!("{name:?} => {:?}", to.display().to_string()),
         program: Arc::new(program),
-        sandbox: body.options.sandbox.clone(),
         target,
         command: None,
         wait: None,

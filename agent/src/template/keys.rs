@@ -22,7 +22,7 @@ pub const TABLES: &[&KeyTable] = &[
 ];
 
 const SECOND: Duration = Duration::from_secs(1);
-const DAY: Duration = Duration::from_secs(86_400);
+pub(super) const DAY: Duration = Duration::from_secs(86_400);
 const COMMAND: ValueType =
     ValueType::Text("shell command, or a list of a program and its arguments");
 const NAMES: ValueType = ValueType::Text("list of names");
@@ -62,7 +62,7 @@ const DENIED: ConfigKey = key(
     "function_denylist",
     NAMES,
     no_default,
-    "Functions that the template may not call.",
+    "Functions that the template may not call. `*` matches any characters, as in `sprig_*`.",
 );
 const SANDBOX: ConfigKey = key(
     "sandbox_path",
@@ -146,7 +146,8 @@ pub const TEMPLATE: KeyTable = KeyTable {
             "wait",
             ValueType::Stanza,
             no_default,
-            "Delay rendering, to combine several changes into one write.",
+            "Delay rendering, to combine several changes into one write. A string such as \
+             `\"2s:10s\"` sets `min` and `max`.",
         ),
     ],
     unsupported: &[],
@@ -158,12 +159,14 @@ fn default_command_timeout() -> String {
     tenure_edge::config::keys::format_duration(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
+const KILLED_ON_TIMEOUT: &str = "a command that times out is killed with SIGKILL";
+
 /// `template { exec { … } }`.
 pub const TEMPLATE_EXEC: KeyTable = KeyTable {
     stanza: "template: exec",
     about: "Command to run after the file changes.",
     keys: &[
-        key("command", COMMAND, required, "Program and arguments."),
+        key("command", COMMAND, no_default, "Program and arguments."),
         key(
             "timeout",
             DURATION_TYPE,
@@ -177,6 +180,12 @@ pub const TEMPLATE_EXEC: KeyTable = KeyTable {
             Rejected("the command inherits the agent's environment"),
         ),
         ("splay", Ignored("the command runs immediately")),
+        ("kill_signal", Ignored(KILLED_ON_TIMEOUT)),
+        ("kill_timeout", Ignored(KILLED_ON_TIMEOUT)),
+        (
+            "reload_signal",
+            Ignored("the command is run again for each change"),
+        ),
     ],
 };
 
@@ -216,13 +225,13 @@ pub const SETTINGS: KeyTable = KeyTable {
         ),
         key(
             "static_secret_render_interval",
-            DURATION_TYPE,
+            ValueType::Duration(Duration::from_millis(1), Duration::from_secs(365 * 86_400)),
             || {
                 tenure_edge::config::keys::format_duration(Duration::from_millis(
                     TEMPLATE_INTERVAL_MS,
                 ))
             },
-            "Interval for re-reading secrets that have no lease.",
+            "Interval for re-reading secrets that have no lease. Values below one second act as one second.",
         ),
         key(
             "max_connections_per_host",
@@ -274,6 +283,18 @@ pub const EXEC: KeyTable = KeyTable {
             ValueType::Text("signal name"),
             || "SIGTERM".into(),
             "Signal that stops the process for a restart.",
+        ),
+        key(
+            "child_process_stdout",
+            PATH,
+            || "the agent's".into(),
+            "File to append the process's standard output to.",
+        ),
+        key(
+            "child_process_stderr",
+            PATH,
+            || "the agent's".into(),
+            "File to append the process's standard error to.",
         ),
     ],
     unsupported: &[],

@@ -10,10 +10,14 @@ mod file;
 mod job;
 pub mod keys;
 pub mod language;
+mod response;
 mod run;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub use fetch::Upstream;
-pub use run::{RenderExit, TemplateError, run};
+pub use run::{RenderExit, TemplateError, run, validate};
+
+/// The log target, which matches Vault Agent's.
+const LOG: &str = "tenure_agent::template::server";

@@ -18,15 +18,12 @@ use super::child::{Variables, supervise};
 use super::command::Command;
 use super::config::TemplateConfig;
 use super::fetch::Upstream;
-use super::file;
 use super::job::{Job, Target, build_jobs};
-use super::language::RenderPass;
 use super::store::{FetchEvent, Store, backoff};
+use super::{LOG, file};
 use crate::limits::TEMPLATE_FAILURES_MAX;
 use crate::session::Sessions;
 use crate::wait::until;
-
-const LOG: &str = "tenure_agent::template::server";
 
 /// The reason that rendering stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +58,14 @@ struct Renderer<U> {
     variables: Variables,
     variables_sender: watch::Sender<Option<Variables>>,
     failure: Option<String>,
+}
+
+/// Reads and parses all templates, so that an invalid one stops the agent before it logs in.
+///
+/// # Errors
+/// A template is unreadable or invalid, or calls a function that is not available.
+pub fn validate(config: &TemplateConfig) -> Result<(), TemplateError> {
+    build_jobs(config).map(drop).map_err(TemplateError::Failed)
 }
 
 /// Renders templates until `stop` is cancelled or, if `exit_after_render` is set, until all are
@@ -241,23 +246,25 @@ impl<U: Upstream> Renderer<U> {
             };
             any_rendered = true;
             job.next_render_at = None;
-            let pass = RenderPass::new(
-                self.store.fetched_values(),
-                wall_clock(),
-                job.sandbox.clone(),
-            );
-            let program = Arc::clone(&job.program);
-            let shared_pass = Arc::clone(&pass);
-            let text = tokio::task::spawn_blocking(move || program.render(&shared_pass)).await;
-            job.queries = pass.queries();
+            let (program, values) = (Arc::clone(&job.program), self.store.fetched_values());
+            let rendering =
+                tokio::task::spawn_blocking(move || program.render(&values, wall_clock()));
+            let Ok(rendering) = rendering.await else {
+                self.record_failure(job_index, "rendering was aborted");
+                continue;
+            };
+            job.queries = rendering.queries;
             if !job.queries.iter().all(|query| self.store.has_value(query)) {
                 continue;
             }
             job.first_change_at = None;
-            let written = match text {
-                Ok(Ok(text)) => self.write_output(job_index, text).await,
-                Ok(Err(problem)) => Err(problem),
-                Err(error) => Err(error.to_string()),
+            let lines = rendering.missing_value_lines;
+            if !lines.is_empty() && rendering.output.is_ok() {
+                tracing::warn!(target: LOG, ?lines, "{}: a missing key is rendered as <no value>; set error_on_missing_key to make this an error", job.name);
+            }
+            let written = match rendering.output {
+                Ok(text) => self.write_output(job_index, text).await,
+                Err(problem) => Err(problem),
             };
             if let Err(problem) = written {
                 self.record_failure(job_index, &problem);

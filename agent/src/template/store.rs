@@ -7,23 +7,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use gotmpl::Value;
 use tokio::time::Instant;
 
 use super::config::Settings;
-use super::fetch::{Fetched, Fetcher, Upstream, Validity, is_same, lease_or_accessor};
+use super::fetch::{Fetcher, Upstream};
 use super::language::{FetchedValues, Query};
+use super::response::{Fetched, Validity, lease_or_accessor};
 use crate::limits::{
     TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS, TEMPLATE_RETRY_MS_MAX,
 };
 use crate::wait::{Backoff, jitter};
+
+/// Longer TTLs are treated as this, so that they cannot overflow an `Instant`.
+const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
 
 type FetchFuture = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
 
 /// The result of a fetch.
 #[derive(Debug)]
 pub(super) enum FetchEvent {
-    /// The value changed.
+    /// The templates that use the value must be rendered again.
     Changed(Query),
     /// The value is unchanged.
     Unchanged,
@@ -99,8 +102,8 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    /// Schedules leased and failed queries for an immediate fetch. Used after a new login, whose
-    /// permissions may differ.
+    /// Schedules an immediate fetch of everything that may depend on the token, such as leases and
+    /// `auth/token/lookup-self`. Used after a new login. Writes without a lease are not repeated.
     pub fn refresh(&mut self, now: Instant) {
         for (query, entry) in &mut self.entries {
             let leased = self
@@ -109,7 +112,7 @@ impl<U: Upstream> Store<U> {
                 .is_some_and(|value| lease_or_accessor(value).is_some());
             if entry.next_fetch_at.is_none() {
                 entry.during_fetch.refresh_requested = true;
-            } else if leased || entry.failures > 0 {
+            } else if leased || entry.failures > 0 || !matches!(query, Query::Write(..)) {
                 entry.next_fetch_at = Some(now);
             }
         }
@@ -122,7 +125,7 @@ impl<U: Upstream> Store<U> {
             let current_lease = self.fetched_values.get(query).and_then(lease_or_accessor);
             if entry.next_fetch_at.is_none() {
                 entry.during_fetch.terminated.push(Arc::clone(lease));
-            } else if current_lease == Some(lease) {
+            } else if current_lease.as_deref() == Some(&**lease) {
                 let min_interval = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
                 let earliest = entry
                     .last_fetched_at
@@ -163,22 +166,25 @@ impl<U: Upstream> Store<U> {
         };
         let during_fetch = std::mem::take(&mut entry.during_fetch);
         match fetched {
-            Ok(Fetched { value, validity }) => {
+            Ok(fetched) => {
                 let now = Instant::now();
                 (entry.failures, entry.backoff) = (0, backoff());
                 entry.last_fetched_at = Some(now);
-                let may_be_stale = lease_or_accessor(&value).is_some_and(|lease| {
-                    during_fetch.refresh_requested
-                        || during_fetch
-                            .terminated
-                            .iter()
-                            .any(|terminated| **terminated == *lease)
-                });
+                let may_be_stale = match lease_or_accessor(&fetched.value) {
+                    Some(lease) => {
+                        during_fetch.refresh_requested
+                            || during_fetch
+                                .terminated
+                                .iter()
+                                .any(|terminated| **terminated == *lease)
+                    }
+                    None => during_fetch.refresh_requested && !matches!(query, Query::Write(..)),
+                };
                 entry.next_fetch_at = Some(match may_be_stale {
                     true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
-                    false => now + refresh_delay(validity, &self.settings),
+                    false => now + refresh_delay(fetched.validity, &self.settings),
                 });
-                self.store_value(query, value)
+                self.store_value(query, fetched)
             }
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
@@ -189,15 +195,15 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    fn store_value(&mut self, query: Query, value: Value) -> FetchEvent {
-        if self
-            .fetched_values
-            .get(&query)
-            .is_some_and(|old| is_same(old, &value))
-        {
+    fn store_value(&mut self, query: Query, fetched: Fetched) -> FetchEvent {
+        // As in Vault Agent, each read of a static secret renders its templates. That updates
+        // timestamps, and restores a file that was modified or deleted.
+        let always_renders = matches!(fetched.validity, Validity::Static(_));
+        let old = self.fetched_values.get(&query);
+        if !always_renders && old.is_some_and(|old| fetched.is_same_as(old)) {
             return FetchEvent::Unchanged;
         }
-        Arc::make_mut(&mut self.fetched_values).insert(query.clone(), value);
+        Arc::make_mut(&mut self.fetched_values).insert(query.clone(), fetched.value);
         FetchEvent::Changed(query)
     }
 }
@@ -205,11 +211,14 @@ impl<U: Upstream> Store<U> {
 /// Returns the delay until the next fetch, with jitter to spread out agents that started together.
 fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
     let with_jitter = |time: Duration| time - jitter(time / 10);
+    let interval = with_jitter(settings.render_interval);
+    let before_expiry =
+        |ttl: Duration| with_jitter(ttl.min(TTL_MAX).mul_f64(settings.renewal_threshold));
     let wait = match validity {
-        Validity::Unknown => with_jitter(settings.render_interval),
-        Validity::Leased(time) => with_jitter(time.mul_f64(settings.renewal_threshold)),
+        Validity::Static(ttl) => ttl.map_or(interval, |ttl| interval.min(before_expiry(ttl))),
+        Validity::Leased(ttl) => before_expiry(ttl),
         // Give the server time to complete the rotation.
-        Validity::UntilRotation(time) => time + Duration::from_secs(1),
+        Validity::UntilRotation(time) => interval.min(time.saturating_add(Duration::from_secs(1))),
         Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),
     };
     wait.max(Duration::from_secs(1))
@@ -232,7 +241,15 @@ mod tests {
         let settings = Settings::default();
         let seconds = |validity| refresh_delay(validity, &settings).as_secs_f64();
         for _ in 0..50 {
-            assert!((270.0..=300.0).contains(&seconds(Validity::Unknown)));
+            let ttl = Duration::from_secs;
+            for validity in [
+                Validity::Static(None),
+                Validity::Static(Some(Duration::MAX)),
+                Validity::UntilRotation(ttl(86_400)),
+            ] {
+                assert!((270.0..=300.0).contains(&seconds(validity)), "{validity:?}");
+            }
+            assert!((81.0..=90.0).contains(&seconds(Validity::Static(Some(ttl(100))))));
             let leased = seconds(Validity::Leased(Duration::from_secs(1_000)));
             assert!((810.0..=900.0).contains(&leased), "{leased}");
         }

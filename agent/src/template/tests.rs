@@ -358,6 +358,49 @@ async fn child_process_gets_secrets_as_variables() {
 }
 
 #[test]
+fn vault_forms_of_template_keys_are_accepted() {
+    let parse = |keys: &str| {
+        parse_config(&template_for("a", keys))
+            .unwrap()
+            .files
+            .remove(0)
+    };
+    for keys in [
+        "command = \"\"",
+        "command = []",
+        "exec { timeout = \"5s\" }",
+        "source = \"\" perms = 0 left_delimiter = \"\"",
+    ] {
+        let template = parse(keys);
+        assert_eq!(
+            (template.command, template.file.mode),
+            (None, None),
+            "{keys}"
+        );
+    }
+    let seconds = |min, max| Some((Duration::from_secs(min), Duration::from_secs(max)));
+    assert_eq!(parse("wait = \"2s:10s\"").wait, seconds(2, 10));
+    assert_eq!(parse("wait = \"2s\"").wait, seconds(2, 8));
+    assert_eq!(
+        parse("function_denylist = \"env,file\"")
+            .body
+            .options
+            .denied,
+        ["env", "file"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_file_is_restored_by_the_next_read() {
+    let fake = FakeUpstream::default();
+    fake.set_kv("secret/data/a", "one");
+    let agent = Agent::start(&fake, false, &template_for("secret/data/a", ""));
+    agent.wait_for_content("file", "one").await;
+    std::fs::remove_file(agent.dir.path().join("file")).unwrap();
+    agent.wait_for_content("file", "one").await;
+}
+
+#[test]
 fn invalid_stanzas_are_rejected() {
     let file = "contents = \"a\"\n destination = \"/a\"\n";
     for (text, expected) in [
@@ -378,8 +421,8 @@ fn invalid_stanzas_are_rejected() {
             "perms: \"rw\" is not a valid file mode",
         ),
         (
-            format!("template {{ {file} command = [] }}"),
-            "command: must not be empty",
+            format!("template {{ {file} wait = \"5s:1s\" }}"),
+            "wait: must be a minimum and an optional maximum",
         ),
         (
             format!("template {{ {file} wait {{ min = \"5s\"\n max = \"1s\" }} }}"),

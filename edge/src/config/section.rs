@@ -61,6 +61,22 @@ impl Section {
         self
     }
 
+    /// Treats keys whose value is an empty string as unset, as Vault Agent does. Generated
+    /// configurations often contain them.
+    pub fn without_empty_strings(mut self) -> Self {
+        self.items.retain(
+            |item| !matches!(&item.node.kind, NodeKind::Text(word) if word.text.is_empty()),
+        );
+        self
+    }
+
+    /// Returns whether `key` is set to a string, for a key that may also be a stanza.
+    pub fn has_string(&self, key: &str) -> bool {
+        self.items.iter().any(|item| {
+            item.key.text.eq_ignore_ascii_case(key) && matches!(item.node.kind, NodeKind::Text(_))
+        })
+    }
+
     /// Records that a key was read. It must be in the table, because the docs are generated from
     /// it.
     fn mark_read(&mut self, name: &str) {

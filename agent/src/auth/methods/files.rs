@@ -1,10 +1,11 @@
-//! Reads secrets from files. Reads are size-limited and trimmed of whitespace, and the last value
-//! is cached in case the file is deleted.
+//! Reads secrets from files. Reads are size-limited and trimmed of whitespace and a byte order
+//! mark, and the last value is cached in case the file is deleted.
 
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use tenure_client::Secret;
+use tenure_core::types::text;
 use zeroize::Zeroizing;
 
 use crate::limits::SECRET_FILE_BYTES_MAX;
@@ -66,14 +67,31 @@ pub(in crate::auth) fn read(path: &Path) -> Result<Option<Secret>, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error.to_string()),
     };
-    let mut text = Zeroizing::new(String::new());
-    let read = file
-        .take(SECRET_FILE_BYTES_MAX + 1)
-        .read_to_string(&mut text);
+    let mut bytes = Zeroizing::new(Vec::new());
+    let read = file.take(SECRET_FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|error| error.to_string())?;
-    if text.len() as u64 > SECRET_FILE_BYTES_MAX {
+    if bytes.len() as u64 > SECRET_FILE_BYTES_MAX {
         return Err(format!("is longer than {SECRET_FILE_BYTES_MAX} bytes"));
     }
-    let text = text.trim();
+    let text = text::trim(str::from_utf8(&bytes).map_err(|_| match bytes.as_slice() {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+            "starts with a UTF-16 byte order mark; save it as UTF-8"
+        }
+        _ => "is not UTF-8 text",
+    })?);
     Ok((!text.is_empty()).then(|| Secret::new(text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn byte_order_mark_is_removed_or_reported() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}role-id\r\n").unwrap();
+        assert_eq!(read(file.path()).unwrap().unwrap().expose(), "role-id");
+        std::fs::write(&file, b"\xff\xfer\0").unwrap();
+        assert!(read(file.path()).unwrap_err().contains("UTF-16"));
+    }
 }

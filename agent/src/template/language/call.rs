@@ -1,12 +1,12 @@
 //! How a template function is declared and called: its arity, arguments and result.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use gotmpl::Value;
-
+use super::bytes;
 use super::pass::RenderPass;
+use super::value::{Map, Value};
+use crate::limits::TEMPLATE_BYTES_MAX;
 
 /// A function's result. Errors never include argument values, which may be secrets.
 pub type FunctionResult = Result<Value, String>;
@@ -15,11 +15,14 @@ pub type FunctionResult = Result<Value, String>;
 pub struct Function {
     /// Its name.
     pub name: &'static str,
+    /// Its other names.
+    pub aliases: &'static [&'static str],
     /// Its usage and description.
     pub about: &'static str,
     /// The minimum and maximum number of arguments.
     arity: (usize, usize),
-    run: fn(&RenderPass, Args<'_>) -> FunctionResult,
+    is_shallow: bool,
+    run: fn(&RenderPass<'_>, Args<'_>) -> FunctionResult,
 }
 
 /// No limit on the number of arguments.
@@ -29,24 +32,64 @@ pub(super) const fn function(
     name: &'static str,
     arity: (usize, usize),
     about: &'static str,
-    run: fn(&RenderPass, Args<'_>) -> FunctionResult,
+    run: fn(&RenderPass<'_>, Args<'_>) -> FunctionResult,
 ) -> Function {
     Function {
         name,
+        aliases: &[],
         about,
         arity,
+        is_shallow: false,
         run,
     }
 }
 
 impl Function {
-    pub(super) fn call(&self, pass: &RenderPass, values: &[Value]) -> FunctionResult {
-        let (min, max) = self.arity;
-        match values.len() {
-            count if count < min => Err(format!("expects at least {min} arguments, got {count}")),
-            count if count > max => Err(format!("expects at most {max} arguments, got {count}")),
-            _ => (self.run)(pass, Args(values)),
+    pub(super) const fn alias(mut self, aliases: &'static [&'static str]) -> Self {
+        self.aliases = aliases;
+        self
+    }
+
+    /// Declares that the function does not traverse its arguments, so that their size need not be
+    /// checked. This keeps a lookup in a large map cheap.
+    pub(super) const fn shallow(mut self) -> Self {
+        self.is_shallow = true;
+        self
+    }
+
+    /// Returns its name and aliases.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
+        std::iter::once(self.name).chain(self.aliases.iter().copied())
+    }
+
+    pub(super) fn call(&self, pass: &RenderPass<'_>, values: &[Value]) -> FunctionResult {
+        let ((min, max), count) = (self.arity, values.len());
+        if count < min {
+            return Err(format!("expects at least {min} arguments, got {count}"));
         }
+        if count > max {
+            return Err(format!("expects at most {max} arguments, got {count}"));
+        }
+        if !self.is_shallow {
+            values.iter().try_for_each(Value::check_size)?;
+        }
+        let result = (self.run)(pass, Args(values))?;
+        if let (false, Value::String(text)) = (self.is_shallow, &result) {
+            // A byte that is not UTF-8 takes four in a string.
+            check_length(text.chars().count())?;
+        }
+        Ok(result)
+    }
+}
+
+/// Enforces the limit on a function's output, so that a template cannot grow a string without
+/// bound. A function whose output can be many times its input calls this before it allocates.
+pub(super) fn check_length(length: usize) -> Result<(), String> {
+    match length <= TEMPLATE_BYTES_MAX {
+        true => Ok(()),
+        false => Err(format!(
+            "the result exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
+        )),
     }
 }
 
@@ -68,29 +111,39 @@ impl<'a> Args<'a> {
         self.0.get(at..).unwrap_or_default()
     }
 
+    pub(super) fn mismatch(self, at: usize, expected: &str) -> String {
+        let position = at + 1;
+        match self.value(at) {
+            Value::Nil => format!("argument {position} is missing; expected {expected}"),
+            other => format!(
+                "argument {position} must be {expected}, not {}",
+                other.type_name()
+            ),
+        }
+    }
+
     pub(super) fn text(self, at: usize) -> Result<Cow<'a, str>, String> {
         match self.value(at) {
-            Value::String(text) => Ok(Cow::Borrowed(text)),
-            Value::Nil => Err(format!("argument {} is missing; expected a string", at + 1)),
-            Value::List(_) | Value::Map(_) | Value::Function(_) => {
-                let kind = self.value(at).type_name();
-                Err(format!(
-                    "argument {} must be a string, not a {kind}",
-                    at + 1
-                ))
+            Value::String(text) | Value::Number(text) => Ok(Cow::Borrowed(text)),
+            Value::Nil | Value::List(_) | Value::Map(_) | Value::Struct(_) => {
+                Err(self.mismatch(at, "a string"))
             }
             scalar => Ok(Cow::Owned(scalar.to_string())),
         }
+    }
+
+    pub(super) fn bytes(self, at: usize) -> Result<Vec<u8>, String> {
+        Ok(bytes::from_text(&self.text(at)?))
     }
 
     pub(super) fn number(self, at: usize) -> Result<i64, String> {
         let number = match self.value(at) {
             Value::Int(number) => Some(*number),
             Value::Uint(number) => i64::try_from(*number).ok(),
-            Value::String(text) => text.trim().parse().ok(),
+            Value::String(text) | Value::Number(text) => text.trim().parse().ok(),
             _ => None,
         };
-        number.ok_or_else(|| format!("argument {} must be an integer", at + 1))
+        number.ok_or_else(|| self.mismatch(at, "an integer"))
     }
 
     /// Returns an integer argument between 0 and `max`.
@@ -100,27 +153,26 @@ impl<'a> Args<'a> {
         count.ok_or_else(|| format!("argument {} must be between 0 and {max}", at + 1))
     }
 
+    /// Returns a maximum number of results. A negative argument means no limit.
+    pub(super) fn limit(self, at: usize) -> Result<usize, String> {
+        Ok(usize::try_from(self.number(at)?).unwrap_or(usize::MAX))
+    }
+
     /// Returns a list argument. Nil counts as an empty list.
     pub(super) fn list(self, at: usize) -> Result<&'a [Value], String> {
         match self.value(at) {
             Value::List(list) => Ok(list),
             Value::Nil => Ok(&[]),
-            other => Err(format!(
-                "argument {} must be a list, not a {}",
-                at + 1,
-                other.type_name()
-            )),
+            _ => Err(self.mismatch(at, "a list")),
         }
     }
 
-    pub(super) fn map(self, at: usize) -> Result<&'a BTreeMap<Arc<str>, Value>, String> {
+    /// Returns a map argument. Nil counts as an empty map.
+    pub(super) fn map(self, at: usize) -> Result<Map, String> {
         match self.value(at) {
-            Value::Map(map) => Ok(map),
-            other => Err(format!(
-                "argument {} must be a map, not a {}",
-                at + 1,
-                other.type_name()
-            )),
+            Value::Map(map) => Ok(map.clone()),
+            Value::Nil => Ok(Map::default()),
+            _ => Err(self.mismatch(at, "a map")),
         }
     }
 }
@@ -129,10 +181,19 @@ pub(super) fn text(text: impl AsRef<str>) -> FunctionResult {
     Ok(Value::String(Arc::from(text.as_ref())))
 }
 
+pub(super) fn integer(number: impl TryInto<i64>) -> FunctionResult {
+    number
+        .try_into()
+        .map(Value::Int)
+        .map_err(|_| "integer overflow".to_owned())
+}
+
 pub(super) fn list(values: impl IntoIterator<Item = Value>) -> FunctionResult {
     Ok(Value::List(values.into_iter().collect()))
 }
 
-pub(super) fn map(entries: impl IntoIterator<Item = (Arc<str>, Value)>) -> FunctionResult {
-    Ok(Value::Map(Arc::new(entries.into_iter().collect())))
+pub(super) fn map<K: Into<Arc<str>>>(
+    entries: impl IntoIterator<Item = (K, Value)>,
+) -> FunctionResult {
+    Ok(Value::Map(entries.into_iter().collect()))
 }

@@ -4,13 +4,12 @@ use aws_lc_rs::{
     digest::{SHA256, digest},
     hmac,
 };
-use base64::{
-    Engine as _,
-    engine::general_purpose::{GeneralPurpose, STANDARD, URL_SAFE},
-};
+use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD, URL_SAFE};
+use base64::{Engine as _, alphabet};
 use md5::{Digest as _, Md5};
 
-use super::call::{Args, Function, FunctionResult, function, map, text};
+use super::call::{Args, Function, FunctionResult, function, text};
+use super::value::{Map, Value};
 use super::{bytes, json, toml, yaml};
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -18,112 +17,175 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "toJSON",
         (1, 1),
         "Encodes a value as single-line JSON, escaping `<`, `>` and `&`.",
-        |_, args| text(json::write(args.value(0), false, true)),
-    ),
+        |_, args| text(json::write(args.value(0), false, true)?),
+    )
+    .alias(&["sprig_toJson", "sprig_mustToJson"]),
     function(
         "toJSONPretty",
         (1, 1),
         "Like `toJSON`, but indented.",
-        |_, args| text(json::write(args.value(0), true, true)),
-    ),
+        |_, args| text(json::write(args.value(0), true, true)?),
+    )
+    .alias(&["sprig_toPrettyJson", "sprig_mustToPrettyJson"]),
     function(
         "toUnescapedJSON",
         (1, 1),
         "Encodes a value as single-line JSON, without escaping `<`, `>` and `&`.",
-        |_, args| text(json::write(args.value(0), false, false)),
-    ),
+        |_, args| text(json::write(args.value(0), false, false)?),
+    )
+    .alias(&["sprig_toRawJson", "sprig_mustToRawJson"]),
     function(
         "toUnescapedJSONPretty",
         (1, 1),
         "Like `toUnescapedJSON`, but indented.",
-        |_, args| text(json::write(args.value(0), true, false)),
+        |_, args| text(json::write(args.value(0), true, false)?),
     ),
     function("toYAML", (1, 1), "Encodes a value as YAML.", |_, args| {
-        text(yaml::write(args.value(0)))
+        text(yaml::write(&to_document(args.value(0))?))
     }),
-    function("toTOML", (1, 1), "Encodes a map as TOML.", |_, args| {
-        text(toml::write(args.map(0)?))
-    }),
+    function(
+        "toTOML",
+        (1, 1),
+        "Encodes a map as TOML.",
+        |_, args| match to_document(args.value(0))? {
+            gotmpl::Value::Map(table) => text(toml::write(&table)),
+            _ => Err(args.mismatch(0, "a map")),
+        },
+    ),
     function(
         "parseJSON",
         (1, 1),
         "Parses a JSON string. An empty string yields an empty map.",
-        |_, args| parse_document(args, |text| serde_json::from_str(text).ok(), "JSON"),
-    ),
+        |_, args| parse_document(args, json::parse, "JSON"),
+    )
+    .alias(&["sprig_mustFromJson"]),
     function(
         "parseYAML",
         (1, 1),
         "Parses a YAML string. An empty string yields an empty map.",
-        |_, args| parse_document(args, |text| serde_saphyr::from_str(text).ok(), "YAML"),
+        |_, args| {
+            parse_document(
+                args,
+                |text| serde_saphyr::from_str(text).ok().as_ref().map(json::read),
+                "YAML",
+            )
+        },
     ),
     function(
         "base64Encode",
         (1, 1),
         "Encodes a string as base64.",
-        |_, args| text(STANDARD.encode(bytes_argument(args, 0)?)),
-    ),
+        |_, args| text(STANDARD.encode(args.bytes(0)?)),
+    )
+    .alias(&["sprig_b64enc"]),
     function(
         "base64Decode",
         (1, 1),
         "Decodes base64. Binary output is written to the file unchanged.",
-        |_, args| decode_base64(args, &STANDARD),
-    ),
+        |_, args| {
+            text(bytes::to_text(&decode_base64(
+                args,
+                0,
+                &alphabet::STANDARD,
+            )?))
+        },
+    )
+    .alias(&["sprig_b64dec"]),
     function(
         "base64URLEncode",
         (1, 1),
         "Encodes a string as URL-safe base64.",
-        |_, args| text(URL_SAFE.encode(bytes_argument(args, 0)?)),
+        |_, args| text(URL_SAFE.encode(args.bytes(0)?)),
     ),
     function(
         "base64URLDecode",
         (1, 1),
         "Decodes URL-safe base64.",
-        |_, args| decode_base64(args, &URL_SAFE),
+        |_, args| {
+            text(bytes::to_text(&decode_base64(
+                args,
+                0,
+                &alphabet::URL_SAFE,
+            )?))
+        },
     ),
     function(
         "sha256Hex",
         (1, 1),
         "Returns the SHA-256 hash in hex.",
-        |_, args| text(hex::encode(digest(&SHA256, &bytes_argument(args, 0)?))),
-    ),
+        |_, args| text(hex::encode(digest(&SHA256, &args.bytes(0)?))),
+    )
+    .alias(&["sprig_sha256sum"]),
     function(
         "hmacSHA256Hex",
         (2, 2),
         "`hmacSHA256Hex \"message\" \"key\"`: returns the HMAC-SHA256 in hex.",
         |_, args| {
-            let key = hmac::Key::new(hmac::HMAC_SHA256, &bytes_argument(args, 1)?);
-            text(hex::encode(hmac::sign(&key, &bytes_argument(args, 0)?)))
+            let key = hmac::Key::new(hmac::HMAC_SHA256, &args.bytes(1)?);
+            text(hex::encode(hmac::sign(&key, &args.bytes(0)?)))
         },
     ),
     function(
         "md5sum",
         (1, 1),
         "Returns the MD5 hash in hex. For compatibility only; it is not secure.",
-        |_, args| text(hex::encode(Md5::digest(bytes_argument(args, 0)?))),
+        |_, args| text(hex::encode(Md5::digest(args.bytes(0)?))),
     ),
 ];
 
-fn bytes_argument(args: Args<'_>, at: usize) -> Result<Vec<u8>, String> {
-    Ok(bytes::from_text(&args.text(at)?))
-}
-
-fn decode_base64(args: Args<'_>, engine: &GeneralPurpose) -> FunctionResult {
-    let decoded = engine.decode(args.text(0)?.as_bytes());
-    text(bytes::to_text(
-        &decoded.map_err(|_| "argument 1 is not valid base64")?,
-    ))
+/// Decodes an argument as Go does, which ignores line breaks and unused trailing bits.
+pub(super) fn decode_base64(
+    args: Args<'_>,
+    at: usize,
+    alphabet: &alphabet::Alphabet,
+) -> Result<Vec<u8>, String> {
+    let engine = GeneralPurpose::new(alphabet, PAD.with_decode_allow_trailing_bits(true));
+    let decoded = engine.decode(args.text(at)?.replace(['\r', '\n'], ""));
+    decoded.map_err(|_| format!("argument {} is not valid base64", at + 1))
 }
 
 fn parse_document(
     args: Args<'_>,
-    parse: fn(&str) -> Option<serde_json::Value>,
+    parse: fn(&str) -> Option<Value>,
     format: &str,
 ) -> FunctionResult {
     match &*args.text(0)? {
-        "" => map([]),
-        text => match parse(text) {
-            Some(value) => Ok(json::read(&value)),
-            None => Err(format!("argument 1 is not valid {format}")),
-        },
+        "" => Ok(Value::Map(Map::default())),
+        text => parse(text).ok_or_else(|| format!("argument 1 is not valid {format}")),
     }
+}
+
+/// Converts a value to the plain data that the YAML and TOML encoders take.
+fn to_document(value: &Value) -> Result<gotmpl::Value, String> {
+    Ok(match value.to_numeric().as_ref().unwrap_or(value) {
+        Value::Nil => gotmpl::Value::Nil,
+        Value::Bool(value) => gotmpl::Value::Bool(*value),
+        Value::Int(number) => gotmpl::Value::Int(*number),
+        Value::Uint(number) => gotmpl::Value::Uint(*number),
+        Value::Float(number) => gotmpl::Value::Float(*number),
+        Value::String(text) | Value::Number(text)
+            if !text.chars().any(|c| bytes::raw_byte(c).is_some()) =>
+        {
+            gotmpl::Value::String(text.clone())
+        }
+        Value::String(_) | Value::Number(_) => {
+            return Err("cannot encode binary data; use base64Encode".to_owned());
+        }
+        Value::List(list) => {
+            gotmpl::Value::List(list.iter().map(to_document).collect::<Result<_, _>>()?)
+        }
+        Value::Map(map) => {
+            let mut entries = std::collections::BTreeMap::new();
+            for (key, value) in map.entries().iter() {
+                entries.insert(key.clone(), to_document(value)?);
+            }
+            gotmpl::Value::Map(entries.into())
+        }
+        other => {
+            return Err(format!(
+                "cannot encode type {}; pass one of its fields",
+                other.type_name()
+            ));
+        }
+    })
 }

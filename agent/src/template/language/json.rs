@@ -1,12 +1,16 @@
 //! JSON conversion for templates. The output matches Go's encoder.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
 
-use gotmpl::Value;
+use serde_json::value::RawValue;
 
-/// Converts JSON to a template value.
-pub fn read(value: &serde_json::Value) -> Value {
+use super::bytes;
+use super::value::Value;
+use crate::limits::TEMPLATE_VALUE_DEPTH_MAX;
+
+/// Converts a document that a template parsed to a template value.
+pub(super) fn read(value: &serde_json::Value) -> Value {
     match value {
         serde_json::Value::Null => Value::Nil,
         serde_json::Value::Bool(value) => Value::Bool(*value),
@@ -17,54 +21,119 @@ pub fn read(value: &serde_json::Value) -> Value {
         }
         serde_json::Value::String(text) => Value::from(text.as_str()),
         serde_json::Value::Array(list) => Value::List(list.iter().map(read).collect()),
-        serde_json::Value::Object(map) => {
-            let entries = map
-                .iter()
-                .map(|(key, value)| (Arc::from(&**key), read(value)));
-            Value::Map(Arc::new(entries.collect()))
-        }
+        serde_json::Value::Object(map) => Value::Map(
+            map.iter()
+                .map(|(key, value)| (key.as_str(), read(value)))
+                .collect(),
+        ),
     }
 }
 
-pub(super) fn write(value: &Value, pretty: bool, escape: bool) -> String {
+pub(super) fn parse(text: &str) -> Option<Value> {
+    serde_json::from_str(text).ok().as_ref().map(read)
+}
+
+/// Parses a server's response. Numbers keep their exact text, so `1.10` and a 30-digit ID are
+/// rendered as they were stored.
+pub fn parse_response(body: &[u8]) -> Option<Value> {
+    read_exact(serde_json::from_slice(body).ok()?, TEMPLATE_VALUE_DEPTH_MAX)
+}
+
+fn read_exact(raw: &RawValue, depth: usize) -> Option<Value> {
+    let (json, depth) = (raw.get(), depth.checked_sub(1)?);
+    Some(match json.as_bytes().first()? {
+        b'{' => {
+            let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+            let entry = |(key, raw): (String, &RawValue)| {
+                Some((bytes::to_text(key.as_bytes()), read_exact(raw, depth)?))
+            };
+            Value::Map(entries.into_iter().map(entry).collect::<Option<_>>()?)
+        }
+        b'[' => {
+            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+            Value::List(
+                items
+                    .into_iter()
+                    .map(|raw| read_exact(raw, depth))
+                    .collect::<Option<_>>()?,
+            )
+        }
+        b'"' => Value::from(bytes::to_text(
+            serde_json::from_str::<String>(json).ok()?.as_bytes(),
+        )),
+        b'n' => Value::Nil,
+        b't' | b'f' => Value::Bool(json == "true"),
+        _ => Value::Number(json.into()),
+    })
+}
+
+pub(super) fn write(value: &Value, pretty: bool, escape: bool) -> Result<String, String> {
     let mut out = Writer {
         text: String::new(),
         pretty,
         escape,
+        is_valid: true,
     };
     out.value(value, 0);
-    out.text
+    match out.is_valid {
+        true => Ok(out.text),
+        false => Err("JSON cannot represent NaN or infinity".to_owned()),
+    }
 }
 
 struct Writer {
     text: String,
     pretty: bool,
     escape: bool,
+    is_valid: bool,
 }
 
 impl Writer {
     fn value(&mut self, value: &Value, depth: usize) {
         match value {
-            Value::Nil | Value::Function(_) => self.text.push_str("null"),
-            Value::Float(number) => self.text.push_str(&float(*number)),
+            Value::Nil => self.text.push_str("null"),
+            Value::Float(number) => {
+                self.is_valid &= number.is_finite();
+                self.text.push_str(&float(*number));
+            }
+            Value::Time(time) => self.string(&time.to_rfc3339()),
             Value::String(text) => self.string(text),
             Value::List(list) => {
                 let write = |out: &mut Self, value: &Value| out.value(value, depth + 1);
                 self.delimited('[', list.iter(), ']', depth, write);
             }
             Value::Map(map) => {
-                let space = if self.pretty { ": " } else { ":" };
-                self.delimited('{', map.iter(), '}', depth, |out, (key, value)| {
-                    out.string(key);
-                    out.text.push_str(space);
-                    out.value(value, depth + 1);
+                let entries = map.entries();
+                self.object(entries.iter().map(|(key, value)| (&**key, value)), depth);
+            }
+            Value::Struct(_) if let Some(text) = value.field("String") => self.value(&text, depth),
+            Value::Struct(fields) => {
+                // Go encodes the empty lists of a response, which are nil slices, as null.
+                let null = Value::Nil;
+                let fields = fields.fields.iter().map(|(name, value)| match value {
+                    Value::List(list) if list.is_empty() => (*name, &null),
+                    _ => (*name, value),
                 });
+                self.object(fields, depth);
             }
             scalar => {
                 // Writing to a `String` cannot fail.
                 let _ = write!(self.text, "{scalar}");
             }
         }
+    }
+
+    fn object<'a>(
+        &mut self,
+        entries: impl ExactSizeIterator<Item = (&'a str, &'a Value)>,
+        depth: usize,
+    ) {
+        let separator = if self.pretty { ": " } else { ":" };
+        self.delimited('{', entries, '}', depth, |out, (key, value)| {
+            out.string(key);
+            out.text.push_str(separator);
+            out.value(value, depth + 1);
+        });
     }
 
     fn delimited<T>(
@@ -106,6 +175,7 @@ impl Writer {
                 _ => false,
             };
             match escaped {
+                _ if bytes::raw_byte(character).is_some() => self.text.push_str("\\ufffd"),
                 true => {
                     let _ = write!(self.text, "\\u{:04x}", u32::from(character));
                 }
@@ -117,7 +187,7 @@ impl Writer {
 
 /// Formats a float as Go does: without a zero fraction, and with an exponent if very large or
 /// small.
-pub(super) fn float(number: f64) -> String {
+fn float(number: f64) -> String {
     let size = number.abs();
     if size != 0.0 && !(1e-6..1e21).contains(&size) {
         let text = format!("{number:e}");

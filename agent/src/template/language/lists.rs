@@ -1,12 +1,9 @@
 //! Template functions for lists and maps.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use gotmpl::Value;
-
 use super::call::{Args, Function, FunctionResult, function, list};
-use crate::limits::TEMPLATE_ITERATIONS_MAX;
+use super::pass::RenderPass;
+use super::value::{Map, Value};
+use crate::limits::{TEMPLATE_ITERATIONS_MAX, TEMPLATE_VALUE_DEPTH_MAX};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -70,32 +67,30 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Converts a map with keys such as `a/b` into nested maps.",
         |_, args| {
-            let mut tree = Tree::default();
-            for (key, value) in args.map(0)? {
-                tree.put(key, value)?;
+            let tree = Map::default();
+            for (key, value) in args.map(0)?.entries().iter() {
+                insert_nested(&tree, key, value)?;
             }
-            Ok(tree.into())
+            Ok(Value::Map(tree))
         },
     ),
     function(
         "mergeMap",
         (2, 2),
-        "`.Defaults | mergeMap .Own`: merges two maps. The first map's values take precedence.",
-        |_, args| Ok(merged(args.map(0)?, args.map(1)?, false)),
+        "`.Defaults | mergeMap .Own`: merges the second map into the first, whose non-empty values take precedence.",
+        |pass, args| merge(pass, args, false),
     ),
     function(
         "mergeMapWithOverride",
         (2, 2),
         "Like `mergeMap`, but the second map's values take precedence.",
-        |_, args| Ok(merged(args.map(0)?, args.map(1)?, true)),
+        |pass, args| merge(pass, args, true),
     ),
 ];
 
-type Map = BTreeMap<Arc<str>, Value>;
-
 pub(super) fn contains_value(container: &Value, value: &Value) -> bool {
     match (container, value) {
-        (Value::List(list), _) => list.contains(value),
+        (Value::List(list), _) => list_contains(list, value),
         (Value::String(text), Value::String(part)) => text.contains(&**part),
         _ => false,
     }
@@ -110,62 +105,69 @@ fn membership<'a>(args: Args<'a>) -> Result<impl Iterator<Item = bool> + 'a, Str
         .map(move |element| contains_value(container, element)))
 }
 
-/// Merges two maps recursively. Empty values count as unset.
-fn merged(first: &Map, second: &Map, second_wins: bool) -> Value {
-    let mut all = first.clone();
-    for (key, new) in second {
-        let value = match all.get(key) {
-            Some(Value::Map(old)) if let Value::Map(new) = new => merged(old, new, second_wins),
-            Some(old) if old.is_truthy() && !(second_wins && new.is_truthy()) => continue,
-            _ => new.clone(),
-        };
-        all.insert(Arc::clone(key), value);
+/// Returns whether a list contains a value. A number in a secret equals the same plain number.
+pub(super) fn list_contains(list: &[Value], value: &Value) -> bool {
+    let number = value.to_numeric();
+    list.iter()
+        .any(|item| item == value || number.is_some() && item.to_numeric() == number)
+}
+
+/// Merges the other arguments into the first, which is modified and returned.
+pub(super) fn merge(pass: &RenderPass<'_>, args: Args<'_>, overwrite: bool) -> FunctionResult {
+    let target = args.map(0)?;
+    for at in 1..args.len() {
+        merge_into(
+            pass,
+            &target,
+            &args.map(at)?,
+            overwrite,
+            TEMPLATE_VALUE_DEPTH_MAX,
+        )?;
     }
-    Value::Map(Arc::new(all))
+    Ok(Value::Map(target))
 }
 
-/// Nested maps under construction.
-#[derive(Default)]
-struct Tree(BTreeMap<Arc<str>, Branch>);
-
-enum Branch {
-    Tree(Tree),
-    Value(Value),
-}
-
-impl Tree {
-    fn put(&mut self, key: &str, value: &Value) -> Result<(), String> {
-        match key.split_once('/') {
-            Some((top, rest)) => {
-                let branch = self.0.entry(Arc::from(top));
-                match branch.or_insert_with(|| Branch::Tree(Self::default())) {
-                    Branch::Tree(tree) => tree.put(rest, value),
-                    Branch::Value(_) => Err(format!("{top} is both a value and a key prefix")),
-                }
+fn merge_into(
+    pass: &RenderPass<'_>,
+    target: &Map,
+    source: &Map,
+    overwrite: bool,
+    depth: usize,
+) -> Result<(), String> {
+    let depth = depth.checked_sub(1).ok_or("a map contains itself")?;
+    for (key, new) in source.entries().iter() {
+        match (target.get(key), new) {
+            (Some(Value::Map(old)), Value::Map(new)) => {
+                merge_into(pass, &old, new, overwrite, depth)?
             }
-            None if key.is_empty() => Ok(()),
-            None => {
-                self.0.insert(Arc::from(key), Branch::Value(value.clone()));
-                Ok(())
-            }
+            (_, Value::Nil) if !overwrite => {}
+            (Some(old), _) if old.is_truthy() && !overwrite => {}
+            _ => pass.modify(target, |entries| {
+                drop(entries.insert(key.clone(), new.clone()))
+            }),
         }
     }
+    Ok(())
 }
 
-impl From<Tree> for Value {
-    fn from(tree: Tree) -> Self {
-        let value = |branch| match branch {
-            Branch::Tree(tree) => tree.into(),
-            Branch::Value(value) => value,
-        };
-        let entries = tree.0.into_iter();
-        Self::Map(Arc::new(
-            entries.map(|(key, branch)| (key, value(branch))).collect(),
-        ))
+/// Inserts a value under a key such as `a/b`, creating a map for each segment except the last.
+fn insert_nested(tree: &Map, key: &str, value: &Value) -> Result<(), String> {
+    if key.matches('/').count() >= TEMPLATE_VALUE_DEPTH_MAX {
+        return Err(format!(
+            "a key has more than {TEMPLATE_VALUE_DEPTH_MAX} segments"
+        ));
     }
-}
-
-/// Returns a list of the values that satisfy `keep`.
-pub(super) fn filtered(values: &[Value], keep: impl Fn(&Value) -> bool) -> FunctionResult {
-    list(values.iter().filter(|value| keep(value)).cloned())
+    let Some((top, rest)) = key.split_once('/') else {
+        if !key.is_empty() {
+            tree.update(|entries| drop(entries.insert(key.into(), value.deep_copy())));
+        }
+        return Ok(());
+    };
+    let branch = tree.get(top).unwrap_or_else(|| Value::Map(Map::default()));
+    let Value::Map(subtree) = &branch else {
+        return Err(format!("{top} is both a value and a key prefix"));
+    };
+    insert_nested(subtree, rest, value)?;
+    tree.update(|entries| drop(entries.insert(top.into(), branch)));
+    Ok(())
 }

@@ -2,9 +2,11 @@
 //! They record which secrets are missing, and the template is rendered again once those are
 //! fetched.
 
+mod builtins;
 mod bytes;
 mod call;
 mod encodings;
+mod eval;
 pub mod functions;
 pub mod json;
 mod lists;
@@ -12,26 +14,32 @@ mod names;
 mod numbers;
 mod pass;
 mod printf;
+mod regexes;
 mod scratch;
 mod sources;
 mod sprig;
 mod strings;
 mod toml;
+mod value;
 mod yaml;
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 
+use gotmpl::Template;
 use gotmpl::parse::{ListNode, Pos};
-use gotmpl::{FuncMap, MissingKey, Template, TemplateError, Value, ValueFunc};
+use tenure_core::types::UnixMillis;
 
 pub use self::bytes::to_text;
-use self::pass::strip_error_prefix;
-pub use self::pass::{FetchedValues, Query, RenderPass};
-use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_ITERATIONS_MAX};
+use self::pass::RenderPass;
+pub use self::pass::{FetchedValues, Query};
+pub use self::sprig::Time;
+pub(super) use self::sprig::clean_path;
+pub use self::value::{Entries, Map, Struct, Value};
+use crate::limits::TEMPLATE_BYTES_MAX;
 
 /// Options for parsing and evaluating a template.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,7 +50,7 @@ pub struct TemplateOptions {
     pub right: Option<String>,
     /// `error_on_missing_key`: a missing key is an error instead of `<no value>`.
     pub strict: bool,
-    /// `function_denylist`: functions that it may not call.
+    /// `function_denylist`: functions that it may not call. `*` matches any characters.
     pub denied: Vec<String>,
     /// `sandbox_path`: the only directory that `file` may read from.
     pub sandbox: Option<PathBuf>,
@@ -51,8 +59,20 @@ pub struct TemplateOptions {
 /// A parsed template.
 pub struct Program {
     name: String,
-    bodies: Vec<(String, ListNode)>,
-    strict: bool,
+    /// The main template and those that it defines, by name.
+    bodies: BTreeMap<String, ListNode>,
+    options: TemplateOptions,
+}
+
+/// The result of rendering a template.
+pub struct Rendering {
+    /// The output, or the reason why rendering failed. It is meaningless while any query is
+    /// unresolved.
+    pub output: Result<Vec<u8>, String>,
+    /// The queries that the template made, even if it failed.
+    pub queries: BTreeSet<Query>,
+    /// The lines that printed `<no value>`.
+    pub missing_value_lines: BTreeSet<usize>,
 }
 
 impl Program {
@@ -70,46 +90,36 @@ impl Program {
         let right = rules.right.as_deref().unwrap_or("}}");
         let parsed = Template::new(name).delims(left, right).parse(text);
         let parsed = parsed.map_err(|error| error.to_string())?;
-        let mut bodies = Vec::new();
+        let mut bodies = BTreeMap::from([(name.to_owned(), empty_body())]);
         for part in parsed.templates() {
             let mut body = parsed.lookup(part).cloned().unwrap_or_else(empty_body);
             names::check(&mut body, &rules.denied)
                 .map_err(|(line, problem)| format!("template: {name}:{line}: {problem}"))?;
-            bodies.push((part.to_owned(), body));
-        }
-        if parsed.lookup(name).is_none() {
-            bodies.push((name.to_owned(), empty_body()));
+            bodies.insert(part.to_owned(), body);
         }
         Ok(Self {
             name: name.to_owned(),
             bodies,
-            strict: rules.strict,
+            options: rules.clone(),
         })
     }
 
-    /// Renders the template with the values in `pass`, and records its queries there, even on
-    /// error. While any query is unresolved, ignore both the output and the error.
-    ///
-    /// # Errors
-    /// A function rejected its arguments.
-    pub fn render(&self, pass: &Arc<RenderPass>) -> Result<Vec<u8>, String> {
-        let missing_key = match self.strict {
-            true => MissingKey::Error,
-            false => MissingKey::Invalid,
+    /// Renders the template with the values fetched so far.
+    pub fn render(&self, fetched_values: &FetchedValues, now: UnixMillis) -> Rendering {
+        let pass = RenderPass::new(self, fetched_values, now);
+        let output = match eval::execute(&pass, &self.name, &Value::Nil) {
+            Ok(text) => Ok(bytes::from_text(&text)),
+            Err(problem) => Err(format!(
+                "template: {}:{}: {problem}",
+                self.name,
+                pass.line.get()
+            )),
         };
-        let template = Template::new(&self.name)
-            .missing_key(missing_key)
-            .max_range_iters(TEMPLATE_ITERATIONS_MAX)
-            .funcs(function_map(pass));
-        let add_definition = |template: Template, (name, body): &(String, ListNode)| {
-            template.add_parse_tree(name, body.clone())
-        };
-        let template = Arc::new(self.bodies.iter().fold(template, add_definition));
-        pass.set_template(&template);
-        let text = template.execute_template_to_string(&self.name, &Value::Nil);
-        let text = text
-            .map_err(|error| format!("template: {}: {}", self.name, strip_error_prefix(&error)))?;
-        Ok(bytes::from_text(&text))
+        Rendering {
+            output,
+            queries: pass.queries.take().into_keys().collect(),
+            missing_value_lines: pass.missing_value_lines.take(),
+        }
     }
 }
 
@@ -118,16 +128,4 @@ fn empty_body() -> ListNode {
         pos: Pos::new(0, 1),
         nodes: Vec::new(),
     }
-}
-
-fn function_map(pass: &Arc<RenderPass>) -> FuncMap {
-    let call = |function: &'static functions::Function| -> (String, ValueFunc) {
-        let pass = Arc::clone(pass);
-        let run = move |values: &[Value]| {
-            let result = function.call(&pass, values);
-            result.map_err(|problem| TemplateError::Exec(format!("{}: {problem}", function.name)))
-        };
-        (function.name.to_owned(), Arc::new(run))
-    };
-    functions::all().map(call).collect()
 }

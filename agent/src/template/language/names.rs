@@ -4,12 +4,6 @@ use gotmpl::parse::{Expr, ListNode, Node, PipeNode};
 
 use super::functions::{self, UNSUPPORTED};
 
-/// The built-in functions of Go's text/template.
-const GO_BUILTINS: &[&str] = &[
-    "and", "call", "eq", "ge", "gt", "html", "index", "js", "le", "len", "lt", "ne", "not", "or",
-    "print", "printf", "println", "slice", "urlquery",
-];
-
 /// A line number and an error message.
 type Problem = (usize, String);
 
@@ -65,12 +59,12 @@ fn check_expression(expr: &mut Expr, denied: &[String]) -> Result<(), Problem> {
 
 fn check_function(name: &str, denied: &[String]) -> Result<(), String> {
     let family = name.split('.').next().unwrap_or(name);
-    if denied.iter().any(|denied| denied == family) {
+    if denied.iter().any(|denied| matches_glob(denied, family)) {
         return Err(format!(
             "function {family:?} is denied by function_denylist"
         ));
     }
-    if GO_BUILTINS.contains(&name) || functions::all().any(|function| function.name == name) {
+    if functions::find(name).is_some() {
         return Ok(());
     }
     let unsupported = UNSUPPORTED.iter().find(|(names, _)| names.contains(&name));
@@ -78,4 +72,12 @@ fn check_function(name: &str, denied: &[String]) -> Result<(), String> {
         Some((_, reason)) => Err(format!("function {name:?} is not supported: {reason}")),
         None => Err(format!("function {name:?} is not defined")),
     }
+}
+
+/// Returns whether `name` matches `pattern`, in which `*` stands for any characters.
+fn matches_glob(pattern: &str, name: &str) -> bool {
+    let parts: Vec<_> = pattern.split('*').map(regex::escape).collect();
+    let pattern = regex::Regex::new(&format!("^{}$", parts.join(".*")));
+    // A pattern that is too large to compile denies everything.
+    pattern.map_or(true, |pattern| pattern.is_match(name))
 }

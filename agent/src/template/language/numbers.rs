@@ -1,8 +1,7 @@
 //! Arithmetic template functions. The piped value is the left operand: `9 | divide 2` is 4.
 
-use gotmpl::Value;
-
 use super::call::{Args, Function, FunctionResult, function};
+use super::value::Value;
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -92,9 +91,9 @@ fn arithmetic(
     float_op: fn(f64, f64) -> f64,
 ) -> FunctionResult {
     let (last, first) = (args.value(0), args.value(1));
-    let is_float = |value: &Value| matches!(value, Value::Float(_));
+    let is_float = |value: &Value| matches!(value.to_numeric(), Some(Value::Float(_)));
     if is_float(first) || is_float(last) {
-        let numbers = first.as_float().zip(last.as_float());
+        let numbers = first.to_float().zip(last.to_float());
         let (first, last) = numbers.ok_or("expects numbers")?;
         return Ok(Value::Float(float_op(first, last)));
     }

@@ -1,15 +1,14 @@
 //! The context of one rendering: the fetched values, and the queries that the template makes.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use gotmpl::{Template, TemplateError, Value};
 use tenure_core::types::UnixMillis;
 
-use crate::limits::TEMPLATE_DEPTH_MAX;
+use super::Program;
+use super::value::{Entries, Map, Value};
 
 /// A value that a template requests. Identical queries are fetched once for all templates.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,77 +43,66 @@ impl fmt::Debug for Query {
 pub type FetchedValues = BTreeMap<Query, Value>;
 
 /// One rendering of a template.
-pub struct RenderPass {
-    fetched_values: Arc<FetchedValues>,
-    queries: Mutex<BTreeSet<Query>>,
-    pub(super) now: UnixMillis,
-    pub(super) sandbox: Option<PathBuf>,
-    pub(super) scratch: Mutex<BTreeMap<Arc<str>, Value>>,
-    template: OnceLock<Weak<Template>>,
-    depth: AtomicUsize,
+pub(super) struct RenderPass<'a> {
+    pub program: &'a Program,
+    pub now: UnixMillis,
+    pub scratch: Map,
+    /// The line that is being executed.
+    pub line: Cell<usize>,
+    pub depth: Cell<usize>,
+    pub iterations: Cell<u64>,
+    /// The lines that printed `<no value>`.
+    pub missing_value_lines: RefCell<BTreeSet<usize>>,
+    /// The queries made so far, with this rendering's own copy of each value.
+    pub queries: RefCell<FetchedValues>,
+    fetched_values: &'a FetchedValues,
+    modified_maps: RefCell<Vec<Map>>,
 }
 
-impl RenderPass {
-    /// Creates the context for one rendering.
-    pub fn new(
-        fetched_values: Arc<FetchedValues>,
-        now: UnixMillis,
-        sandbox: Option<PathBuf>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            fetched_values,
-            queries: Mutex::default(),
+impl<'a> RenderPass<'a> {
+    pub fn new(program: &'a Program, fetched_values: &'a FetchedValues, now: UnixMillis) -> Self {
+        Self {
+            program,
             now,
-            sandbox,
-            scratch: Mutex::default(),
-            template: OnceLock::new(),
-            depth: AtomicUsize::new(0),
-        })
-    }
-
-    /// Records a query and returns its value, or nil if it has not been fetched yet.
-    pub(super) fn query(&self, query: Query) -> Value {
-        let value = self.fetched_values.get(&query).cloned();
-        locked(&self.queries).insert(query);
-        value.unwrap_or(Value::Nil)
-    }
-
-    /// Returns all queries that the template made.
-    pub fn queries(&self) -> BTreeSet<Query> {
-        locked(&self.queries).clone()
-    }
-
-    /// Sets the template whose definitions `executeTemplate` calls.
-    pub(super) fn set_template(&self, template: &Arc<Template>) {
-        // A pass is used for only one rendering, so this is set once.
-        let _ = self.template.set(Arc::downgrade(template));
-    }
-
-    /// Renders a named template, up to a maximum recursion depth.
-    pub(super) fn execute_named(&self, name: &str, data: &Value) -> Result<Value, String> {
-        let template = self.template.get().and_then(Weak::upgrade);
-        let template = template.ok_or("no template is being rendered")?;
-        if self.depth.fetch_add(1, Relaxed) >= TEMPLATE_DEPTH_MAX {
-            return Err(format!(
-                "exceeded the maximum template nesting depth of {TEMPLATE_DEPTH_MAX}"
-            ));
+            scratch: Map::default(),
+            line: Cell::new(1),
+            depth: Cell::default(),
+            iterations: Cell::default(),
+            missing_value_lines: RefCell::default(),
+            queries: RefCell::default(),
+            fetched_values,
+            modified_maps: RefCell::default(),
         }
-        let text = template.execute_template_to_string(name, data);
-        self.depth.fetch_sub(1, Relaxed);
-        text.map(Value::from)
-            .map_err(|error| strip_error_prefix(&error))
+    }
+
+    /// Records a query and returns its value, or nil if it has not been fetched yet. The value is a
+    /// copy, so that a template that modifies it does not affect other renderings.
+    pub fn query(&self, query: Query) -> Value {
+        let fetched = self.fetched_values.get(&query);
+        let mut queries = self.queries.borrow_mut();
+        let copy = || fetched.map_or(Value::Nil, Value::deep_copy);
+        queries.entry(query).or_insert_with(copy).clone()
+    }
+
+    pub fn record_missing_value(&self) {
+        self.missing_value_lines
+            .borrow_mut()
+            .insert(self.line.get());
+    }
+
+    /// Modifies a map in place.
+    pub fn modify(&self, map: &Map, change: impl FnOnce(&mut Entries)) {
+        map.update(change);
+        self.modified_maps.borrow_mut().push(map.clone());
     }
 }
 
-/// Returns the error's message without the common prefix.
-pub(super) fn strip_error_prefix(error: &TemplateError) -> String {
-    let text = error.to_string();
-    match text.strip_prefix("execution error: ") {
-        Some(rest) => rest.to_owned(),
-        None => text,
+/// Empties the modified maps. They may form a cycle, which would leak, or a chain that is too long
+/// to drop recursively.
+impl Drop for RenderPass<'_> {
+    fn drop(&mut self) {
+        for map in self.modified_maps.get_mut() {
+            map.update(Entries::clear);
+        }
     }
-}
-
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use gotmpl::Value;
 use tenure_core::go_time;
 use tenure_edge::config::expand_address_templates;
 
-use super::bytes;
-use super::call::{ANY, Args, Function, FunctionResult, function, text};
+use super::call::{ANY, Args, Function, FunctionResult, function, list, text};
 use super::pass::{Query, RenderPass};
+use super::{bytes, eval};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -27,7 +26,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "`secrets \"secret/metadata/\"`: lists the keys under a path.",
         |pass, args| match args.text(0)?.trim() {
-            "" => Ok(Value::from(Vec::new())),
+            "" => list([]),
             path => Ok(pass.query(Query::List(path.trim_matches('/').to_owned()))),
         },
     ),
@@ -79,14 +78,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ),
     function(
         "sockaddr",
-        (1, 1),
+        (1, ANY),
         "`sockaddr \"GetPrivateIP\"`: returns an address of this machine, as in \
          configuration files.",
         |_, args| {
-            text(expand_address_templates(&format!(
-                "{{{{ {} }}}}",
-                args.text(0)?
-            ))?)
+            let words = (0..args.len()).map(|at| args.text(at));
+            let words = words.collect::<Result<Vec<_>, _>>()?.join(" ");
+            text(expand_address_templates(&format!("{{{{ {words} }}}}"))?)
         },
     ),
     function(
@@ -94,7 +92,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 2),
         "`executeTemplate \"name\" .`: renders a template created with `define`, and \
          returns the result as a string.",
-        |pass, args| pass.execute_named(&args.text(0)?, args.value(1)),
+        |pass, args| text(eval::execute(pass, &args.text(0)?, args.value(1))?),
     ),
 ];
 
@@ -105,10 +103,10 @@ fn variable(name: &str) -> Option<String> {
     Some(bytes::to_text(value.as_encoded_bytes()))
 }
 
-fn secret(pass: &RenderPass, args: Args<'_>) -> FunctionResult {
+fn secret(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     let path = args.text(0)?.trim().trim_matches('/').to_owned();
     if path.is_empty() {
-        return Ok(Value::Nil);
+        return Err("the path is empty".to_owned());
     }
     if args.len() == 1 {
         return Ok(pass.query(Query::Read(path)));
@@ -127,12 +125,12 @@ fn secret(pass: &RenderPass, args: Args<'_>) -> FunctionResult {
     Ok(pass.query(Query::Write(path, data)))
 }
 
-fn file(pass: &RenderPass, args: Args<'_>) -> FunctionResult {
-    let path = PathBuf::from(&*args.text(0)?);
+fn file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    let path = PathBuf::from(args.text(0)?.trim());
     if path.as_os_str().is_empty() {
         return text("");
     }
-    match &pass.sandbox {
+    match &pass.program.options.sandbox {
         Some(dir) if !is_within(&path, dir) => {
             Err(format!("{} is outside of sandbox_path", path.display()))
         }

@@ -1,24 +1,24 @@
 //! Template functions for strings. A piped value is the last argument.
 
-use gotmpl::Value;
-use regex::Regex;
-
-use super::call::{Args, Function, FunctionResult, function, list, map, text};
-use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_INDENT_MAX};
+use super::call::{Args, Function, FunctionResult, check_length, function, list, text};
+use super::value::{Map, Value};
+use crate::limits::TEMPLATE_INDENT_MAX;
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "toLower",
         (1, 1),
         "Converts a string to lowercase.",
-        |_, args| text(args.text(0)?.to_lowercase()),
-    ),
+        |_, args| text(args.text(0)?.chars().map(lower).collect::<String>()),
+    )
+    .alias(&["sprig_lower"]),
     function(
         "toUpper",
         (1, 1),
         "Converts a string to uppercase.",
-        |_, args| text(args.text(0)?.to_uppercase()),
-    ),
+        |_, args| text(args.text(0)?.chars().map(upper).collect::<String>()),
+    )
+    .alias(&["sprig_upper"]),
     function(
         "toTitle",
         (1, 1),
@@ -36,7 +36,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
                     .trim_matches(|character| cutset.contains(character)),
             )
         },
-    ),
+    )
+    .alias(&["sprig_trimAll", "sprig_trimall"]),
     function(
         "trimPrefix",
         (2, 2),
@@ -45,7 +46,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
             let value = args.text(1)?;
             text(value.strip_prefix(&*args.text(0)?).unwrap_or(&value))
         },
-    ),
+    )
+    .alias(&["sprig_trimPrefix"]),
     function(
         "trimSuffix",
         (2, 2),
@@ -54,38 +56,26 @@ pub(super) const FUNCTIONS: &[Function] = &[
             let value = args.text(1)?;
             text(value.strip_suffix(&*args.text(0)?).unwrap_or(&value))
         },
-    ),
+    )
+    .alias(&["sprig_trimSuffix"]),
     function(
         "trimSpace",
         (1, 1),
         "Removes leading and trailing whitespace.",
         |_, args| text(args.text(0)?.trim()),
-    ),
+    )
+    .alias(&["sprig_trim"]),
     function(
         "replaceAll",
         (3, 3),
         "`replaceAll \"a\" \"b\" .`: replaces each `a` with `b`.",
-        |_, args| bounded(args.text(2)?.replace(&*args.text(0)?, &args.text(1)?)),
-    ),
-    function(
-        "regexMatch",
-        (2, 2),
-        "`regexMatch \"^a[0-9]+$\" .`: returns whether a regular expression matches.",
-        |_, args| Ok(Value::Bool(regex_argument(args)?.is_match(&args.text(1)?))),
-    ),
-    function(
-        "regexReplaceAll",
-        (3, 3),
-        "`regexReplaceAll \"(.)@\" \"$1 at \" .`: replaces all matches.",
         |_, args| {
-            let (replacement, value) = (args.text(1)?, args.text(2)?);
-            bounded(
-                regex_argument(args)?
-                    .replace_all(&value, &*replacement)
-                    .into_owned(),
-            )
+            let (old, new, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
+            check_length(value.matches(&*old).count().saturating_mul(new.len()))?;
+            text(value.replace(&*old, &new))
         },
-    ),
+    )
+    .alias(&["sprig_replace"]),
     function(
         "split",
         (2, 2),
@@ -94,7 +84,11 @@ pub(super) const FUNCTIONS: &[Function] = &[
             let (separator, value) = (args.text(0)?, args.text(1)?);
             match value.trim() {
                 "" => list([]),
-                value => list(value.split(&*separator).map(Value::from)),
+                value => list(
+                    split(value, &separator, usize::MAX)
+                        .into_iter()
+                        .map(Value::from),
+                ),
             }
         },
     ),
@@ -106,60 +100,83 @@ pub(super) const FUNCTIONS: &[Function] = &[
             let (separator, pair_separator, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
             let pairs = value.trim().split(&*separator);
             let pairs = pairs.filter_map(|pair| pair.split_once(&*pair_separator));
-            map(pairs.map(|(key, value)| (key.into(), Value::from(value))))
+            let pairs: Map = pairs
+                .map(|(key, value)| (key, Value::from(value)))
+                .collect();
+            Ok(Value::Map(pairs.with_only_strings()))
         },
     ),
     function(
         "join",
         (2, 2),
         "`join \",\" .`: joins a list into a string.",
-        |_, args| bounded(to_strings(args.list(1)?).join(&args.text(0)?)),
+        |_, args| join(&to_strings(args.list(1)?), &args.text(0)?),
     ),
     function(
         "indent",
         (2, 2),
         "`indent 4 .`: indents each non-empty line by this many spaces.",
-        |_, args| {
-            let separator = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
-            bounded(indented(&separator, &args.text(1)?, false))
-        },
+        |_, args| text(indented(args, false)?),
     ),
 ];
 
-/// Converts each element to a string.
+/// Converts each element to a string, and omits nil.
 pub(super) fn to_strings(list: &[Value]) -> Vec<String> {
-    list.iter().map(ToString::to_string).collect()
+    let present = list.iter().filter(|value| !matches!(value, Value::Nil));
+    present.map(ToString::to_string).collect()
 }
 
-pub(super) fn regex_argument(args: Args<'_>) -> Result<Regex, String> {
-    let expression = Regex::new(&args.text(0)?);
-    expression.map_err(|_| "argument 1 is not a valid regular expression".to_owned())
+pub(super) fn join(parts: &[String], separator: &str) -> FunctionResult {
+    check_length(
+        parts
+            .len()
+            .saturating_sub(1)
+            .saturating_mul(separator.len()),
+    )?;
+    text(parts.join(separator))
 }
 
-/// Enforces the size limit on a function's output, so that a template cannot grow a string without
-/// bound.
-pub(super) fn bounded(value: String) -> FunctionResult {
-    match value.len() <= TEMPLATE_BYTES_MAX {
-        true => text(value),
-        false => Err(format!(
-            "the result exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
-        )),
+/// Splits a string into at most `limit` parts. An empty separator splits between characters.
+pub(super) fn split<'a>(value: &'a str, separator: &str, limit: usize) -> Vec<&'a str> {
+    match separator {
+        "" if limit > 0 => value
+            .splitn(limit.saturating_add(1), "")
+            .filter(|part| !part.is_empty())
+            .collect(),
+        _ => value.splitn(limit, separator).collect(),
     }
 }
 
-/// Prefixes each line with `padding`. Sprig's version also indents empty lines
-/// (`indent_empty_lines`).
-pub(super) fn indented(padding: &str, value: &str, indent_empty_lines: bool) -> String {
+/// Returns the uppercase form if it is one character. As in Go, `ß` is unchanged.
+pub(super) fn upper(character: char) -> char {
+    let mut mapped = character.to_uppercase();
+    match (mapped.next(), mapped.next()) {
+        (Some(upper), None) => upper,
+        _ => character,
+    }
+}
+
+pub(super) fn lower(character: char) -> char {
+    character.to_lowercase().next().unwrap_or(character)
+}
+
+/// Indents the lines of the second argument by the number of spaces in the first.
+pub(super) fn indented(args: Args<'_>, indent_empty_lines: bool) -> Result<String, String> {
+    let (padding, value) = (
+        " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?),
+        args.text(1)?,
+    );
+    check_length(value.lines().count().saturating_mul(padding.len()))?;
     let line = |line: &str| match line.is_empty() && !indent_empty_lines {
         true => String::new(),
         false => format!("{padding}{line}"),
     };
-    value.split('\n').map(line).collect::<Vec<_>>().join("\n")
+    Ok(value.split('\n').map(line).collect::<Vec<_>>().join("\n"))
 }
 
 /// Capitalizes the first letter of each word. Digits, apostrophes, periods and underscores do not
 /// end a word.
-pub(super) fn title(value: &str) -> String {
+fn title(value: &str) -> String {
     let (mut out, mut in_word) = (String::new(), false);
     for character in value.chars() {
         match character.is_alphabetic() && !in_word {

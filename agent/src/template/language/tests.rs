@@ -1,15 +1,19 @@
-//! Checks the templates in `tests/conformance/templates.txt` against the output of OpenBao's agent,
-//! and tests Tenure-specific behavior.
+//! Checks the templates in `tests/conformance/templates.txt` against the recorded output of Vault's
+//! agent, and tests Tenure-specific behavior.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use gotmpl::Value;
 use serde_json::json;
+use serde_json::value::RawValue;
 use tenure_core::types::UnixMillis;
 
-use super::{FetchedValues, Program, Query, RenderPass, TemplateOptions, json};
+use super::{FetchedValues, Program, Query, TemplateOptions, Value, functions, json};
+use crate::template::response::to_secret;
+
+/// The expected output of a template that must fail.
+const ERROR: &str = "<error>";
+const NOW: UnixMillis = UnixMillis::new(1_709_210_096_120);
 
 fn conformance(file: &str) -> String {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance");
@@ -17,47 +21,47 @@ fn conformance(file: &str) -> String {
 }
 
 /// Returns the value that a server with these secrets would return for `query`.
-fn fake_fetch(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> Value {
-    let secret = |data| json!({"LeaseID": "", "LeaseDuration": 0, "Renewable": false, "Warnings": [], "Data": data});
-    let response = match query {
-        Query::File(_) => json!("text of a file\n"),
-        Query::List(_) => json!(secrets.keys().collect::<Vec<_>>()),
+fn fake_fetch(secrets: &BTreeMap<String, &RawValue>, query: &Query) -> Value {
+    let parse = |body: String| json::parse_response(body.as_bytes()).unwrap();
+    let secret = |data: String| to_secret(&parse(format!(r#"{{"data": {data}}}"#))).value;
+    match query {
+        Query::File(_) => Value::from("text of a file\n"),
+        Query::List(path) if path.ends_with("none") => parse("[]".to_owned()),
+        Query::List(_) => parse(json!(secrets.keys().collect::<Vec<_>>()).to_string()),
         Query::Write(path, _) if path == "sys/capabilities-self" => {
-            secret(json!({"capabilities": ["root"]}))
+            secret(json!({"capabilities": ["root"]}).to_string())
         }
         Query::Write(path, _) => panic!("unexpected write to {path}"),
         Query::Read(path) => {
-            let name = path
-                .split(['/', '?'])
-                .rfind(|part| secrets.contains_key(*part));
-            secret(json!({"data": secrets[name.unwrap()], "metadata": {"version": 1}}))
+            let data = path
+                .rsplit(['/', '?'])
+                .find_map(|part| secrets.get(part))
+                .unwrap();
+            secret(format!(
+                r#"{{"data": {data}, "metadata": {{"version": 1}}}}"#
+            ))
         }
-    };
-    json::read(&response)
+    }
 }
 
 /// Renders a template repeatedly until all its queries are resolved.
 fn render(text: &str, rules: &TemplateOptions) -> Result<Vec<u8>, String> {
-    let secrets = serde_json::from_str(&conformance("templates.json")).unwrap();
+    let secrets = conformance("templates.json");
+    let secrets = serde_json::from_str(&secrets).unwrap();
     let program = Program::parse("t", text, rules)?;
     let mut known = FetchedValues::new();
     loop {
-        let now = UnixMillis::new(1_709_210_096_120);
-        let pass = RenderPass::new(Arc::new(known.clone()), now, rules.sandbox.clone());
-        let rendered = program.render(&pass);
-        let queries = pass.queries();
-        let missing: Vec<_> = queries
+        let rendering = program.render(&known, NOW);
+        if rendering
+            .queries
             .iter()
-            .filter(|query| !known.contains_key(*query))
-            .collect();
-        if missing.is_empty() {
-            return rendered;
+            .all(|query| known.contains_key(query))
+        {
+            return rendering.output;
         }
-        known.extend(
-            missing
-                .into_iter()
-                .map(|query| (query.clone(), fake_fetch(&secrets, query))),
-        );
+        for query in rendering.queries {
+            known.insert(query.clone(), fake_fetch(&secrets, &query));
+        }
     }
 }
 
@@ -66,19 +70,65 @@ fn text(template: &str) -> Result<String, String> {
 }
 
 #[test]
-fn output_matches_openbao() {
+fn output_matches_vault() {
     let cases = conformance("templates.txt");
     let mut wrong = Vec::new();
     let cases = cases.strip_suffix('\n').unwrap_or(&cases);
     for case in cases.split("\n=== ").skip(1) {
         let (name, rest) = case.split_once('\n').unwrap();
         let (template, expected) = rest.split_once("\n---\n").unwrap();
-        match text(template) {
-            Ok(text) if text == expected => {}
-            other => wrong.push(format!("{name}\n  wanted {expected:?}\n  got    {other:?}")),
+        let output = text(template);
+        if output.as_deref().unwrap_or(ERROR) != expected {
+            wrong.push(format!(
+                "{name}\n  wanted {expected:?}\n  got    {output:?}"
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn every_function_has_a_recorded_case() {
+    let cases = conformance("templates.txt");
+    let words: BTreeSet<_> = cases
+        .split(|c: char| !c.is_alphanumeric() && c != '_')
+        .collect();
+    let names = functions::all().flat_map(functions::Function::names);
+    let missing: Vec<_> = names
+        .filter(|name| !words.contains(name.rsplit('.').next().unwrap()))
+        .collect();
+    assert_eq!(missing, [""; 0]);
+}
+
+#[test]
+fn missing_values_and_errors_name_their_line() {
+    let render = |text| {
+        Program::parse("t", text, &TemplateOptions::default())
+            .unwrap()
+            .render(&FetchedValues::new(), NOW)
+    };
+    let rendering = render("{{ $d := sprig_dict }}\n{{ $d.a }}\n{{ 1 }}\n{{ $d.b }}");
+    assert_eq!(rendering.missing_value_lines, [2, 4].into());
+    let error = render("a\n{{ sprig_fail \"no key\" }}").output.unwrap_err();
+    assert_eq!(error, "template: t:2: sprig_fail: no key");
+}
+
+#[test]
+fn modifying_a_secret_does_not_affect_later_renderings() {
+    let template =
+        r#"{{ with secret "a" }}{{ len .Data }}{{ $_ := sprig_set .Data "x" 1 }}{{ end }}"#;
+    let program = Program::parse("t", template, &TemplateOptions::default()).unwrap();
+    let secret = to_secret(&json::parse_response(br#"{"data": {"k": "v"}}"#).unwrap());
+    let known = FetchedValues::from([(Query::Read("a".to_owned()), secret.value)]);
+    for _ in 0..2 {
+        assert_eq!(program.render(&known, NOW).output.unwrap(), b"1");
+    }
+}
+
+#[test]
+fn bcrypt_hashes_verify() {
+    let line = text(r#"{{ sprig_htpasswd "ann" "pw" }}"#).unwrap();
+    assert!(bcrypt::verify("pw", line.strip_prefix("ann:").unwrap()).unwrap());
 }
 
 #[test]
@@ -108,12 +158,17 @@ fn function_names_are_checked_at_parse_time() {
         assert!(error.contains(expected), "{text}: {error}");
     }
     let denied = TemplateOptions {
-        denied: vec!["env".to_owned(), "scratch".to_owned()],
+        denied: vec![
+            "env".to_owned(),
+            "scratch".to_owned(),
+            "sprig_*sum".to_owned(),
+        ],
         ..TemplateOptions::default()
     };
     assert!(parsed("{{ env \"A\" }}", &denied).contains("denied"));
     assert!(parsed("{{ scratch.Get \"A\" }}", &denied).contains("denied"));
-    assert_eq!(parsed("{{ toUpper \"a\" }}", &denied), "");
+    assert!(parsed("{{ sprig_sha1sum \"a\" }}", &denied).contains("denied"));
+    assert_eq!(parsed("{{ sprig_upper \"a\" }}", &denied), "");
 }
 
 #[test]
@@ -164,6 +219,10 @@ fn runaway_templates_fail() {
         "{{ range loop 9999999999 }}{{ end }}",
         "{{ range loop 100000 }}{{ range loop 100000 }}{{ end }}{{ end }}",
         "{{ $a := sprig_repeat 8000000 \"a\" }}{{ replaceAll \"a\" \"aa\" $a }}",
+        "{{ $d := sprig_dict }}{{ sprig_set $d \"self\" $d }}",
+        "{{ $l := 1 }}{{ range 100000 }}{{ $l = sprig_list $l }}{{ end }}",
+        "{{ $a := sprig_repeat 1000000 \"a\" }}{{ replaceAll \"a\" $a $a }}",
+        "{{ sprig_until 9999999999 }}",
         "{{ 1 | divide 0 }}",
         "{{ 9223372036854775807 | add 1 }}",
         "{{ indent -1 \"a\" }}",
@@ -189,7 +248,12 @@ fn errors_do_not_include_values() {
         "regexMatch \"(\" ",
         "explodeMap",
         "add 1",
-        "sprig_fromJson",
+        "sprig_mustFromJson",
+        "sprig_b32dec",
+        "sprig_semver",
+        "sprig_toDate \"2006\"",
+        "eq 1",
+        "index (sprig_list 1)",
     ] {
         let template = format!("{{{{ \"[canary: (\" | {call} }}}}");
         let error = text(&template).unwrap_err();

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use gotmpl::Value;
 use regex::Regex;
 
-use super::json;
+use super::value::format_float;
 
 /// Lines are folded at the first space after this column.
 const COLUMNS: usize = 80;
@@ -58,7 +58,7 @@ fn write_node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
         Value::List(_) => out.push_str("[]"),
         Value::String(text) => write_scalar(out, text, indent, false),
         Value::Nil | Value::Function(_) => out.push_str("null"),
-        Value::Float(number) => out.push_str(&json::float(*number)),
+        Value::Float(number) => out.push_str(&format_float(*number)),
         other => {
             // Writing to a `String` cannot fail.
             let _ = write!(out, "{other}");

@@ -1,17 +1,16 @@
-//! The most commonly used Sprig functions, under their Consul Template names. Random functions are
-//! omitted, because a file would change on every rendering.
+//! The Sprig functions that Vault Agent offers, with its `sprig_` prefix. Those that equal a Consul
+//! Template function are declared as its alias.
 
-mod alias;
-mod collections;
-mod conversions;
-mod defaults;
-mod strings;
+pub(super) mod crypto;
+pub(super) mod defaults;
+pub(super) mod lists;
+pub(super) mod maps;
+pub(super) mod math;
+pub(super) mod paths;
+pub(super) mod strings;
+pub(super) mod times;
+pub(super) mod versions;
+pub(super) mod words;
 
-use super::call::Function;
-
-pub(super) const TABLES: &[&[Function]] = &[
-    defaults::FUNCTIONS,
-    strings::FUNCTIONS,
-    collections::FUNCTIONS,
-    conversions::FUNCTIONS,
-];
+pub use self::paths::clean_path;
+pub use self::times::Time;
