@@ -30,6 +30,7 @@ pub use dispatch::{
         begin_rotation, connections, due_passwords, finish_rotation, mounts_with_passwords,
     },
     route::{Planned, Target, renew_login},
+    watch::{WatchEvent, WatchRequest, WatchTarget, WatchedValue},
 };
 pub use framework::{
     aws, backend,
@@ -45,6 +46,6 @@ pub use framework::{
     unsupported,
 };
 use framework::{
-    aws_unsupported, expiring, name_template, records, refusals, request, secret_bytes,
+    aws_unsupported, expiring, name_template, records, refusals, request, secret_bytes, watch,
 };
 pub use registry::{ALL, check_mount};

@@ -9,6 +9,7 @@ use crate::{
     auth,
     framework::backend::{Backend, LoginSupport, MountKind},
     identity, password_policy, secrets,
+    watch::WatchSupport,
 };
 
 /// All backends. Register a new backend here.
@@ -39,6 +40,22 @@ impl Backend {
         });
         let version = mount.version();
         matching.find(|backend| backend.version.is_none_or(|supported| supported == version))
+    }
+}
+
+/// The backends whose secrets can be watched.
+static WATCHABLE: &[(&Backend, &WatchSupport)] = &[
+    (&secrets::kv::V1, &secrets::kv::V1_WATCH),
+    (&secrets::kv::V2, &secrets::kv::V2_WATCH),
+    (&secrets::database::BACKEND, &secrets::database::WATCH),
+];
+
+impl WatchSupport {
+    /// Returns how the mount's secrets are watched, or `None` if they cannot be.
+    pub(crate) fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
+        let backend = Backend::for_mount(mount)?;
+        let found = WATCHABLE.iter().find(|(one, _)| std::ptr::eq(*one, backend));
+        found.map(|(_, support)| *support)
     }
 }
 

@@ -118,6 +118,8 @@ pub struct TestCluster {
     pub random: TestRandom,
     pub root: TokenId,
     pub failed_logins: Arc<FailedLogins>,
+    /// Whether commits store their events.
+    pub stores_events: bool,
     /// The client address of requests.
     pub remote: Option<IpAddr>,
     /// The result of every database call.
@@ -147,6 +149,7 @@ impl TestCluster {
             random,
             root: TokenId::parse("hvs.none").unwrap(),
             failed_logins: Arc::default(),
+            stores_events: false,
             remote: None,
             database: DatabaseOutcome::Done,
             https_mock: Box::new(|_| None),
@@ -181,7 +184,10 @@ impl TestCluster {
             remote: self.remote,
             wrap_ttl: None,
         };
-        let Plan { txn, response } = operation(context, &mut self.random)?;
+        let Plan { mut txn, response } = operation(context, &mut self.random)?;
+        if self.stores_events {
+            txn.seal_events(&self.barrier, &mut self.random).unwrap();
+        }
         self.store.commit(txn.into_ops());
         self.revocations = Revocations::load(&self.store).unwrap();
         Ok(response)

@@ -49,8 +49,8 @@ pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;
 /// Maximum total message size of the waiting requests.
 pub const WAITING_BYTES_MAX: usize = 32 << 20;
 
-/// Maximum number of Watch and KeepAlive streams per node. Each checks its token four times per
-/// second. At the limit, the keep-alive stream that has been idle longest is evicted.
+/// Maximum number of Watch and KeepAlive streams per node. Those of leases check their token four
+/// times per second. At the limit, the keep-alive stream that has been idle longest is evicted.
 pub const STREAMS_MAX: usize = 1_024;
 /// Maximum number of streams per token on one node.
 pub const STREAMS_PER_TOKEN_MAX: usize = 64;
@@ -83,6 +83,15 @@ pub const WATCH_PACE_MS: u64 = 10;
 /// Size of events at which a watch message is full. The events of one revision are never split, and
 /// are at most a few hundred KiB.
 pub const WATCH_MESSAGE_BYTES: usize = 64 << 10;
+/// Interval at which an idle watch of secrets is authorized again although no record has changed,
+/// because a token or a policy rule can expire. Each delivery is authorized in any case.
+pub const KV_WATCH_RECHECK_MS: u64 = 30_000;
+/// Timeout for confirming with the leader that the state for a delivery of secrets is current.
+pub const KV_WATCH_CONFIRM_MS_MAX: u64 = 5_000;
+/// Time in which a client must read a watch's initial state, which pins old versions of the state.
+pub const KV_WATCH_STATE_MS_MAX: u64 = 600_000;
+/// Interval at which the whole index of kv deletion times is searched for due rows.
+pub const KV_DELETIONS_RESCAN_MS: u64 = 10_000;
 /// Maximum number of events cached for all watches on a node, so that each is decrypted once.
 pub const WATCH_EVENTS_SHARED_MAX: usize = 32_768;
 

@@ -57,7 +57,7 @@ use crate::{
         Attempts, ConfiguredSeals, ProviderHealth, SealJoinGate, Sealer, ShareRateLimiter, rotation,
     },
     state::{
-        ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State, StateObserver,
+        ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State, StateObserver, WatchIndex,
     },
     streams::Streams,
     telemetry::NodeMetrics,
@@ -145,6 +145,7 @@ async fn run_server(
     let wakeup = Arc::new(ExpirationWakeup::default());
     let rates = Arc::new(RateLimiter::default());
     let record_changes = Arc::new(RecordChanges::default());
+    let watches = Arc::new(WatchIndex::default());
     let credentials = Arc::new(CredentialManager::default());
     let shared_handle = Arc::clone(&credentials);
     // The peer port starts before the pipeline exists, so the receiver of forwarded requests gets a
@@ -165,6 +166,7 @@ async fn run_server(
             wakeup: Arc::clone(&wakeup),
             rates: Arc::clone(&rates),
             records: Arc::clone(&record_changes),
+            watches: Arc::clone(&watches),
             on_revocation_queued: Box::new(move || shared_handle.notify_queued()),
         }),
         Arc::new(gate),
@@ -221,7 +223,7 @@ async fn run_server(
     let _ = pipeline_slot.set(Arc::clone(&pipeline));
     let services = Arc::new(Services {
         pipeline: Arc::clone(&pipeline),
-        streams: Streams::default(),
+        streams: Streams::new(watches),
         snapshot_saver: SnapshotSaver::default(),
     });
 

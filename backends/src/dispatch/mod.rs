@@ -7,3 +7,4 @@ pub(crate) mod locked_users;
 pub(crate) mod periodic;
 pub(crate) mod rotation;
 pub(crate) mod route;
+pub(crate) mod watch;

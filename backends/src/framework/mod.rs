@@ -22,3 +22,4 @@ pub(crate) mod refusals;
 pub(crate) mod request;
 pub(crate) mod secret_bytes;
 pub mod unsupported;
+pub(crate) mod watch;

@@ -1,4 +1,4 @@
-//! Lease and token events, in commit order. The transaction that makes a change also emits its
+//! Lease, token and secret events, in commit order. The transaction that makes a change also emits its
 //! event ([`Txn::emit`](crate::state::Txn::emit)). This module reads events, filters them for
 //! authorized watchers, and deletes old ones. Nothing here blocks.
 //!
@@ -6,12 +6,21 @@
 //! deletes its record. The state at an event's revision or later reflects the change that it
 //! reports.
 
+mod kv_deletions;
 mod read;
+mod secrets;
 mod tidy;
 mod tokens;
 mod watch;
 
+pub use kv_deletions::{
+    BackfillCursor, backfill_deletions, report_due_deletions, reschedule_deletions,
+    scheduled_deletions,
+};
 pub use read::{floor, page};
+pub use secrets::{
+    SECRET_EVENTS_VERSION, record_secret_event, resume_recording, secret_page, start_recording,
+};
 pub use tidy::{EventTidy, EventTidyStep};
 pub use tokens::{TokenNotice, WatchedTokens};
 pub use watch::{WatchFilter, WatchLeases};

@@ -1,5 +1,6 @@
 //! Enforces the age and size limits on stored events. Events are grouped into segments as they are
-//! written, and the oldest segments are deleted. The active node runs this in bounded steps.
+//! written, and the oldest segments are deleted. The active node runs this in bounded steps. A
+//! segment covers a range of revisions in both event tables.
 //!
 //! When a segment is closed, an `EventMark` row stores its size and closing time under its last
 //! revision. The `EventFloor` row stores the revision up to which events have been deleted.
@@ -9,7 +10,7 @@ use std::collections::VecDeque;
 use crate::{
     random::Random,
     state::{
-        EventFloor, EventMark, EventMarks, Events, ReadError, Txn, View, key_of, range_of,
+        EventFloor, EventMark, EventMarks, Events, ReadError, SecretEvents, Txn, View, key_of, range_of,
         successor,
     },
     token::TokenError,
@@ -85,6 +86,10 @@ impl EventTidy {
             // Start at the previous floor: RocksDB's cost is quadratic in overlapping deletions.
             let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
             txn.delete_range(Events::range_between(deleted, to));
+            let secret_events = SecretEvents::range_between(deleted, to);
+            if !(view.peek_keys::<SecretEvents>(secret_events.clone(), 1)?).is_empty() {
+                txn.delete_range(secret_events);
+            }
             txn.delete::<EventMarks>(&to);
             txn.insert::<EventFloor>(view.barrier(), &(), &to, random)?;
             return Ok(Some((txn, EventTidyStep::Deleted(to))));
@@ -141,8 +146,17 @@ impl EventTidy {
 
     fn count_new_events(&mut self, view: &View<'_>, now: UnixMillis) -> Result<(), ReadError> {
         let after = Events::range_after(self.counted_revision);
-        for (revision, bytes) in view.peek_sizes::<Events>(after, EVENT_ROWS_COUNTED_MAX)? {
-            self.counted_revision = revision;
+        let leases = view.peek_sizes::<Events>(after, EVENT_ROWS_COUNTED_MAX)?;
+        let after = SecretEvents::range_between(self.counted_revision, u64::MAX);
+        let secrets = view.peek_sizes::<SecretEvents>(after, EVENT_ROWS_COUNTED_MAX)?;
+        // Either page may be incomplete, so count only as far as both reach.
+        let ends = [leases.last(), secrets.last()].into_iter().flatten();
+        let Some(end) = ends.map(|(revision, _)| *revision).min() else {
+            return Ok(());
+        };
+        self.counted_revision = end;
+        let rows = leases.into_iter().chain(secrets);
+        for (_, bytes) in rows.filter(|(revision, _)| *revision <= end) {
             self.open_segment_bytes += u64::try_from(bytes).unwrap_or(u64::MAX);
             self.open_segment_since = self.open_segment_since.or(Some(now));
         }

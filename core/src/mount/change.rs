@@ -9,11 +9,12 @@ use super::{
     table::{MountTable, is_built_in, is_reserved},
 };
 use crate::{
+    event::record_secret_event,
     lease::{self, credential},
     random::{Random, array},
     state::{
         AuditNonHmacKeys, BackendRows, KvConfigs, KvMetadatas, KvVersions, MountAttributes,
-        MountRecord, RoleTokenType, SecretNames, Secrets, Txn, UserLockout, range_of,
+        MountRecord, RoleTokenType, SecretEvent, SecretNames, Secrets, Txn, UserLockout, range_of,
     },
     token::{Context, Permit, Plan, TokenError, revoke_path},
     types::{
@@ -166,6 +167,7 @@ pub fn unmount(
             response: false,
         });
     };
+    notify_watchers(context, &mut txn, path);
     if has_credentials(context, table.mounts().get(index))? {
         if let Some(mount) = table.mounts_mut().get_mut(index) {
             mount.closing = true;
@@ -183,6 +185,13 @@ pub fn unmount(
         txn,
         response: true,
     })
+}
+
+/// Records that the secrets at a mount path were replaced, so that no watch resumes across that.
+fn notify_watchers(context: Context<'_>, txn: &mut Txn, path: &Path) {
+    if MountKind::for_path(path) == MountKind::Secrets {
+        record_secret_event(context.view, txn, SecretEvent::MountChanged(path.clone()));
+    }
 }
 
 /// Deletes a mount's data. Concurrent writes to the mount have read the mount table, so they
@@ -266,7 +275,8 @@ pub fn tune(
     random: &mut dyn Random,
 ) -> Result<Plan<MountInfo>, MountError> {
     let context = permit.context;
-    edit(permit, path, random, |_, record| {
+    let mut is_upgraded = false;
+    let mut plan = edit(permit, path, random, |_, record| {
         if let Some(description) = change.description {
             record.description = description;
         }
@@ -286,11 +296,16 @@ pub fn tune(
         let version = record.version();
         record.options.extend(change.options);
         validate(record, context.ttl.max_ttl())?;
+        is_upgraded = record.version() > version;
         match record.version() < version {
             true => Err(MountPrecondition::Downgrade.into()),
             false => Ok(()),
         }
-    })
+    })?;
+    if is_upgraded {
+        notify_watchers(context, &mut plan.txn, path);
+    }
+    Ok(plan)
 }
 
 /// Moves a mount to a new path.
@@ -308,6 +323,9 @@ pub fn remount(
         record.moved_from = Some(std::mem::replace(&mut record.path, to));
         Ok(())
     })?;
+    for path in [from, &plan.response.mount.path] {
+        notify_watchers(permit.context, &mut plan.txn, path);
+    }
     if MountKind::for_path(from) == MountKind::Auth {
         revoke_tokens(permit.context, &mut plan.txn, from, random)?;
     } else if has_credentials(permit.context, Some(&plan.response.mount))? {

@@ -8,5 +8,5 @@ mod walk;
 #[cfg(test)]
 mod tests;
 
-pub use tree::{NameError, NamePage, NamePath};
+pub use tree::{NameError, NamePage, NamePath, resolve};
 pub use walk::PathPage;

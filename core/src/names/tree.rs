@@ -6,13 +6,13 @@
 use std::fmt;
 
 use crate::{
-    barrier::{Barrier, BarrierError, NameHash},
+    barrier::{Barrier, BarrierError, NameChain, NameHash},
     random::Random,
     state::{
         ReadError, SecretKey, SecretNameKey, SecretNameRecord, SecretNames, Txn, View, key_of,
         range_of, successor,
     },
-    types::{MountId, limits::PAGE_ROWS_MAX},
+    types::{MountId, Path, limits::PAGE_ROWS_MAX},
 };
 
 /// A location in a mount's name tree: the mount's root, a directory or a secret. `Debug` hides the
@@ -66,6 +66,11 @@ impl<'a> NamePath<'a> {
     /// Returns the key under which this name's records are stored.
     pub fn key(&self) -> SecretKey {
         (self.mount, self.hash())
+    }
+
+    /// Returns the hashes of the segments, from which [`resolve`] recovers the name.
+    pub fn chain(&self) -> NameChain {
+        self.steps.iter().map(|(_, hash)| *hash).collect()
     }
 
     fn hash(&self) -> NameHash {
@@ -186,6 +191,25 @@ impl<'a> NamePath<'a> {
         }
         Ok(NamePage { names, next })
     }
+}
+
+/// Returns the name that has this [chain](NamePath::chain), if it exists. Nothing enters the read
+/// set.
+pub fn resolve(view: &View<'_>, mount: MountId, chain: &NameChain) -> Result<Option<Path>, ReadError> {
+    let (mut directory, mut segments) = (root_hash(mount), Vec::new());
+    for name in chain.names() {
+        let key = SecretNameKey {
+            mount,
+            directory,
+            name,
+        };
+        let Some(row) = view.peek_row::<SecretNames>(&key)? else {
+            return Ok(None);
+        };
+        segments.push(row.value.name);
+        directory = name;
+    }
+    Ok(Path::parse(&segments.join("/")).ok())
 }
 
 /// An error from adding or removing a name.

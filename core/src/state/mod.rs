@@ -57,6 +57,8 @@
 //! | 74 | [`AuditedHeaders`] | fixed | from the first audited header |
 //! | 76 | [`Credentials`] | hashes of the lease ID's segments | until the external system revokes the credential |
 //! | 77 | [`CredentialQueue`] | mount ID, connection hash, stage, time, lease key | same as the credential |
+//! | 80 | [`SecretEvents`] | revision | same as the segment of events that covers it |
+//! | 81 | [`KvDeletions`] | time, mount ID, version, hashes of the name's segments | until that time, or until the version is deleted |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -78,6 +80,7 @@ mod event_mark;
 mod expiration_hold;
 mod keyring;
 mod kv_config;
+mod kv_deletion;
 mod kv_metadata;
 mod kv_version;
 mod lease;
@@ -97,6 +100,7 @@ mod row_count;
 mod run_versions;
 mod seal_config;
 mod secret;
+mod secret_event;
 mod secret_name;
 mod share_digests;
 mod shares_backup;
@@ -132,6 +136,7 @@ pub use event_mark::{EventMark, EventMarks};
 pub use expiration_hold::ExpirationHolds;
 pub use keyring::Keyrings;
 pub use kv_config::{KvConfigRecord, KvConfigs};
+pub use kv_deletion::{KvDeletionKey, KvDeletions};
 pub use kv_metadata::{KvMetadataRecord, KvMetadatas, KvVersionInfo};
 pub use kv_version::{KvVersionKey, KvVersions};
 pub(crate) use lease::decode_parent;
@@ -152,6 +157,7 @@ pub use row_count::RowCounts;
 pub use run_versions::{RunVersion, RunVersions};
 pub use seal_config::{SealConfig, SealConfigs};
 pub use secret::{SecretKey, SecretRecord, Secrets};
+pub use secret_event::{SecretChange, SecretEvent, SecretEvents, SecretOperation};
 pub use secret_name::{SecretNameKey, SecretNameRecord, SecretNames};
 pub use share_digests::{ShareDigestSets, ShareDigests};
 pub use shares_backup::{EncryptedShare, SharesBackup, SharesBackups};

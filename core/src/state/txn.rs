@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Event, EventKind, EventSubject, Events, Row, TAG, Table, Tally, key_of};
+use super::{Event, EventKind, EventSubject, Events, Row, SecretEvent, SecretEvents, TAG, Table, Tally, key_of};
 use crate::{
     barrier::{Barrier, BarrierError},
     random::Random,
@@ -43,6 +43,7 @@ pub struct Txn {
     ops: Vec<Op>,
     /// Events that have not been encrypted into a write yet.
     events: Vec<Event>,
+    secret_events: Vec<SecretEvent>,
     /// The leases and tokens created and removed, for quotas. See
     /// [`quota::update_lease_counts`](crate::quota::update_lease_counts).
     pub(crate) tally: Tally,
@@ -148,16 +149,25 @@ impl Txn {
         &self.events
     }
 
-    /// Encrypts all emitted events into a single row. No event may be emitted afterwards.
+    /// Emits an event to watchers of secrets. Use
+    /// [`record_secret_event`](crate::event::record_secret_event), which checks the cluster version.
+    pub(crate) fn emit_secret_event(&mut self, event: SecretEvent) {
+        self.secret_events.push(event);
+    }
+
+    /// Encrypts all emitted events into one row per table. No event may be emitted afterwards.
     pub fn seal_events(
         &mut self,
         barrier: &Barrier,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
+        let secret_events = std::mem::take(&mut self.secret_events);
+        if !secret_events.is_empty() {
+            self.put_at_revision::<SecretEvents>(barrier, &secret_events, random)?;
+        }
         if self.events.is_empty() {
             return Ok(());
         }
-        let table_prefix = [TAG, Events::ID];
         let mut events = std::mem::take(&mut self.events);
         // One transaction can both expire a lease and revoke it with its token. Report it once.
         let mut terminated = BTreeSet::new();
@@ -167,7 +177,16 @@ impl Txn {
             }
             _ => true,
         });
-        let plain = Events::encode(&events);
+        self.put_at_revision::<Events>(barrier, &events, random)
+    }
+
+    fn put_at_revision<T: Table>(
+        &mut self,
+        barrier: &Barrier,
+        value: &T::Value,
+        random: &mut dyn Random,
+    ) -> Result<(), BarrierError> {
+        let (table_prefix, plain) = ([TAG, T::ID], T::encode(value));
         self.ops.push(Op::PutAtRevision {
             prefix: Bytes::copy_from_slice(&table_prefix),
             value: barrier.seal(&table_prefix, &plain, random)?.into(),
@@ -193,13 +212,14 @@ impl Txn {
 
     /// Returns whether the transaction has no writes and no events.
     pub fn is_empty(&self) -> bool {
-        self.ops.is_empty() && self.events.is_empty()
+        self.ops.is_empty() && self.events.is_empty() && self.secret_events.is_empty()
     }
 
     /// Appends the writes of another transaction.
     pub fn append(&mut self, other: Self) {
         self.ops.extend(other.ops);
         self.events.extend(other.events);
+        self.secret_events.extend(other.secret_events);
         self.tally.append(other.tally);
     }
 

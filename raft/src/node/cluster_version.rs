@@ -66,11 +66,13 @@ pub(super) fn check_joining_node(core: &Core, request: &wire::JoinRequest) -> Re
 impl Node {
     /// Raises the cluster version to [`CLUSTER_VERSION`] if every member, learners included,
     /// responds and supports it. Succeeds without a change if the cluster is already there.
+    /// `writes` are committed together with the raise.
     ///
     /// # Errors
     /// This node is not active, or a member is not ready.
     pub async fn raise_cluster_version(
         &self,
+        writes: Txn,
         deadline: Instant,
     ) -> Result<RaisedVersion, RaiseError> {
         let core = self.core().filter(|_| self.is_active());
@@ -90,7 +92,7 @@ impl Node {
             }
             let txn = Txn {
                 raise_cluster_version: Some(CLUSTER_VERSION),
-                ..Txn::default()
+                ..writes
             };
             self.submit(txn, deadline).await?;
             tracing::info!(

@@ -72,6 +72,11 @@ impl AuditCollector {
         collector
     }
 
+    /// Creates an empty collector for the same incoming request.
+    pub fn for_delivery(&self) -> Self {
+        Self::new(self.incoming.clone())
+    }
+
     fn lock_details(&self) -> MutexGuard<'_, AuditDetails> {
         self.details.lock().unwrap_or_else(PoisonError::into_inner)
     }

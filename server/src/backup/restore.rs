@@ -8,7 +8,8 @@ use std::{pin::Pin, time::Duration};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tenure_core::{
-    state::{ExpirationHolds, RestoreMarks, StoredRootKeys, Txn},
+    event,
+    state::{ExpirationHolds, RestoreMarks, StoredRootKeys, Txn, View},
     types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
@@ -26,7 +27,7 @@ use crate::{
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
     operations::timestamp,
     pipeline::{CallResponse, Context, Execution, Pipeline, forward::is_no_active_node},
-    state::transaction,
+    state::{StateView, transaction},
 };
 
 /// The maximum number of attempts to activate the staged snapshot. An attempt is repeated if the
@@ -123,6 +124,11 @@ async fn restore_unaudited(
     // they have reached.
     txn.insert_plain::<RestoreMarks>(&(), &())
         .map_err(Error::from)?;
+    {
+        let state = StateView(pipeline.state.node.view().map_err(Error::from)?);
+        let view = View::new(&state, &current.barrier);
+        event::resume_recording(&view, &mut txn, summary.cluster_version);
+    }
     if let Some(wrapped_key) = &wrapped_key {
         txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)
             .map_err(Error::from)?;

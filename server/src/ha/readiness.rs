@@ -62,6 +62,9 @@ impl Readiness {
             tracing::warn!("this node cannot serve requests, and is closing client connections");
         }
         self.streams.set_shedding(sheds);
+        if sheds || !unsealed {
+            self.streams.wake_idle_watches();
+        }
         self.shedding.refresh();
         let now = HealthState {
             ready: condition == Condition::Ready,

@@ -57,6 +57,7 @@ mod cluster_version;
 pub(crate) mod convert;
 mod description;
 mod key;
+mod kv_watch;
 mod lease;
 mod lease_list;
 mod mount;
@@ -82,6 +83,7 @@ use tenure_proto::{Rpc, v1};
 
 pub use self::{
     convert::timestamp,
+    kv_watch::kv_watch_request,
     lease_list::direct_child,
     refused::Refused,
     streams::{event_to_proto, watch_action},

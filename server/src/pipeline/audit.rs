@@ -9,6 +9,7 @@ use tenure_core::{
     policy::Operation,
     quota,
     state::{Txn, View},
+    token::RequiredAccess,
     types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    AnyCall, CallResponse, Context, Pipeline, decide::Decision, forward::has_reason,
+    AnyCall, CallResponse, Context, Pipeline, Scope, decide::Decision, forward::has_reason,
     wrap::ResponseToRender,
 };
 use crate::{
@@ -87,6 +88,21 @@ impl Pipeline {
             Decision::Respond(_) | Decision::Forward => return Ok(()),
         };
         self.audit_request(call, context, txn).await
+    }
+
+    /// Collects the audit details of an access that a stream has authorized itself.
+    pub fn collect_audit_details(
+        &self,
+        context: &Context,
+        scope: &Scope<'_>,
+        path: String,
+        access: Result<RequiredAccess<'_>, &Error>,
+    ) {
+        if let Some(keys) = self.state.keys.get().filter(|_| self.audit.is_enabled()) {
+            context.audit.set_path(path, scope.context, &keys.barrier);
+            context.audit.set_caller(scope.caller);
+            (context.audit).set_authorization(scope.context, scope.caller, access);
+        }
     }
 
     /// Collects the audited headers of a call that will be forwarded.

@@ -126,6 +126,25 @@ impl Context {
         })
     }
 
+    /// Returns the context for auditing a value that this request's stream delivers. It has the
+    /// same request ID, which links the records.
+    pub fn for_delivery(&self) -> Self {
+        Self {
+            token: self.token.clone(),
+            deadline: self.deadline,
+            remote: self.remote.clone(),
+            trace_id: self.trace_id.clone(),
+            forwarded: false,
+            unauthenticated_access: self.unauthenticated_access,
+            options: CallOptions::default(),
+            raw_parameters: None,
+            waits_for_active: self.waits_for_active,
+            wrap: None,
+            expected_mount: None,
+            audit: self.audit.for_delivery(),
+        }
+    }
+
     /// Returns the caller's token.
     ///
     /// # Errors

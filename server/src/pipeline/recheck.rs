@@ -84,7 +84,11 @@ impl Pipeline {
         })
     }
 
-    fn with_scope<T>(
+    /// Runs `check` for the caller on a pinned state.
+    ///
+    /// # Errors
+    /// The node is sealed, the token is invalid, or `check` fails.
+    pub fn with_scope<T>(
         &self,
         pinned: &Pinned,
         context: &Context,

@@ -12,6 +12,7 @@ mod record_changes;
 mod store;
 mod waiting;
 mod wakeup;
+mod watch_index;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -38,6 +39,7 @@ pub use self::{
     store::{StateView, transaction},
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,
+    watch_index::{Subscription, Topic, Wakeup, WatchIndex},
 };
 use crate::error::Error;
 

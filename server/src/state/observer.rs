@@ -15,7 +15,7 @@ use tenure_core::{
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, State};
 
-use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView};
+use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, WatchIndex};
 
 /// The current set of pending revocations. Readers get an immutable snapshot, which the observer
 /// replaces.
@@ -41,6 +41,8 @@ pub struct StateObserver {
     pub rates: Arc<RateLimiter>,
     /// Collects the writes that change the numbers of tokens and leases.
     pub records: Arc<RecordChanges>,
+    /// Wakes the watches of secrets.
+    pub watches: Arc<WatchIndex>,
     /// Called when an external credential is queued for revocation.
     pub on_revocation_queued: Box<dyn Fn() + Send + Sync>,
 }
@@ -50,6 +52,9 @@ impl ApplyObserver for StateObserver {
         self.keys.applied(applied.changes);
         self.rates.applied(applied.changes, applied.revision);
         self.records.applied(applied.changes);
+        let keys = self.keys.get();
+        let barrier = keys.as_ref().map(|keys| &*keys.barrier);
+        (self.watches).applied(applied.changes, applied.revision, barrier);
         let earliest = applied.changes.iter().filter_map(|change| match change {
             Change::Put { key, .. } => TimeIndex::time_of(key),
             _ => None,
@@ -99,6 +104,7 @@ impl ApplyObserver for StateObserver {
                 let state = StateView(view);
                 self.keys.replaced(&state);
                 self.rates.reset(state.0.revision());
+                self.watches.reset(state.0.revision());
                 Revocations::load(&state).map_err(|error| error.to_string())
             });
         match loaded {

@@ -4,6 +4,7 @@
 
 mod event_cache;
 mod keep_alive;
+mod kv_watch;
 mod slots;
 mod watch;
 
@@ -26,11 +27,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use self::{event_cache::EventCache, slots::StreamLimiter};
-pub use self::{keep_alive::KeepAliveStream, slots::StreamOwner, watch::WatchStream};
+pub use self::{keep_alive::KeepAliveStream, kv_watch::KvWatchStream, slots::StreamOwner, watch::WatchStream};
 use crate::{
     error::Error,
     limits::{STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
     reason,
+    state::WatchIndex,
 };
 
 /// The state shared by all of a node's streams. Clones share it.
@@ -38,11 +40,26 @@ use crate::{
 pub struct Streams {
     slots: StreamLimiter,
     event_cache: Arc<EventCache>,
+    watch_index: Arc<WatchIndex>,
     stop: CancellationToken,
     shedding: Arc<AtomicBool>,
 }
 
 impl Streams {
+    /// Creates the streams of a node whose applied entries are reported to `watch_index`.
+    pub fn new(watch_index: Arc<WatchIndex>) -> Self {
+        Self {
+            watch_index,
+            ..Self::default()
+        }
+    }
+
+    /// Makes the watches of secrets notice that this node is sealed or is shedding load. The other
+    /// streams poll.
+    pub fn wake_idle_watches(&self) {
+        self.watch_index.recheck_all();
+    }
+
     /// Closes all streams, for shutdown.
     pub fn close(&self) {
         self.stop.cancel();
@@ -127,6 +144,13 @@ impl<M: prost::Message + 'static> StreamSender<M> {
             Ok(sent) => Ok(sent.is_ok()),
             Err(_) => Err(Error::slow_consumer()),
         }
+    }
+
+    /// Waits until a message can be queued at once, or the client has disconnected.
+    async fn wait_for_capacity(&self) -> Result<(), Error> {
+        let send_timeout = Duration::from_millis(STREAM_SEND_MS_MAX);
+        let reserved = timeout(send_timeout, self.messages.reserve()).await;
+        reserved.map(drop).map_err(|_| Error::slow_consumer())
     }
 
     /// Closes the stream with its final status.

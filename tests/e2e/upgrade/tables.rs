@@ -32,7 +32,7 @@ fn all_tables() -> Vec<DecodeTable> {
         CleanupQueue RootKeysBefore StoredRootKeys RecoveryKeys SharesBackups Events EventMarks
         EventFloor BatchLeases RestoreMarks RowCounts RateLimits LeaseQuotas LeaseQuotaCreations
         LeaseQuotaRemovals RunVersions BackendRows Entities EntityKeys AuditedHeaders Credentials
-        CredentialQueue
+        CredentialQueue SecretEvents KvDeletions
     )
 }
 

@@ -10,6 +10,7 @@ mod statement_list;
 mod static_role;
 mod unsupported;
 mod username;
+mod watch;
 
 #[cfg(test)]
 mod field_tests;
@@ -25,6 +26,7 @@ use tenure_core::{
     types::{Path, Secret, Ttl, TtlRequest},
 };
 
+pub(crate) use self::watch::WATCH;
 use self::{connection::Connection, role::Role};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},

@@ -215,6 +215,9 @@ pub(super) fn finish_attempt(
     let Some(mut role) = role.filter(|role| role.change.as_ref().is_some_and(is_current)) else {
         return Ok(None);
     };
+    if outcome == RotationOutcome::Changed {
+        super::watch::record_rotation(scope, &mut txn, name)?;
+    }
     match role.finish(outcome, context.now) {
         true => records::write(context, record_id, &role, &mut txn, random)?,
         false => {

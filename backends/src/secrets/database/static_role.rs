@@ -71,7 +71,7 @@ pub(super) struct StaticRole {
     password: String,
     /// The time of the last rotation.
     #[prost(uint64, tag = "6")]
-    last_rotation_ms: u64,
+    pub last_rotation_ms: u64,
     #[prost(message, optional, tag = "7")]
     pub change: Option<PasswordChange>,
     /// If empty, the connection's policy applies.
@@ -244,6 +244,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if change.is_some_and(|change| change.is_in_flight(now)) {
         return Err(rotation_pending_error());
     }
+    super::watch::record_removal(request, name)?;
     request.delete::<StaticRole>(name);
     Ok(Reply::default())
 }

@@ -12,10 +12,13 @@ use tenure_core::{
     barrier::{NameChain, NameHash},
     names::NamePath,
     request_error::RequestError,
+    state::SecretOperation,
 };
 
 pub use v1::V1;
+pub(crate) use v1::V1_WATCH;
 pub use v2::V2;
+pub(crate) use v2::V2_WATCH;
 
 use crate::{
     backend::Reply,
@@ -27,6 +30,17 @@ use crate::{
 fn secret_path<'a>(scope: &Scope<'a>) -> NamePath<'a> {
     let barrier = scope.context.view.barrier();
     NamePath::new(barrier, scope.mount.id, scope.segments("path"))
+}
+
+/// Records a change to the secret at the request's path for watchers.
+fn record_change(
+    request: &mut Request<'_>,
+    operation: SecretOperation,
+    versions: &[u64],
+    latest_version: u64,
+) -> Result<(), RequestError> {
+    let (scope, name) = (request.scope, request.segments("path").join("/"));
+    scope.record_change(&mut request.txn, &name, operation, versions, latest_version)
 }
 
 /// Lists one page of the names under a prefix.

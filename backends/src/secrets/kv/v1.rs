@@ -3,17 +3,18 @@
 
 use tenure_core::{
     request_error::RequestError,
-    state::{SecretRecord, Secrets},
+    state::{SecretOperation, SecretRecord, Secrets},
     types::{Secret, Ttl},
 };
 
-use super::{list, scan, secret_path};
+use super::{list, record_change, scan, secret_path};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     json,
     refusals::{NOT_FOUND, UNSUPPORTED},
     request::{Request, Scope},
+    watch::{LatestVersion, WatchSupport},
 };
 
 /// kv version 1.
@@ -56,6 +57,15 @@ pub static V1: Backend = Backend {
     credentials: None,
 };
 
+pub(crate) static V1_WATCH: WatchSupport = WatchSupport {
+    read_prefix: "",
+    list_prefix: "",
+    has_directories: true,
+    has_versions: false,
+    scan,
+    latest,
+};
+
 const SECRET: Field = Field::others("Fields of the secret. At least one is required.")
     .required()
     .secret();
@@ -90,6 +100,14 @@ fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(row.is_some())
 }
 
+fn latest(scope: &Scope<'_>) -> Result<Option<LatestVersion>, RequestError> {
+    let written = (scope.context.view).peek_revision::<Secrets>(&secret_path(scope).key())?;
+    Ok(written.map(|since_revision| LatestVersion {
+        since_revision,
+        ..LatestVersion::default()
+    }))
+}
+
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (context, path) = (request.context, secret_path(request));
     let record = SecretRecord {
@@ -99,6 +117,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     path.add(context.view, &mut request.txn, request.random)?;
     let barrier = context.view.barrier();
     (request.txn).insert::<Secrets>(barrier, &path.key(), &record, request.random)?;
+    record_change(request, SecretOperation::Write, &[], 0)?;
     Ok(Reply::default())
 }
 
@@ -107,6 +126,7 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let path = secret_path(request);
         request.txn.delete::<Secrets>(&path.key());
         path.remove(request.context.view, &mut request.txn, request.random)?;
+        record_change(request, SecretOperation::Remove, &[], 0)?;
     }
     Ok(Reply::default())
 }

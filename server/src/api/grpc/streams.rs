@@ -32,6 +32,7 @@ pub(super) fn handler(path: &str) -> Option<Handler> {
     Some(match path {
         v1::KeepAliveRequest::METHOD => |services, request| keep_alive(services, request).boxed(),
         v1::WatchRequest::METHOD => |services, request| watch(services, request).boxed(),
+        v1::KvServiceWatchRequest::METHOD => |services, request| kv_watch(services, request).boxed(),
         v1::SaveSnapshotRequest::METHOD => |services, request| save(services, request).boxed(),
         v1::RestoreSnapshotRequest::METHOD => {
             |services, request| restore(services, request).boxed()
@@ -51,6 +52,13 @@ async fn watch(services: Arc<Services>, request: Request<Body>) -> StreamResult 
     let gzip = accepts_gzip(request.headers());
     let request = single(request).await?;
     let messages = services.streams.watch(&services.pipeline, request);
+    Ok(response(messages.await?, gzip))
+}
+
+async fn kv_watch(services: Arc<Services>, request: Request<Body>) -> StreamResult {
+    let gzip = accepts_gzip(request.headers());
+    let request = single(request).await?;
+    let messages = services.streams.kv_watch(&services.pipeline, request);
     Ok(response(messages.await?, gzip))
 }
 

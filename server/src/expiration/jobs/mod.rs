@@ -5,6 +5,7 @@ mod due_rows;
 mod events;
 mod expired_responses;
 pub(super) mod expiry;
+mod kv_deletions;
 mod marker_sweep;
 mod old_path_tombstones;
 mod quotas;
@@ -31,6 +32,8 @@ pub(super) const JOB_ORDER: &[JobKind] = &[
     events::JOB,
     expiry::JOB,
     quotas::JOB,
+    expiry::JOB,
+    kv_deletions::JOB,
     // Rarely has work.
     old_path_tombstones::JOB,
     // Runs only while the expiry job is suspended after a restore.

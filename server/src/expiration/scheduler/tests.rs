@@ -60,6 +60,7 @@ fn hold_stops_only_time_based_jobs() {
             "MarkerSweep",
             "Events",
             "Quotas",
+            "KvDeletions",
             "ExpiredResponses"
         ]
     );

@@ -3,7 +3,7 @@
 
 use tenure_core::{
     request_error::RequestError,
-    state::{KvConfigRecord, KvVersionInfo, KvVersions},
+    state::{KvConfigRecord, KvVersionInfo, KvVersions, SecretOperation},
     token::ErrorKind,
     types::{
         Secret, Ttl,
@@ -12,7 +12,7 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
-use super::{DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, secret_path, stored_config};
+use super::{DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, record_change, secret_path, stored_config};
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind, is_negative},
@@ -135,7 +135,10 @@ fn add_version(
     record.versions.push(info);
     let pruned = prune(&mut secret, &config);
     let (key, response) = (secret.key, secret.version_json(&info).to_string());
-    secret.store(view, &mut request.txn, request.random)?;
+    secret.store(request, SecretOperation::Write, &[info.version])?;
+    if let Some(&newest) = pruned.last() {
+        record_change(request, SecretOperation::Prune, &[newest], info.version)?;
+    }
     for version in pruned {
         request.txn.delete::<KvVersions>(&(key, version));
     }
@@ -152,13 +155,14 @@ fn add_version(
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (view, now) = (request.context.view, request.context.now);
+    let now = request.context.now;
     if let Some(mut secret) = VersionedSecret::load(request)?
         && let Some(info) = secret.version_mut(0).filter(|info| info.is_readable(now))
     {
         info.deletion = Some(now);
+        let version = info.version;
         secret.record.updated = now;
-        secret.store(view, &mut request.txn, request.random)?;
+        secret.store(request, SecretOperation::Delete, &[version])?;
     }
     Ok(Reply::default())
 }

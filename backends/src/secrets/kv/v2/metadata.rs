@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, json};
 use tenure_core::{
     request_error::RequestError,
+    state::SecretOperation,
     token::ErrorKind,
     types::{Meta, limits::META_KEY_BYTES_MAX},
 };
@@ -109,7 +110,7 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(secret) = VersionedSecret::load(request)? {
-        secret.delete(&mut request.txn);
+        secret.delete(request)?;
         secret_path(request).remove(request.context.view, &mut request.txn, request.random)?;
     }
     Ok(Reply::default())
@@ -184,6 +185,6 @@ fn store(request: &mut Request<'_>, mut secret: VersionedSecret) -> Result<Reply
     }
     secret.record.updated = request.context.now;
     secret.record.metadata_version += 1;
-    secret.store(view, &mut request.txn, request.random)?;
+    secret.store(request, SecretOperation::Metadata, &[])?;
     Ok(Reply::default())
 }

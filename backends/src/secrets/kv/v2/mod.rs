@@ -18,7 +18,7 @@ use tenure_core::{
 };
 
 use self::secret::VersionedSecret;
-use super::{list, scan, secret_path};
+use super::{list, record_change, scan, secret_path};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
     fields::{
@@ -26,6 +26,7 @@ use crate::{
         FieldKind::{Bool, Duration, Map, Number, Numbers, Object},
     },
     request::{Request, Scope},
+    watch::WatchSupport,
 };
 
 /// kv version 2.
@@ -182,6 +183,15 @@ pub static V2: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+};
+
+pub(crate) static V2_WATCH: WatchSupport = WatchSupport {
+    read_prefix: "data",
+    list_prefix: "metadata",
+    has_directories: true,
+    has_versions: true,
+    scan,
+    latest: secret::latest,
 };
 
 const VERSION: Field = Field::new("version", Number, "Version to read, or 0 for the latest.");

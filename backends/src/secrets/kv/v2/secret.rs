@@ -2,31 +2,39 @@
 
 use serde_json::{Map, Value, json};
 use tenure_core::{
+    event::{reschedule_deletions, scheduled_deletions},
     names::NameError,
     random::Random,
+    request_error::RequestError,
     state::{
         KvMetadataRecord, KvMetadatas, KvVersionInfo, KvVersions, ReadError, Row, SecretKey,
-        Secrets, Txn, View,
+        SecretOperation, Secrets, Txn, View,
     },
     types::{Meta, Secret, UnixMillis},
 };
 
-use super::secret_path;
-use crate::{json::time, request::Scope};
+use super::{record_change, secret_path};
+use crate::{
+    json::time,
+    request::{Request, Scope},
+    watch::LatestVersion,
+};
 
 /// A secret's metadata, without the data of its versions.
 pub(super) struct VersionedSecret {
     pub(super) key: SecretKey,
     pub(super) record: KvMetadataRecord,
     origin: Origin,
+    /// The versions that had a future deletion time when the secret was loaded.
+    scheduled: Vec<(u64, UnixMillis)>,
 }
 
 /// Where the secret is currently stored.
 enum Origin {
     /// The secret is not stored yet.
     New,
-    /// In a row that kv version 1 wrote.
-    Version1,
+    /// In a row that kv version 1 wrote at this revision.
+    Version1(u64),
     /// In a metadata row with this create revision.
     Row(u64),
 }
@@ -38,6 +46,7 @@ impl VersionedSecret {
         if let Some(row) = view.get::<KvMetadatas>(&key)? {
             return Ok(Some(Self {
                 key,
+                scheduled: scheduled_deletions(&row.value.versions, scope.context.now),
                 record: row.value,
                 origin: Origin::Row(row.create_revision),
             }));
@@ -53,7 +62,7 @@ impl VersionedSecret {
             deletion: None,
             destroyed: false,
         });
-        secret.origin = Origin::Version1;
+        secret.origin = Origin::Version1(row.mod_revision);
         Ok(Some(secret))
     }
 
@@ -80,6 +89,7 @@ impl VersionedSecret {
                 metadata_cas_required: false,
             },
             origin: Origin::New,
+            scheduled: Vec::new(),
         }
     }
 
@@ -114,7 +124,7 @@ impl VersionedSecret {
         view: &View<'_>,
         version: u64,
     ) -> Result<Option<Secret<Vec<u8>>>, ReadError> {
-        if matches!(self.origin, Origin::Version1) {
+        if matches!(self.origin, Origin::Version1(_)) {
             let row = view.get::<Secrets>(&self.key)?;
             return Ok(row.map(|row| row.value.data));
         }
@@ -122,9 +132,23 @@ impl VersionedSecret {
         Ok(row.map(|row| row.value))
     }
 
-    /// Writes the metadata, and migrates a kv version 1 value. Call this before the secret's other
-    /// writes, so that they can delete the migrated version.
+    /// Writes the metadata, migrates a kv version 1 value, and records the change to `versions` for
+    /// watchers. Call this before the secret's other writes, so that they can delete the migrated
+    /// version.
     pub(super) fn store(
+        self,
+        request: &mut Request<'_>,
+        operation: SecretOperation,
+        versions: &[u64],
+    ) -> Result<(), RequestError> {
+        let (context, path) = (request.context, secret_path(request));
+        let scheduled = scheduled_deletions(&self.record.versions, context.now);
+        reschedule_deletions(context.view, &mut request.txn, &path, &self.scheduled, &scheduled);
+        record_change(request, operation, versions, self.record.current)?;
+        Ok(self.write_metadata(context.view, &mut request.txn, request.random)?)
+    }
+
+    fn write_metadata(
         self,
         view: &View<'_>,
         txn: &mut Txn,
@@ -136,7 +160,8 @@ impl VersionedSecret {
             Origin::New => {
                 return Ok(txn.insert::<KvMetadatas>(barrier, &self.key, &self.record, random)?);
             }
-            Origin::Version1 => {
+            // The create revision tells watchers that this is still the same secret.
+            Origin::Version1(written) => {
                 let is_retained = self.version(1).is_some_and(|info| !info.destroyed);
                 if let Some(data) = self.data(view, 1)?
                     && is_retained
@@ -144,7 +169,7 @@ impl VersionedSecret {
                     txn.insert::<KvVersions>(barrier, &(self.key, 1), &data, random)?;
                 }
                 txn.delete::<Secrets>(&self.key);
-                return Ok(txn.insert::<KvMetadatas>(barrier, &self.key, &self.record, random)?);
+                written
             }
         };
         let row = Row {
@@ -157,12 +182,16 @@ impl VersionedSecret {
     }
 
     /// Deletes the secret and all of its versions.
-    pub(super) fn delete(&self, txn: &mut Txn) {
+    pub(super) fn delete(&self, request: &mut Request<'_>) -> Result<(), RequestError> {
+        let (view, path) = (request.context.view, secret_path(request));
+        let txn = &mut request.txn;
+        reschedule_deletions(view, txn, &path, &self.scheduled, &[]);
         txn.delete::<Secrets>(&self.key);
         txn.delete::<KvMetadatas>(&self.key);
         for info in self.record.versions.iter().filter(|info| !info.destroyed) {
             txn.delete::<KvVersions>(&(self.key, info.version));
         }
+        record_change(request, SecretOperation::Remove, &[], 0)
     }
 
     /// Returns the custom metadata as it appears in responses.
@@ -186,6 +215,22 @@ impl VersionedSecret {
         }
         metadata
     }
+}
+
+/// Returns the latest version of the secret at the request's path, for watchers.
+pub(super) fn latest(scope: &Scope<'_>) -> Result<Option<LatestVersion>, RequestError> {
+    let Some(secret) = VersionedSecret::load(scope)? else {
+        return Ok(None);
+    };
+    let since_revision = match secret.origin {
+        Origin::New => 0,
+        Origin::Version1(revision) | Origin::Row(revision) => revision,
+    };
+    Ok(secret.version(0).map(|info| LatestVersion {
+        version: info.version,
+        since_revision,
+        is_deleted: !info.is_readable(scope.context.now),
+    }))
 }
 
 /// Returns a version's creation time, deletion time and destroyed flag.

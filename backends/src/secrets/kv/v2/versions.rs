@@ -3,7 +3,7 @@
 
 use tenure_core::{
     request_error::RequestError,
-    state::{KvVersionInfo, KvVersions},
+    state::{KvVersionInfo, KvVersions, SecretOperation},
     types::{UnixMillis, limits::KV_VERSIONS_MAX},
 };
 
@@ -11,7 +11,7 @@ use super::{VERSIONS, VersionedSecret};
 use crate::{backend::Reply, request::Request};
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    update_versions(request, |version, now| {
+    update_versions(request, SecretOperation::Delete, |version, now| {
         let is_readable = version.is_readable(now);
         if is_readable {
             version.deletion = Some(now);
@@ -21,11 +21,11 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn undelete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    update_versions(request, |version, _| version.deletion.take().is_some())
+    update_versions(request, SecretOperation::Undelete, |version, _| version.deletion.take().is_some())
 }
 
 pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    update_versions(request, |version, _| {
+    update_versions(request, SecretOperation::Destroy, |version, _| {
         version.destroyed = true;
         true
     })
@@ -34,28 +34,31 @@ pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 /// Applies `change` to each requested version. `change` returns whether it modified the version.
 fn update_versions(
     request: &mut Request<'_>,
+    operation: SecretOperation,
     change: fn(&mut KvVersionInfo, UnixMillis) -> bool,
 ) -> Result<Reply, RequestError> {
     let numbers = numbers(request)?;
-    let (view, now) = (request.context.view, request.context.now);
+    let now = request.context.now;
     let Some(mut secret) = VersionedSecret::load(request)? else {
         return Ok(Reply::default());
     };
-    let (mut changed, mut destroyed) = (false, Vec::new());
+    let (mut changed, mut destroyed) = (Vec::new(), Vec::new());
     for number in numbers.into_iter().filter(|number| *number > 0) {
         let version = secret.version_mut(number);
         let Some(version) = version.filter(|version| !version.destroyed) else {
             continue;
         };
-        changed |= change(version, now);
+        if change(version, now) {
+            changed.push(number);
+        }
         if version.destroyed {
             destroyed.push(number);
         }
     }
-    if changed {
+    if !changed.is_empty() {
         secret.record.updated = now;
         let key = secret.key;
-        secret.store(view, &mut request.txn, request.random)?;
+        secret.store(request, operation, &changed)?;
         for number in destroyed {
             request.txn.delete::<KvVersions>(&(key, number));
         }

@@ -1,0 +1,64 @@
+//! A watch's position in the event log.
+
+use crate::state::Wakeup;
+
+/// Tracks which revisions a watch has delivered, and which it still has to read.
+pub(super) struct Cursor {
+    /// All events up to this revision have been delivered.
+    pub(super) delivered_to: u64,
+    /// The last revision that may have an event for the watch.
+    pub(super) read_to: u64,
+}
+
+impl Cursor {
+    pub(super) fn after(revision: u64) -> Self {
+        Self {
+            delivered_to: revision,
+            read_to: revision,
+        }
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        self.delivered_to < self.read_to
+    }
+
+    /// Skips the revisions that are known to have no events for the watch.
+    pub(super) fn advance(&mut self, wakeup: &Wakeup) {
+        if !self.has_backlog() {
+            let first = wakeup.events.as_ref().map(|events| *events.start());
+            let quiet_to = first.map_or(wakeup.revision, |first| first.saturating_sub(1));
+            self.delivered_to = self.delivered_to.max(quiet_to);
+        }
+        if let Some(events) = &wakeup.events {
+            self.read_to = self.read_to.max(*events.end());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_revisions_without_events_are_skipped() {
+        let mut cursor = Cursor::after(3);
+        for (delivered, revision, events, expected) in [
+            // The first wakeup covers the past.
+            (3, 10, Some(0..=10), (3, 10)),
+            (5, 20, None, (5, 10)),
+            (5, 30, Some(25..=26), (5, 26)),
+            (26, 40, None, (40, 26)),
+            (40, 50, Some(45..=47), (44, 47)),
+            // A node can be behind the state that the watch started from.
+            (70, 60, Some(55..=56), (70, 56)),
+        ] {
+            cursor.delivered_to = delivered;
+            cursor.advance(&Wakeup {
+                revision,
+                events,
+                must_recheck: false,
+            });
+            assert_eq!((cursor.delivered_to, cursor.read_to), expected);
+        }
+    }
+}

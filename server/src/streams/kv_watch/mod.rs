@@ -1,0 +1,135 @@
+//! The `KvService.Watch` stream: the current state of a secret or a prefix, then its changes, once
+//! each and in order. An idle watch sleeps until the [`WatchIndex`](crate::state::WatchIndex) wakes
+//! it.
+//!
+//! **Invariant:** every event is authorized, and its value read, on a state that has all
+//! acknowledged writes. No value is sent before it is audited.
+
+mod batch;
+mod cursor;
+mod task;
+
+use std::sync::Arc;
+
+use futures_util::stream::BoxStream;
+use tenure_backends::WatchTarget;
+use tenure_core::{
+    cluster_version,
+    event::{self, SECRET_EVENTS_VERSION},
+    request_error::RequestError,
+    token::Action,
+};
+use tenure_edge::telemetry::ShedReason;
+use tenure_proto::v1;
+use tonic::{Request, Status};
+
+use self::task::WatchTask;
+use super::{
+    StreamSender, Streams,
+    slots::{StreamOwner, StreamSlot},
+};
+use crate::{
+    error::Error,
+    operations::kv_watch_request,
+    pipeline::{AnyCall, CallOptions, CallResponse, Context, Pipeline, Scope, wrap},
+    state::Topic,
+};
+
+/// The responses of a watch of secrets.
+pub type KvWatchStream = BoxStream<'static, Result<v1::KvServiceWatchResponse, Status>>;
+
+impl Streams {
+    /// Authorizes and audits a watch of secrets, and starts it.
+    ///
+    /// # Errors
+    /// The request is invalid, the caller is not authorized, or there are too many streams.
+    pub async fn kv_watch(
+        &self,
+        pipeline: &Arc<Pipeline>,
+        request: Request<v1::KvServiceWatchRequest>,
+    ) -> Result<KvWatchStream, Status> {
+        pipeline.state.check_unsealed()?;
+        pipeline.admit(&request, request.get_ref())?;
+        let context = Context::from_request(&request, CallOptions::default())?;
+        let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
+        let request = request.into_inner();
+        let open = |scope: &Scope<'_>| self.open_kv_watch(pipeline, &context, &request, scope);
+        let opened = pipeline.recheck(&context, &(), open).await;
+        let opened = opened.inspect_err(Error::log_denial).map_err(Status::from);
+        let outcome = opened.as_ref().map(|_| CallResponse::new(()));
+        let audited = pipeline.audit_response(&request, &context, outcome.map_err(Status::clone));
+        let audited = audited.await;
+        let (topic, slot) = audited.and(opened).inspect_err(|_| self.on_stream_closed())?;
+
+        let subscription = self.watch_index.subscribe(topic.clone());
+        let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
+        tokio::spawn(async move {
+            let task = WatchTask {
+                streams: &streams,
+                pipeline: &pipeline,
+                context: &context,
+                request: &request,
+                sender: &sender,
+                mount: topic.mount,
+            };
+            let result = task.run(subscription).await;
+            // Audit the close under the same request ID as the open.
+            Box::pin(pipeline.audit_final_response(&request, &context, result.clone())).await;
+            drop(slot);
+            streams.on_stream_closed();
+            sender.finish(result);
+        });
+        Ok(stream)
+    }
+
+    /// Checks a new watch, and takes its slot.
+    fn open_kv_watch(
+        &self,
+        pipeline: &Pipeline,
+        context: &Context,
+        request: &v1::KvServiceWatchRequest,
+        scope: &Scope<'_>,
+    ) -> Result<(Topic, StreamSlot), Error> {
+        let authorized = WatchTarget::authorize(scope.context, scope.caller, kv_watch_request(request));
+        let authorized = authorized.map_err(Error::from);
+        let access = authorized.as_ref().map(|(_, action)| action.required_access());
+        let path = (access.as_ref()).map_or_else(|_| request.path(), |one| one.path.to_string());
+        pipeline.collect_audit_details(context, scope, path, access);
+        let (target, _) = authorized?;
+        if context.wrap.is_some() {
+            return Err(wrap::wrapping_unsupported());
+        }
+        let view = scope.context.view;
+        cluster_version::require(view, SECRET_EVENTS_VERSION, "watching secrets")
+            .map_err(RequestError::from)?;
+        if let Some(start) = request.start_revision {
+            let after = start.checked_sub(1);
+            let after =
+                after.ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?;
+            // This view includes every revision that a client can have seen, so a later one must be
+            // from another cluster.
+            let floor = event::floor(view)?;
+            if after < floor || after > view.revision() {
+                return Err(compacted(floor + 1));
+            }
+        }
+        let slot = self.slots.watch(&StreamOwner::new(scope)?, 0);
+        let slot = slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
+        let topic = Topic {
+            mount: target.mount_id(),
+            name: target.name().to_owned(),
+            is_prefix: request.prefix,
+        };
+        Ok((topic, slot))
+    }
+}
+
+/// Returns the error for a watch that cannot report all changes before the revision `oldest`.
+fn compacted(oldest: u64) -> Error {
+    Error {
+        message: "the changes since this revision are not available: they have been compacted, or \
+                  the mount or the whole state was replaced; watch again without a start revision"
+            .to_owned(),
+        ..Error::compacted(oldest)
+    }
+}
