@@ -54,7 +54,9 @@ impl WatchSupport {
     /// Returns how the mount's secrets are watched, or `None` if they cannot be.
     pub(crate) fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
         let backend = Backend::for_mount(mount)?;
-        let found = WATCHABLE.iter().find(|(one, _)| std::ptr::eq(*one, backend));
+        let found = WATCHABLE
+            .iter()
+            .find(|(one, _)| std::ptr::eq(*one, backend));
         found.map(|(_, support)| *support)
     }
 }

@@ -57,7 +57,8 @@ use crate::{
         Attempts, ConfiguredSeals, ProviderHealth, SealJoinGate, Sealer, ShareRateLimiter, rotation,
     },
     state::{
-        ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State, StateObserver, WatchIndex,
+        ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State,
+        StateObserver, WatchIndex,
     },
     streams::Streams,
     telemetry::NodeMetrics,

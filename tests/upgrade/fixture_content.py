@@ -123,6 +123,11 @@ def write_kv(r: Recorder) -> None:
     r.read("kv2/data/app?version=3")
     r.expect("GET", "kv2/data/app?version=1", status=404)
 
+    # From cluster version 3 on, a deletion time is indexed, and every change has an event.
+    r.write("kv2/metadata/timed", {"delete_version_after": "8760h"})
+    r.write("kv2/data/timed", {"data": {"deleted": "in a year"}})
+    r.read("kv2/data/timed")
+
     # A secret that version 1 wrote stays in its layout after the mount is upgraded.
     r.write("sys/mounts/upgraded", {"type": "kv"})
     r.write("upgraded/old", {"from": "version 1"})

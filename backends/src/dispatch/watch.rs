@@ -333,7 +333,8 @@ impl WatchTarget {
         let below = name.as_str().get(self.name.len()..).unwrap_or_default();
         let mut directory = self.list_path(&self.name);
         for entry in below.trim_start_matches('/').split_inclusive('/') {
-            let is_hidden = (acl.list_rules(&directory)).is_some_and(|rules| !rules.is_visible(entry));
+            let is_hidden =
+                (acl.list_rules(&directory)).is_some_and(|rules| !rules.is_visible(entry));
             if is_hidden || !is_allowed(&directory, Verb::List)? {
                 return Ok(false);
             }
@@ -409,7 +410,11 @@ impl WatchTarget {
     }
 
     fn reported(&self, version: u64) -> u64 {
-        if self.support.has_versions { version } else { 0 }
+        if self.support.has_versions {
+            version
+        } else {
+            0
+        }
     }
 
     fn read_path(&self, name: &str) -> String {

@@ -23,6 +23,7 @@ mod policy;
 mod print;
 mod quota;
 mod read;
+mod reconnect;
 mod server;
 mod status;
 mod token;

@@ -1,7 +1,7 @@
 //! Output for streaming commands, which print one line per event.
 
 use clap::Args;
-use serde_json::{Map, Value};
+use serde::Serialize;
 
 use super::{Format, OutputArgs, json_error, yaml};
 use crate::{console::Console, env::Env, failure::Failure};
@@ -31,7 +31,7 @@ impl LineArgs {
 pub(crate) fn show_line(
     format: Format,
     line: &str,
-    fields: &Map<String, Value>,
+    fields: &impl Serialize,
     console: &mut Console,
 ) -> Result<(), Failure> {
     match format {

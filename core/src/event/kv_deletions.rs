@@ -129,9 +129,8 @@ pub fn backfill_deletions(
     let mounts = context.cache.mounts.singleton(view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // A cursor without a name stands for a mount that is finished.
-    let is_unfinished = |id: &MountId| {
-        cursor.is_none_or(|(at, name)| id > at || id == at && !name.is_empty())
-    };
+    let is_unfinished =
+        |id: &MountId| cursor.is_none_or(|(at, name)| id > at || id == at && !name.is_empty());
     let Some(mount) = mounts.map(|mount| mount.id).filter(is_unfinished).min() else {
         txn.delete::<KvDeletions>(&KvDeletionKey::Backfill);
         return Ok(Some(Plan {

@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 use crate::{
     random::Random,
     state::{
-        EventFloor, EventMark, EventMarks, Events, ReadError, SecretEvents, Txn, View, key_of, range_of,
-        successor,
+        EventFloor, EventMark, EventMarks, Events, ReadError, SecretEvents, Txn, View, key_of,
+        range_of, successor,
     },
     token::TokenError,
     types::{

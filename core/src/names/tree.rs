@@ -195,7 +195,11 @@ impl<'a> NamePath<'a> {
 
 /// Returns the name that has this [chain](NamePath::chain), if it exists. Nothing enters the read
 /// set.
-pub fn resolve(view: &View<'_>, mount: MountId, chain: &NameChain) -> Result<Option<Path>, ReadError> {
+pub fn resolve(
+    view: &View<'_>,
+    mount: MountId,
+    chain: &NameChain,
+) -> Result<Option<Path>, ReadError> {
     let (mut directory, mut segments) = (root_hash(mount), Vec::new());
     for name in chain.names() {
         let key = SecretNameKey {

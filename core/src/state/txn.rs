@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Event, EventKind, EventSubject, Events, Row, SecretEvent, SecretEvents, TAG, Table, Tally, key_of};
+use super::{
+    Event, EventKind, EventSubject, Events, Row, SecretEvent, SecretEvents, TAG, Table, Tally,
+    key_of,
+};
 use crate::{
     barrier::{Barrier, BarrierError},
     random::Random,

@@ -377,7 +377,9 @@ mod tests {
     async fn an_older_binary_cannot_join_after_the_cluster_version_is_raised() {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
-        let raised = node.raise_cluster_version(Default::default(), Instant::now() + TIMEOUT).await;
+        let raised = node
+            .raise_cluster_version(Default::default(), Instant::now() + TIMEOUT)
+            .await;
         assert_eq!(raised.unwrap().previous, 1);
         let minted = node
             .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
@@ -398,7 +400,9 @@ mod tests {
             .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         assert_eq!(join(&node, "old", "a", secret.as_slice()).await, Ok(2));
-        let raised = node.raise_cluster_version(Default::default(), Instant::now() + TIMEOUT).await;
+        let raised = node
+            .raise_cluster_version(Default::default(), Instant::now() + TIMEOUT)
+            .await;
         let error = raised.unwrap_err().to_string();
         assert!(error.contains("old is unreachable"), "{error}");
         assert_eq!(node.view().unwrap().cluster_version(), 1);

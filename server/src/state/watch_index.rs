@@ -115,7 +115,9 @@ impl WatchIndex {
                     ..
                 } if key.starts_with(&[TAG, SecretEvents::ID]) => {
                     match barrier.and_then(|barrier| SecretEvents::open_row(barrier, key, value)) {
-                        Some(events) => (events.iter()).for_each(|one| index.emitted(one, *revision)),
+                        Some(events) => {
+                            (events.iter()).for_each(|one| index.emitted(one, *revision))
+                        }
                         // Each watch fails when it reads the row itself.
                         None => index.wake_all(*revision, *revision),
                     }

@@ -27,7 +27,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use self::{event_cache::EventCache, slots::StreamLimiter};
-pub use self::{keep_alive::KeepAliveStream, kv_watch::KvWatchStream, slots::StreamOwner, watch::WatchStream};
+pub use self::{
+    keep_alive::KeepAliveStream, kv_watch::KvWatchStream, slots::StreamOwner, watch::WatchStream,
+};
 use crate::{
     error::Error,
     limits::{STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},

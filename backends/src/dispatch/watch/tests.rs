@@ -142,18 +142,46 @@ fn every_change_to_a_versioned_secret_has_an_event() {
         });
         assert_eq!(seen, expected, "{method} {path}");
     };
-    let (data, versions) = (|n| json!({"data": {"n": n}}), |list: &[u64]| json!({"versions": list}));
-    check("write", "kv/metadata/a", json!({"max_versions": 2}), &["Metadata a 0"]);
+    let (data, versions) = (
+        |n| json!({"data": {"n": n}}),
+        |list: &[u64]| json!({"versions": list}),
+    );
+    check(
+        "write",
+        "kv/metadata/a",
+        json!({"max_versions": 2}),
+        &["Metadata a 0"],
+    );
     check("write", "kv/data/a", data(1), &[r#"Write a 1* {"n":1}"#]);
     check("patch", "kv/data/a", data(2), &[r#"Write a 2* {"n":2}"#]);
-    check("write", "kv/data/a", data(3), &[r#"Write a 3* {"n":3}"#, "Prune a 1"]);
+    check(
+        "write",
+        "kv/data/a",
+        data(3),
+        &[r#"Write a 3* {"n":3}"#, "Prune a 1"],
+    );
     check("delete", "kv/data/a", json!({}), &["Delete a 3*"]);
     check("delete", "kv/data/a", json!({}), &[]);
-    check("write", "kv/delete/a", versions(&[2, 3, 9]), &["Delete a 2"]);
+    check(
+        "write",
+        "kv/delete/a",
+        versions(&[2, 3, 9]),
+        &["Delete a 2"],
+    );
     let restored = ["Undelete a 2", r#"Undelete a 3* {"n":3}"#];
     check("write", "kv/undelete/a", versions(&[2, 3]), &restored);
-    check("write", "kv/destroy/a", versions(&[2, 3]), &["Destroy a 2", "Destroy a 3*"]);
-    check("patch", "kv/metadata/a", json!({"max_versions": 3}), &["Metadata a 0"]);
+    check(
+        "write",
+        "kv/destroy/a",
+        versions(&[2, 3]),
+        &["Destroy a 2", "Destroy a 3*"],
+    );
+    check(
+        "patch",
+        "kv/metadata/a",
+        json!({"max_versions": 3}),
+        &["Metadata a 0"],
+    );
     check("delete", "kv/metadata/a", json!({}), &["Remove a 0*"]);
     check("delete", "kv/metadata/a", json!({}), &[]);
 }
@@ -208,7 +236,10 @@ fn the_state_has_the_latest_version_of_each_secret_below_the_prefix() {
     assert_eq!(watch(cluster, &root, "app/", None).unwrap(), expected);
     assert_eq!(watch(cluster, &root, "app/a", None).unwrap(), expected[..1]);
     assert!(watch(cluster, &root, "none/", None).unwrap().is_empty());
-    assert_eq!(reason(watch(cluster, &root, "app/", Some(before))), "INTERRUPTED");
+    assert_eq!(
+        reason(watch(cluster, &root, "app/", Some(before))),
+        "INTERRUPTED"
+    );
 }
 
 #[test]
@@ -245,14 +276,20 @@ fn recording_starts_with_the_raise_and_covers_earlier_deletion_times() {
         // A write that was planned without an event must conflict with the raise.
         let write = context.view.fork();
         event::record_secret_event(&write, &mut Txn::default(), SecretEvent::RecordingStarted);
-        let (reads, txn) = (write.into_reads().keys, event::start_recording(context.view));
+        let (reads, txn) = (
+            write.into_reads().keys,
+            event::start_recording(context.view),
+        );
         let mut deleted = reads.into_iter().map(tenure_core::state::Op::Delete);
         assert!(deleted.any(|op| txn.ops().contains(&op)));
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
     raised.unwrap();
     cluster.store.set_cluster_version(ClusterVersion::V3);
-    assert_eq!(reason(watch(cluster, &root, "a", Some(before))), "INTERRUPTED");
+    assert_eq!(
+        reason(watch(cluster, &root, "a", Some(before))),
+        "INTERRUPTED"
+    );
     assert!(changes(cluster, run_job).is_empty());
     cluster.advance_seconds(60);
     let mut deleted = changes(cluster, run_job);
@@ -265,7 +302,14 @@ fn recording_starts_with_the_raise_and_covers_earlier_deletion_times() {
 fn a_prefix_shows_only_what_the_caller_may_list_and_read() {
     let cluster = &mut cluster(2);
     let before = revision(cluster);
-    for name in ["app/a", "app/denied", "app/wrapped", "app/sub/b", "app/private/c/d", "app/filtered/e"] {
+    for name in [
+        "app/a",
+        "app/denied",
+        "app/wrapped",
+        "app/sub/b",
+        "app/private/c/d",
+        "app/filtered/e",
+    ] {
         put(cluster, name, 1);
     }
     let token = token(
@@ -285,7 +329,8 @@ fn a_prefix_shows_only_what_the_caller_may_list_and_read() {
         }"#,
     );
     for (after, operation) in [(None, "Current"), (Some(before), "Write")] {
-        let expected = ["app/a", "app/sub/b"].map(|name| format!(r#"{operation} {name} 1* {{"n":1}}"#));
+        let expected =
+            ["app/a", "app/sub/b"].map(|name| format!(r#"{operation} {name} 1* {{"n":1}}"#));
         assert_eq!(watch(cluster, &token, "app/", after).unwrap(), expected);
     }
     for path in ["", "app/private/", "app/denied", "app/wrapped"] {

@@ -70,7 +70,7 @@ pub(crate) async fn translate(
             json!({ "options": { "version": "2" } }),
         ),
         KvCommand::Metadata(command) => translate_metadata(&command, context).await?,
-        KvCommand::Rollback(_) => return Err(unsupported("this command")),
+        KvCommand::Rollback(_) | KvCommand::Watch(_) => return Err(unsupported("this command")),
     })
 }
 

@@ -8,6 +8,7 @@ mod metadata;
 mod patch;
 mod put;
 mod versions;
+mod watch;
 
 use clap::{Args, Subcommand};
 use tenure_client::proto;
@@ -34,6 +35,9 @@ pub(crate) enum KvCommand {
     List(PathArgs),
     /// List all secrets under a path, recursively
     Scan(PathArgs),
+    /// Stream the changes to a secret, or to all secrets under a path
+    #[command(after_help = watch::HELP)]
+    Watch(watch::WatchArgs),
     /// Delete the latest version, or the versions in -versions. In version 2, undelete restores
     /// them
     Delete(versions::DeleteArgs),
@@ -68,6 +72,7 @@ pub(crate) async fn run(command: KvCommand, context: &mut Context<'_>) -> Result
         KvCommand::Patch(args) => patch::run(args, context).await,
         KvCommand::List(args) => list_keys(ListDepth::Children, args, context).await,
         KvCommand::Scan(args) => list_keys(ListDepth::Recursive, args, context).await,
+        KvCommand::Watch(args) => watch::run(args, context).await,
         KvCommand::Delete(args) => versions::delete(args, context).await,
         KvCommand::Undelete(args) => versions::run("undelete", args, context).await,
         KvCommand::Destroy(args) => versions::run("destroy", args, context).await,

@@ -1,7 +1,5 @@
 //! `tenure lease watch`.
 
-use std::time::Duration;
-
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use serde_json::{Map, json};
@@ -9,21 +7,16 @@ use tenure_client::{
     Error,
     proto::{LeaseEvent, LeaseEventKind, WatchRequest, lease_event::Subject},
 };
-use tokio::time::sleep;
 
-use super::super::common::{Context, trim_slashes};
+use super::super::{
+    common::{Context, trim_slashes},
+    reconnect::{OPEN_TIMEOUT, Reconnect},
+};
 use crate::{
     connection::ConnectionArgs,
     failure::Failure,
     output::{Format, LineArgs, show_line, time},
 };
-
-/// The timeout for opening the watch.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The delay before reopening an interrupted watch. It prevents a busy loop when a rate limit
-/// rejects the request immediately.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Flags of `tenure lease watch`.
 #[derive(Args, Clone, Debug)]
@@ -73,27 +66,12 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
         ..WatchRequest::default()
     };
     let mut watch = client.with_deadline(OPEN_TIMEOUT).watch(request);
-    let (mut opened, mut interrupted) = (false, false);
+    let mut reconnect = Reconnect::default();
     loop {
-        match watch.next().await {
-            Ok(message) => {
-                if std::mem::take(&mut interrupted) {
-                    context.console.error("The watch has resumed.");
-                }
-                opened = true;
-                for event in &message.events {
-                    print_event(event, format, context)?;
-                }
-            }
-            // If the watch never opened, the address or the cluster is at fault, so do not retry.
-            Err(error) if opened && error.is_transient() => {
-                if !std::mem::replace(&mut interrupted, true) {
-                    let notice = format!("The watch was interrupted; retrying: {error}");
-                    context.console.error(&notice);
-                }
-                sleep(RETRY_DELAY).await;
-            }
-            Err(error) => return Err(watch_failure(&error)),
+        let message = reconnect.message(watch.next().await, context.console).await;
+        let message = message.map_err(|error| watch_failure(&error))?;
+        for event in message.iter().flat_map(|message| &message.events) {
+            print_event(event, format, context)?;
         }
     }
 }

@@ -32,7 +32,9 @@ pub(super) fn handler(path: &str) -> Option<Handler> {
     Some(match path {
         v1::KeepAliveRequest::METHOD => |services, request| keep_alive(services, request).boxed(),
         v1::WatchRequest::METHOD => |services, request| watch(services, request).boxed(),
-        v1::KvServiceWatchRequest::METHOD => |services, request| kv_watch(services, request).boxed(),
+        v1::KvServiceWatchRequest::METHOD => {
+            |services, request| kv_watch(services, request).boxed()
+        }
         v1::SaveSnapshotRequest::METHOD => |services, request| save(services, request).boxed(),
         v1::RestoreSnapshotRequest::METHOD => {
             |services, request| restore(services, request).boxed()

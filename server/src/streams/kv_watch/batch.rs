@@ -57,7 +57,12 @@ impl Batch {
                     });
                     let context = task.context.for_delivery();
                     let access = Ok(value.action.required_access());
-                    (task.pipeline).collect_audit_details(&context, scope, read.path.clone(), access);
+                    (task.pipeline).collect_audit_details(
+                        &context,
+                        scope,
+                        read.path.clone(),
+                        access,
+                    );
                     self.reads.push((read, context, response));
                 }
             }

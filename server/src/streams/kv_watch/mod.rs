@@ -59,7 +59,9 @@ impl Streams {
         let outcome = opened.as_ref().map(|_| CallResponse::new(()));
         let audited = pipeline.audit_response(&request, &context, outcome.map_err(Status::clone));
         let audited = audited.await;
-        let (topic, slot) = audited.and(opened).inspect_err(|_| self.on_stream_closed())?;
+        let (topic, slot) = audited
+            .and(opened)
+            .inspect_err(|_| self.on_stream_closed())?;
 
         let subscription = self.watch_index.subscribe(topic.clone());
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
@@ -90,9 +92,12 @@ impl Streams {
         request: &v1::KvServiceWatchRequest,
         scope: &Scope<'_>,
     ) -> Result<(Topic, StreamSlot), Error> {
-        let authorized = WatchTarget::authorize(scope.context, scope.caller, kv_watch_request(request));
+        let authorized =
+            WatchTarget::authorize(scope.context, scope.caller, kv_watch_request(request));
         let authorized = authorized.map_err(Error::from);
-        let access = authorized.as_ref().map(|(_, action)| action.required_access());
+        let access = authorized
+            .as_ref()
+            .map(|(_, action)| action.required_access());
         let path = (access.as_ref()).map_or_else(|_| request.path(), |one| one.path.to_string());
         pipeline.collect_audit_details(context, scope, path, access);
         let (target, _) = authorized?;
@@ -104,8 +109,8 @@ impl Streams {
             .map_err(RequestError::from)?;
         if let Some(start) = request.start_revision {
             let after = start.checked_sub(1);
-            let after =
-                after.ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?;
+            let after = after
+                .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?;
             // This view includes every revision that a client can have seen, so a later one must be
             // from another cluster.
             let floor = event::floor(view)?;
@@ -114,7 +119,8 @@ impl Streams {
             }
         }
         let slot = self.slots.watch(&StreamOwner::new(scope)?, 0);
-        let slot = slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
+        let slot =
+            slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
         let topic = Topic {
             mount: target.mount_id(),
             name: target.name().to_owned(),

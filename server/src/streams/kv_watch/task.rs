@@ -148,7 +148,10 @@ impl WatchTask<'_> {
         unsent: &mut UnsentState,
     ) -> Result<(), Error> {
         let state = &self.pipeline.state;
-        let (keys, ttl) = (state.keys.get().ok_or_else(Error::sealed)?, state.ttl.load());
+        let (keys, ttl) = (
+            state.keys.get().ok_or_else(Error::sealed)?,
+            state.ttl.load(),
+        );
         let view = View::new(&snapshot.state, &keys.barrier);
         let page = Page {
             after: &unsent.next_page,
@@ -221,7 +224,9 @@ impl WatchTask<'_> {
     /// Checks that the caller is still authorized, while there is nothing to deliver.
     async fn recheck(&self, subscription: &mut Subscription) -> Result<(), Error> {
         let check = |scope: &Scope<'_>, _| self.authorize(scope, subscription).map(drop);
-        self.pipeline.recheck_locally(self.context, &(), check).await
+        self.pipeline
+            .recheck_locally(self.context, &(), check)
+            .await
     }
 
     /// Runs `read` on a state if the caller is authorized in it.

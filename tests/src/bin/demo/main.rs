@@ -6,6 +6,7 @@ mod database;
 mod failover;
 mod stage;
 mod tokens;
+mod watch;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -58,6 +59,7 @@ async fn demo() -> Outcome<()> {
     tokens::renew(&mut stage, &mut cluster, &tree).await?;
     tokens::expire(&mut stage, &cluster).await?;
     tokens::revoke(&mut stage, &cluster, &tree).await?;
+    watch::push_change(&mut stage, &mut cluster).await?;
     let database_user =
         database::issue(&mut stage, &mut cluster, &temp_dir.path().join("logs")).await?;
     let killed = failover::kill(&mut stage, &mut cluster, &tree).await?;

@@ -12,7 +12,9 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
-use super::{DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, record_change, secret_path, stored_config};
+use super::{
+    DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, record_change, secret_path, stored_config,
+};
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind, is_negative},

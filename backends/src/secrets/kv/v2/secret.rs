@@ -143,7 +143,13 @@ impl VersionedSecret {
     ) -> Result<(), RequestError> {
         let (context, path) = (request.context, secret_path(request));
         let scheduled = scheduled_deletions(&self.record.versions, context.now);
-        reschedule_deletions(context.view, &mut request.txn, &path, &self.scheduled, &scheduled);
+        reschedule_deletions(
+            context.view,
+            &mut request.txn,
+            &path,
+            &self.scheduled,
+            &scheduled,
+        );
         record_change(request, operation, versions, self.record.current)?;
         Ok(self.write_metadata(context.view, &mut request.txn, request.random)?)
     }

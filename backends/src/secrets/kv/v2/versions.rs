@@ -21,7 +21,9 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn undelete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    update_versions(request, SecretOperation::Undelete, |version, _| version.deletion.take().is_some())
+    update_versions(request, SecretOperation::Undelete, |version, _| {
+        version.deletion.take().is_some()
+    })
 }
 
 pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
