@@ -11,6 +11,8 @@ use super::refusals::{external_rejection, external_unreachable};
 
 /// The `plugin_name` of PostgreSQL connections.
 pub const POSTGRESQL_PLUGIN: &str = "postgresql-database-plugin";
+/// The `plugin_name` of MySQL and MariaDB connections.
+pub const MYSQL_PLUGIN: &str = "mysql-database-plugin";
 
 /// A call to a database server. Does not implement `Debug` because it holds secrets.
 #[derive(Clone, PartialEq, Eq)]
@@ -41,6 +43,8 @@ pub struct DatabaseServer {
     pub ca_certificates: String,
     /// The PEM-encoded client certificate and key, or empty.
     pub certificate: Secret<String>,
+    /// The name that the server's certificate must have. If empty, it is the host in the URL.
+    pub tls_server_name: String,
     /// Maximum number of open connections.
     pub connections_max: u32,
 }
@@ -139,8 +143,10 @@ impl DatabaseCall {
 pub enum DatabaseOutcome {
     /// The call succeeded.
     Done,
-    /// The server rejected the call for the given reason. Nothing changed.
+    /// The server rejected the call for the given reason.
     Refused(String),
+    /// A password was set, and then a later statement failed for the given reason.
+    PartlyDone(String),
     /// The server was unreachable or the connection failed, for the given reason.
     Unreachable(String),
 }
@@ -150,7 +156,7 @@ impl DatabaseOutcome {
     pub(crate) fn check(&self) -> Result<(), RequestError> {
         match self {
             Self::Done => Ok(()),
-            Self::Refused(problem) => Err(external_rejection(problem)),
+            Self::Refused(problem) | Self::PartlyDone(problem) => Err(external_rejection(problem)),
             Self::Unreachable(problem) => Err(external_unreachable(problem)),
         }
     }

@@ -8,6 +8,8 @@ pub mod driver;
 pub mod https;
 #[cfg(test)]
 pub(crate) mod mock_server;
+#[cfg(feature = "mysql")]
+pub mod mysql;
 pub mod orphans;
 pub mod passwords;
 pub mod postgres;

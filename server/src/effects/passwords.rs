@@ -280,18 +280,20 @@ pub async fn rotate(
     let (result, creation_outcome) = driver
         .set_password(server, update, &is_in_time, deadline)
         .await;
+    let is_done = matches!(
+        result,
+        DatabaseOutcome::Done | DatabaseOutcome::PartlyDone(_)
+    );
+    let is_partly_done = is_done && result != DatabaseOutcome::Done;
     let outcome = match (&rotation.probes, creation_outcome) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::NotApplied,
         (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
-        (None, CreationOutcome::Finished) if result == DatabaseOutcome::Done => {
-            RotationOutcome::Changed
-        }
+        (None, CreationOutcome::Finished) if is_done => RotationOutcome::Changed,
         (None, CreationOutcome::Finished) => RotationOutcome::NotApplied,
         (Some(probes), CreationOutcome::Finished) => {
             let accepts_new = driver.accepts_password(&probes.new, attempt_deadline).await;
             let accepts_old = driver.accepts_password(&probes.old, attempt_deadline).await;
-            let was_set = result == DatabaseOutcome::Done
-                && rotation.call.operation != DatabaseOperation::LogIn;
+            let was_set = is_done && rotation.call.operation != DatabaseOperation::LogIn;
             verified_outcome(was_set, accepts_old, accepts_new)
         }
     };
@@ -303,7 +305,7 @@ pub async fn rotate(
         is_recorded.store(recorded.is_some(), Ordering::Relaxed);
         let mut txn = recorded.unwrap_or_default();
         match &rotation.request {
-            Some(request) if is_changed => {
+            Some(request) if is_changed && !is_partly_done => {
                 let result = request.response.clone();
                 request.finish(context.view, &mut txn, result, context.now, random)?;
             }
@@ -330,6 +332,9 @@ pub async fn rotate(
         ))
     };
     match result {
+        DatabaseOutcome::PartlyDone(problem) => rejected(&format!(
+            "{problem}; an earlier statement has changed the password, and Tenure has stored it"
+        )),
         _ if outcome == RotationOutcome::Changed => Ok(()),
         DatabaseOutcome::Done if rotation.call.operation == DatabaseOperation::LogIn => Ok(()),
         DatabaseOutcome::Done => rejected("failed to log in with the new password"),

@@ -27,7 +27,11 @@ impl Default for Drivers {
     fn default() -> Self {
         Self {
             // Register a new database driver here.
-            databases: vec![Box::new(super::postgres::PostgresDriver::default())],
+            databases: vec![
+                Box::new(super::postgres::PostgresDriver::default()),
+                #[cfg(feature = "mysql")]
+                Box::new(super::mysql::MysqlDriver::default()),
+            ],
             aws: AwsDriver::default(),
         }
     }
@@ -120,7 +124,9 @@ impl Drivers {
         };
         let result = match result {
             DatabaseOutcome::Done => CreationResult::Done(None),
-            DatabaseOutcome::Refused(problem) => CreationResult::Rejected(problem),
+            DatabaseOutcome::Refused(problem) | DatabaseOutcome::PartlyDone(problem) => {
+                CreationResult::Rejected(problem)
+            }
             DatabaseOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
         };
         (result, created)

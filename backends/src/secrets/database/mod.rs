@@ -46,7 +46,7 @@ pub static BACKEND: Backend = Backend {
     kind: MountKind::Secrets,
     version: None,
     built_in: false,
-    help: "Issues PostgreSQL users, each with its own password and lease. When the lease \
+    help: "Issues PostgreSQL, MySQL and MariaDB users, each with its own password and lease. When the lease \
          expires or is revoked, the user is dropped and its sessions are terminated. A \
          connection defines how to reach the database, and a role defines its users' \
          privileges.",

@@ -23,17 +23,17 @@ const CREATION: Field = Field::new(
 const REVOCATION: Field = Field::new(
     "revocation_statements",
     FieldKind::Statements,
-    "Statements that revoke a user. By default, its objects go to a role without privileges and it is dropped.",
+    "Statements that revoke a user. By default it is dropped, and in PostgreSQL its objects go to a role without privileges.",
 );
 const RENEWAL: Field = Field::new(
     "renew_statements",
     FieldKind::Statements,
-    "Statements that extend a user's validity. Defaults to ALTER ROLE with VALID UNTIL.",
+    "Statements that extend a user's validity. Defaults to ALTER ROLE with VALID UNTIL in PostgreSQL, and to none in MySQL.",
 );
 const ROLLBACK: Field = Field::new(
     "rollback_statements",
     FieldKind::Statements,
-    "Stored but never run: users are created in one transaction, which rolls back as a whole.",
+    "Stored but never run: Tenure itself removes a user whose creation fails.",
 );
 const DEFAULT_TTL: Field = Field::new(
     "default_ttl",

@@ -17,7 +17,7 @@ use crate::{
 pub(super) const PLUGIN_VERSION: Field = Field::new(
     "plugin_version",
     FieldKind::Text,
-    "Stored without effect: PostgreSQL support is built in.",
+    "Stored without effect: the database drivers are built in.",
 );
 pub(super) const DISABLE_ROTATION: Field = Field::new(
     "disable_automated_rotation",

@@ -36,7 +36,7 @@ const STATEMENTS: Field = Field::new(
     "rotation_statements",
     FieldKind::Statements,
     "Statements that set the password, with the placeholders {{name}} and {{password}}. \
-     Defaults to ALTER ROLE.",
+     Defaults to ALTER ROLE or ALTER USER.",
 );
 
 pub(super) const FIELDS: &[Field] = &[

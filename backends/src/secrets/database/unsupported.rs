@@ -29,6 +29,11 @@ pub(super) const SKIP_IMPORTS: Field = Field::new(
 );
 pub(super) const SELF_MANAGED_ROLES: Field =
     Field::new("self_managed", FieldKind::Bool, SELF_MANAGED);
+pub(super) const SKIP_VERIFY: Field = Field::new(
+    "tls_skip_verify",
+    FieldKind::Bool,
+    "Not supported: unverified TLS. Set tls_ca and tls_server_name, or tls=false in connection_url.",
+);
 pub(super) const AUTH_TYPE: Field = Field::new("auth_type", FieldKind::Text, CLOUD_LOGIN);
 pub(super) const SERVICE_ACCOUNT: Field =
     Field::new("service_account_json", FieldKind::Text, CLOUD_LOGIN).secret();

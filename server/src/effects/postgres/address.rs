@@ -290,6 +290,7 @@ mod tests {
                 mount: MountId::from_slice(&[1; 16]).unwrap(),
                 name: NameHash::ROOT,
             },
+            tls_server_name: String::new(),
             url: url.to_owned(),
             username: "ad@min".to_owned(),
             password: Secret::new(String::new()),

@@ -14,9 +14,9 @@ use tenure_core::{
 use super::{
     Connection,
     fields::{
-        ALLOWED_ROLES, AUTHENTICATION, CERTIFICATE, CONNECTIONS, FIELDS, NO_POLICY, PASSWORD,
-        PLAIN, PLUGIN, POLICY, PRIVATE_KEY, ROTATION, SAME_DATABASE, SCRAM, TEMPLATE, TLS_CA, URL,
-        USERNAME, VERIFY,
+        ALLOWED_ROLES, AUTHENTICATION, CERTIFICATE, CERTIFICATE_KEY, CONNECTIONS, FIELDS,
+        NO_POLICY, PASSWORD, PLAIN, PLUGIN, POLICY, PRIVATE_KEY, ROTATION, SAME_DATABASE, SCRAM,
+        SERVER_NAME, TEMPLATE, TLS_CA, URL, USERNAME, VERIFY,
     },
 };
 use crate::{
@@ -57,6 +57,7 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             TEMPLATE.name: connection.username_template,
             AUTHENTICATION.name: authentication,
             TLS_CA.name: connection.ca_certificates,
+            SERVER_NAME.name: connection.tls_server_name,
             CONNECTIONS.name: connection.connections_max,
         },
     });
@@ -168,9 +169,11 @@ fn check_admin(
     let operation = DatabaseOperation::CheckAdmin;
     match request.call_database(DatabaseCall { server, operation })? {
         DatabaseOutcome::Done => Ok(None),
-        DatabaseOutcome::Refused(problem) => Err(connection_in_use_error(format!(
-            "{problem}; grant these privileges, or revoke the leases first"
-        ))),
+        DatabaseOutcome::Refused(problem) | DatabaseOutcome::PartlyDone(problem) => {
+            Err(connection_in_use_error(format!(
+                "{problem}; grant these privileges, or revoke the leases first"
+            )))
+        }
         DatabaseOutcome::Unreachable(problem) => {
             let problem =
                 format!("failed to check that the admin can revoke the existing users: {problem}");
@@ -233,6 +236,7 @@ impl Connection {
         }
         // The old URL has another syntax, so a password in it could no longer be redacted.
         self.url.clear();
+        self.tls_server_name.clear();
         Ok(())
     }
 
@@ -247,6 +251,8 @@ impl Connection {
         self.username = text(&USERNAME, &self.username)?;
         self.ca_certificates = text(&TLS_CA, &self.ca_certificates)?;
         self.certificate = text(&CERTIFICATE, &self.certificate)?;
+        self.certificate = text(&CERTIFICATE_KEY, &self.certificate)?;
+        self.tls_server_name = text(&SERVER_NAME, &self.tls_server_name)?;
         if let Some(key) = request.text(&PRIVATE_KEY)?.filter(|key| !key.is_empty()) {
             if !request.is_given(&CERTIFICATE) || self.certificate.is_empty() {
                 let problem = "send it together with tls_certificate";

@@ -18,8 +18,9 @@ pub(super) const PLUGIN: Field = Field::new(
 pub(super) const URL: Field = Field::new(
     "connection_url",
     FieldKind::Text,
-    "Connection URL, such as postgresql://{{username}}:{{password}}@host:5432/name. TLS is \
-     required and verified unless the URL sets sslmode=disable.",
+    "Connection URL. PostgreSQL: postgresql://{{username}}:{{password}}@host:5432/name. MySQL: \
+     {{username}}:{{password}}@tcp(host:3306)/. TLS is required and verified unless the URL sets \
+     sslmode=disable (PostgreSQL) or tls=false (MySQL).",
 )
 .secret();
 pub(super) const SAME_DATABASE: Field = Field::new(
@@ -50,7 +51,7 @@ pub(super) const ROTATION: Field = Field::new(
     "root_rotation_statements",
     FieldKind::Statements,
     "Statements that rotate-root runs to set the admin's password, with the placeholders \
-     {{name}} and {{password}}. Defaults to ALTER ROLE.",
+     {{name}} and {{password}}. Defaults to ALTER ROLE or ALTER USER.",
 );
 pub(super) const POLICY: Field = Field::new(
     "password_policy",
@@ -66,7 +67,7 @@ pub(super) const TEMPLATE: Field = Field::new(
 pub(super) const AUTHENTICATION: Field = Field::new(
     "password_authentication",
     FieldKind::Choice(&[SCRAM, PLAIN]),
-    "Value to substitute for {{password}} in statements: scram-sha-256 for a hash, which \
+    "PostgreSQL only. Value to substitute for {{password}} in statements: scram-sha-256 for a hash, which \
      keeps the password out of the database's logs, or password for the plaintext.",
 );
 pub(super) const TLS_CA: Field = Field::new(
@@ -81,6 +82,17 @@ pub(super) const CERTIFICATE: Field = Field::new(
     "PEM-encoded client certificate and private key to present to the database.",
 )
 .secret();
+pub(super) const CERTIFICATE_KEY: Field = Field::new(
+    "tls_certificate_key",
+    FieldKind::Text,
+    "MySQL only. Another name for tls_certificate.",
+)
+.secret();
+pub(super) const SERVER_NAME: Field = Field::new(
+    "tls_server_name",
+    FieldKind::Text,
+    "MySQL only. Name that the server's certificate must have. Defaults to the host in connection_url.",
+);
 pub(super) const PRIVATE_KEY: Field = Field::new(
     "private_key",
     FieldKind::Text,
@@ -107,6 +119,8 @@ pub(crate) const FIELDS: &[Field] = &[
     AUTHENTICATION,
     TLS_CA,
     CERTIFICATE,
+    CERTIFICATE_KEY,
+    SERVER_NAME,
     PRIVATE_KEY,
     CONNECTIONS,
     settings::PLUGIN_VERSION,
@@ -120,6 +134,7 @@ pub(crate) const FIELDS: &[Field] = &[
     unsupported::ROOT_POLICY,
     unsupported::SKIP_IMPORTS,
     unsupported::SELF_MANAGED_ROLES,
+    unsupported::SKIP_VERIFY,
     unsupported::AUTH_TYPE,
     unsupported::SERVICE_ACCOUNT,
 ];

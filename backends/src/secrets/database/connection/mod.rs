@@ -61,6 +61,9 @@ pub(super) struct Connection {
     /// Empty for the default plugin, and so before cluster version 3.
     #[prost(string, tag = "16")]
     plugin_name: String,
+    /// Empty for the default plugin.
+    #[prost(string, tag = "17")]
+    tls_server_name: String,
 }
 
 impl Record for Connection {
@@ -121,6 +124,7 @@ impl Connection {
                 .map(|change| Secret::new(change.new_password.clone())),
             ca_certificates: self.ca_certificates.clone(),
             certificate: Secret::new(self.certificate.clone()),
+            tls_server_name: self.tls_server_name.clone(),
             connections_max: match self.connections_max {
                 0 => DATABASE_CONNECTIONS_DEFAULT,
                 max => max,

@@ -1,10 +1,17 @@
 //! The values of `plugin_name`, and what the engine must know about each type of database without
 //! connecting to it. All SQL belongs to the server's drivers.
 
+mod mysql;
 mod postgres;
 
 /// Register a new type of database here.
-const PLUGINS: &[Plugin] = &[postgres::PLUGIN];
+const PLUGINS: &[Plugin] = &[
+    postgres::PLUGIN,
+    mysql::PLUGIN,
+    mysql::AURORA,
+    mysql::RDS,
+    mysql::LEGACY,
+];
 
 /// The valid values of `plugin_name`.
 pub(super) const NAMES: [&str; PLUGINS.len()] = {

@@ -1,0 +1,100 @@
+//! Creates a user. If a statement fails, the accounts that earlier ones created are dropped.
+
+use tenure_backends::database::{DatabaseOutcome, DatabaseServer, Statements};
+use tenure_core::lease::credential::CreationOutcome;
+use tokio::time::Instant;
+
+use super::{
+    TOO_LATE,
+    accounts::{self, CreatedHosts},
+    script,
+    session::{IfLocked, Session, SessionError},
+};
+use crate::effects::driver::IsInTime;
+
+/// Fails if an account has this name.
+pub(super) async fn check_name_is_free(
+    session: &mut Session,
+    name: &str,
+    hosts: &CreatedHosts,
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    match hosts
+        .find_accounts(session, name, deadline)
+        .await?
+        .is_empty()
+    {
+        true => Ok(()),
+        false => Err("a user with this name already exists".to_owned().into()),
+    }
+}
+
+/// Creates a user, unless `is_in_time` returns false once the user's lock is held.
+pub(super) async fn create(
+    session: &mut Session,
+    (server, user): (&DatabaseServer, &Statements),
+    is_in_time: IsInTime<'_>,
+    deadline: Instant,
+) -> (DatabaseOutcome, CreationOutcome) {
+    let name = user.name.as_str();
+    let hosts = CreatedHosts::from_statements(&user.templates, session);
+    let prepared = async {
+        session
+            .lock_user((server, name), IfLocked::Fail, deadline)
+            .await?;
+        check_name_is_free(session, name, &hosts, deadline).await
+    };
+    if let Err(error) = prepared.await {
+        return (error.into(), CreationOutcome::NotCreated);
+    }
+    if !is_in_time() {
+        return (
+            DatabaseOutcome::Unreachable(TOO_LATE.to_owned()),
+            CreationOutcome::NotCreated,
+        );
+    }
+    let created = async {
+        script::run_all(session, user, deadline).await?;
+        match hosts
+            .find_accounts(session, name, deadline)
+            .await?
+            .is_empty()
+        {
+            // Revocation would not find the user.
+            true => Err(SessionError::from(
+                "the statements created no account with exactly the given name".to_owned(),
+            )),
+            false => Ok(()),
+        }
+    };
+    match created.await {
+        Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
+        Err(error @ SessionError::ConnectionLost(_)) => {
+            (error.into(), CreationOutcome::Interrupted)
+        }
+        Err(error) => {
+            // The lease is revoked next, which also covers a failure here. But the role's revocation
+            // statements might keep the account.
+            if let Err(cleanup) = undo(session, name, &hosts, deadline).await {
+                let problem = cleanup.into_message();
+                tracing::warn!(
+                    problem,
+                    "failed to drop a partly created database user; will retry"
+                );
+            }
+            (error.into(), CreationOutcome::Finished)
+        }
+    }
+}
+
+async fn undo(
+    session: &mut Session,
+    name: &str,
+    hosts: &CreatedHosts,
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    session.run("ROLLBACK", deadline).await?;
+    let mut created = hosts.find_accounts(session, name, deadline).await?;
+    created.retain(|host| hosts.contains(host));
+    accounts::remove(session, name, &created, deadline).await
+}

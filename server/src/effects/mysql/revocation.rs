@@ -1,0 +1,183 @@
+//! Revokes a user: locks its accounts, closes its sessions, and drops the accounts. Dropping an
+//! account does not close its sessions. Each step can be repeated after an interruption.
+
+use std::time::Duration;
+
+use tenure_backends::database::{DatabaseServer, DatabaseUserRevocation, Statements};
+use tenure_core::random;
+use tokio::time::{Instant, sleep};
+use zeroize::Zeroizing;
+
+use super::{
+    accounts::{self, CreatedHosts},
+    connect, script,
+    session::{IfLocked, Session, SessionError, code},
+};
+use crate::{
+    limits::{DATABASE_SESSION_EXIT_MS_MAX, DATABASE_SESSION_EXIT_POLL_MS},
+    random::SystemRandom,
+};
+
+const PRIVILEGE_HINT: &str =
+    "grant PROCESS and CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN) to the admin";
+
+/// Revokes a user. On success, it cannot log in and has no sessions.
+pub(super) async fn revoke(
+    session: &mut Session,
+    server: &DatabaseServer,
+    user: &DatabaseUserRevocation,
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    let name = user.name.as_str();
+    session
+        .lock_user((server, name), IfLocked::KillHolder, deadline)
+        .await?;
+    let created = CreatedHosts::from_statements(&user.creation, session);
+    let found = created.find_accounts(session, name, deadline).await?;
+    let (hosts, others): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|host| created.contains(host));
+    if hosts.is_empty() && !others.is_empty() {
+        return Err(SessionError::from(format!(
+            "the user may still be able to log in: its account is gone, but may have been renamed \
+             to {}, which Tenure did not create; drop or rename that account",
+            accounts::quote_all(name, &others, "")
+        )));
+    }
+    // Servers before MySQL 5.7 and MariaDB 10.4 cannot lock accounts, and the user's own sessions can
+    // block the statement. The later steps make up for that.
+    let is_locked = accounts::lock(session, name, &hosts, deadline)
+        .await
+        .is_ok();
+    let revoked = async {
+        close_sessions(session, name, &hosts, deadline).await?;
+        match user.templates.is_empty() {
+            true => accounts::remove(session, name, &hosts, deadline).await?,
+            false => run_statements(session, user, (&created, &hosts), deadline).await?,
+        }
+        // A login may have been in progress while the account was locked.
+        close_sessions(session, name, &[], deadline).await
+    };
+    revoked.await.map_err(|error| match is_locked {
+        true => error,
+        false => error.map_message(|problem| format!("the user can still log in: {problem}")),
+    })
+}
+
+/// Runs the role's revocation statements, and then makes sure that no account can log in. `hosts`
+/// are the accounts that existed before.
+async fn run_statements(
+    session: &mut Session,
+    user: &DatabaseUserRevocation,
+    (created, hosts): (&CreatedHosts, &[String]),
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    let values = Statements {
+        templates: Vec::new(),
+        name: user.name.clone(),
+        password: None,
+        sends_plaintext_password: false,
+        ttl: None,
+    };
+    let statements = script::split(&user.templates, session.has_backslash_escapes);
+    for (index, statement) in statements.iter().enumerate() {
+        match statement.run(index, session, &values, deadline).await {
+            // An interrupted creation or revocation leaves only a part of what the statements remove.
+            Err(error) if error.is_one_of(&code::NOTHING_TO_REMOVE) => {}
+            Err(SessionError::Rejected(..)) if hosts.is_empty() => {}
+            result => result?,
+        }
+    }
+    script::commit(session, deadline).await?;
+    let mut remaining = created.find_accounts(session, &user.name, deadline).await?;
+    remaining.retain(|host| hosts.contains(host));
+    // Statements that drop the user may name the wrong host, or only one of several.
+    match (statements.iter()).any(|statement| statement.starts_with(&["drop user"])) {
+        true => accounts::remove(session, &user.name, &remaining, deadline).await,
+        false => accounts::lock(session, &user.name, &remaining, deadline).await,
+    }
+}
+
+/// Closes a user's sessions. If the admin lacks the privileges for that, it logs in to one of the
+/// accounts in `hosts`, because every user may see and kill its own sessions.
+async fn close_sessions(
+    session: &mut Session,
+    name: &str,
+    hosts: &[String],
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    // Without PROCESS, the process list silently omits other users' sessions, but this query fails.
+    let probe = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
+    match session.run(probe, deadline).await {
+        // An account is dropped only after its sessions were closed.
+        Err(error) if error.is_one_of(&code::ACCESS_DENIED) && hosts.is_empty() => return Ok(()),
+        Err(error) if error.is_one_of(&code::ACCESS_DENIED) => {}
+        Err(error) => return Err(error),
+        Ok(_) => match kill_sessions(session, name, deadline).await {
+            Err(error) if error.code() == Some(code::KILL_DENIED) && !hosts.is_empty() => {}
+            result => return result,
+        },
+    }
+    let closed = kill_sessions_as_user(session, name, hosts, deadline).await;
+    closed.map_err(|error| {
+        error.map_message(|problem| {
+            format!("failed to close the user's sessions ({problem}); {PRIVILEGE_HINT}")
+        })
+    })
+}
+
+/// Logs in as the user with a new password that only this call knows, and kills its other sessions.
+async fn kill_sessions_as_user(
+    admin: &mut Session,
+    name: &str,
+    hosts: &[String],
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    // The prefix satisfies the servers' password validation.
+    let secret = Zeroizing::new(random::array::<14>(&mut SystemRandom));
+    let password = Zeroizing::new(format!("Tt1-{}", hex::encode(secret.as_slice())));
+    let identified = Zeroizing::new(format!(" IDENTIFIED BY '{}'", *password));
+    let unlock = Zeroizing::new(format!(
+        "ALTER USER {} REQUIRE NONE WITH MAX_QUERIES_PER_HOUR 0 MAX_CONNECTIONS_PER_HOUR 0 \
+         MAX_USER_CONNECTIONS 0 PASSWORD EXPIRE NEVER ACCOUNT UNLOCK",
+        accounts::quote_all(name, hosts, &identified)
+    ));
+    let unlocked = admin.run(&unlock, deadline).await;
+    // A syntax error would quote the password.
+    unlocked.map_err(|error| error.map_message(|_| "failed to unlock the account".to_owned()))?;
+    let opened = connect::open_as(admin, (name, &password), deadline).await;
+    accounts::lock(admin, name, hosts, deadline).await?;
+    kill_sessions(&mut opened?, name, deadline).await
+}
+
+/// Kills the user's sessions that `session` can see, except itself, and waits until they have exited.
+async fn kill_sessions(
+    session: &mut Session,
+    name: &str,
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    let query = format!(
+        "SELECT ID, USER FROM information_schema.PROCESSLIST \
+         WHERE USER = '{name}' AND ID <> CONNECTION_ID()"
+    );
+    let give_up_at = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
+    loop {
+        let is_last_check = Instant::now() >= give_up_at;
+        let rows = session.run(&query, deadline).await?;
+        // The query ignores case, but user names do not.
+        let ids = rows.iter().filter_map(|row| match row.as_slice() {
+            [id, user] if user == name => id.parse().ok(),
+            _ => None,
+        });
+        let ids: Vec<u64> = ids.collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        if is_last_check {
+            return Err("the user's sessions have not exited yet".to_owned().into());
+        }
+        for id in ids {
+            session.kill(id, deadline).await?;
+        }
+        sleep(Duration::from_millis(DATABASE_SESSION_EXIT_POLL_MS)).await;
+    }
+}
