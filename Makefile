@@ -6,7 +6,7 @@ DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
 	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -44,10 +44,10 @@ test: ## the main suite: units, properties, crash tests, clusters of real proces
 	.ci/stage doctests .ci/isolated $(CARGO) test --locked --workspace --doc
 	.ci/stage tests .ci/nextest
 
-test-unit: ## the unit tests only; needs neither Python nor PostgreSQL
+test-unit: ## the unit tests only; needs neither Python nor a database
 	.ci/nextest --lib
 
-test-slow: test-setup ## the input sweeps and the tests that assert a speed (about 7 minutes)
+test-slow: test-setup ## the input sweeps, the MySQL crash tests and the tests that assert a speed (about 7 minutes)
 	$(CARGO) build --locked --workspace --all-targets
 	.ci/nextest --ignore-default-filter -E 'not default()' --test-threads 1
 
@@ -76,6 +76,9 @@ test-monitoring: build ## the alert rules with promtool, and the dashboard again
 
 test-postgres-18: ## the database tests on PostgreSQL 18; needs micromamba
 	tests/postgres-18
+
+test-mysql-8: test-setup ## the MySQL tests on MySQL 8.4 instead of MariaDB; needs micromamba
+	tests/mysql-8
 
 test-liveness: ## 20 seeds of slow, hung and paused nodes, with safety and liveness checks
 	$(CARGO) build --locked --workspace --all-targets

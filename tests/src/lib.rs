@@ -21,6 +21,7 @@ pub mod linear;
 pub mod load;
 pub mod lostwrite;
 pub mod moto;
+pub mod mysql;
 pub mod ports;
 pub mod postgres;
 pub mod preload;

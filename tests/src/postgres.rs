@@ -19,7 +19,7 @@ use crate::{ports, try_eventually};
 /// The superuser and its password.
 const ADMIN: (&str, &str) = ("postgres", "super");
 /// Debian's ID for both `nobody` and `nogroup`.
-const NOBODY: u32 = 65_534;
+pub(crate) const NOBODY: u32 = 65_534;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A PostgreSQL server, which is stopped on drop.
@@ -34,7 +34,7 @@ pub struct Postgres {
     temp_dir: TempDir,
 }
 
-fn error_string(error: impl std::fmt::Display) -> String {
+pub(crate) fn error_string(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
@@ -244,7 +244,7 @@ impl Drop for Postgres {
     }
 }
 
-fn require_success(output: std::io::Result<Output>) -> Outcome<Output> {
+pub(crate) fn require_success(output: std::io::Result<Output>) -> Outcome<Output> {
     let output = output.map_err(error_string)?;
     match output.status.success() {
         true => Ok(output),

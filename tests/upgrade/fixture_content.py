@@ -291,6 +291,20 @@ def write_raised_limits(r: Recorder) -> None:
     r.store("auth/token/roles/networks", {"token_bound_cidrs": networks})
 
 
+def write_mysql(r: Recorder) -> None:
+    """Needs cluster version 3. It issues no user, so nothing ever connects to the address."""
+    r.write("sys/mounts/mysql", {"type": "database"})
+    connection = {
+        "plugin_name": "mysql-rds-database-plugin",
+        "connection_url": "{{username}}:{{password}}@unix(/nonexistent)/",
+        "username": "admin",
+        "password": "unused",
+        "tls_server_name": "db.example.com",
+        "verify_connection": False,
+    }
+    r.store("mysql/config/main", connection)
+
+
 def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
     r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})

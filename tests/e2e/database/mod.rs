@@ -7,10 +7,12 @@ mod fixture;
 mod hosts;
 mod interrupted;
 mod lifecycle;
+mod mysql;
 mod ownership;
 mod restored;
 mod revocation;
 mod rotation;
+mod server;
 mod stubborn;
 
 use std::time::Duration;
@@ -20,6 +22,7 @@ use tenure_tests::Scenario;
 use tenure_tests::postgres::Postgres;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
 
+use self::server::TestDatabase;
 use crate::http_client::{Http, HttpResponse};
 use crate::{ensure, text, three_nodes};
 
@@ -51,14 +54,21 @@ impl User {
     }
 }
 
-/// Starts three nodes and a database with two roles that use the given TTLs: `app`, and `slow`,
-/// whose users take four seconds to create.
+/// Like [`with_server`], for PostgreSQL.
 async fn with_database(
     scenario: &Scenario,
-    (ttl, max_ttl): (&str, &str),
+    ttls: (&str, &str),
 ) -> Outcome<(ServerCluster, Postgres, Http)> {
-    let database = Postgres::start(&scenario.logs())?;
-    database.sql(CREATE_ADMIN_SQL)?;
+    with_server(scenario, ttls).await
+}
+
+/// Starts three nodes and a database with two roles that use the given TTLs: `app`, and `slow`,
+/// whose users take four seconds to create.
+async fn with_server<D: TestDatabase>(
+    scenario: &Scenario,
+    (ttl, max_ttl): (&str, &str),
+) -> Outcome<(ServerCluster, D, Http)> {
+    let database = D::launch(scenario)?;
     scenario.log("the database is up");
     let mut cluster = three_nodes(scenario).await?;
     let (standby, root) = (cluster.standby().await?, cluster.root());
@@ -66,8 +76,7 @@ async fn with_database(
     let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
     mounted.await?.must_be(204)?;
     configure_connection(&mut http, "pg", &database).await?;
-    let slow = format!("{CREATION}; SELECT pg_sleep(4)");
-    for (role, statements) in [("app", CREATION), ("slow", slow.as_str())] {
+    for (role, statements) in [("app", D::CREATION), ("slow", D::SLOW_CREATION)] {
         let role_body = json!({
             "db_name": "pg",
             "creation_statements": statements,
@@ -83,18 +92,19 @@ async fn with_database(
 }
 
 /// Configures a connection with this name.
-async fn configure_connection(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()> {
-    let url = format!(
-        "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
-        database.address
-    );
-    let connection = json!({
-        "plugin_name": "postgresql-database-plugin",
-        "connection_url": url,
-        "username": "admin",
-        "password": "admin-pw",
-        "allowed_roles": "*",
-    });
+async fn configure_connection(
+    http: &mut Http,
+    name: &str,
+    database: &impl TestDatabase,
+) -> Outcome<()> {
+    let mut connection = database.connection();
+    for (field, value) in [
+        ("username", "admin"),
+        ("password", "admin-pw"),
+        ("allowed_roles", "*"),
+    ] {
+        connection[field] = json!(value);
+    }
     let (path, connection) = (format!("db/config/{name}"), connection.to_string());
     let written = http.request("POST", &path, &connection).await?;
     written.must_be(204).map(drop)
@@ -117,7 +127,7 @@ async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
 }
 
 /// Waits until the database has no dynamic users.
-async fn wait_for_no_users(database: &Postgres) -> Outcome<()> {
+async fn wait_for_no_users(database: &impl TestDatabase) -> Outcome<()> {
     wait_until("all users are gone", DB_TIMEOUT, async || {
         match database.users()? {
             users if users.is_empty() => Ok(()),

@@ -4,9 +4,6 @@
 use super::{interrupted::wait_for_slow_statement, *};
 use crate::run;
 
-/// A rotation statement that takes two seconds.
-const SLOW_ROTATION_SQL: &str =
-    r#"ALTER ROLE "{{name}}" PASSWORD '{{password}}'; SELECT pg_sleep(2)"#;
 const ROTATE_ROOT_PATH: &str = "db/rotate-root/pg";
 
 /// Repeats a call until it returns `status`.
@@ -26,65 +23,67 @@ async fn wait_for_status(
 /// After an interrupted rotation, Tenure must try both the old and the new password.
 #[test]
 fn no_admin_password_is_lost() {
-    run("database::rotation::no_admin_password", async |scenario| {
-        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-        http.request("POST", ROTATE_ROOT_PATH, "")
-            .await?
-            .must_be(204)?;
-        ensure(!database.can_log_in("admin", "admin-pw"), || {
-            "the old password still works".into()
-        })?;
-        http.request("GET", "db/creds/app", "")
-            .await?
-            .must_be(200)?;
-        let slow = json!({
-            "plugin_name": "postgresql-database-plugin",
-            "root_rotation_statements": [SLOW_ROTATION_SQL],
-        });
-        let written = http
-            .request("POST", "db/config/pg", &slow.to_string())
-            .await?;
-        written.must_be(204)?;
+    run(
+        "database::rotation::no_admin_password",
+        check_no_admin_password_is_lost::<Postgres>,
+    );
+}
 
-        // The database stalls during the rotation, and resumes after the deadline.
-        let root = cluster.root();
-        let standby = cluster.standby().await?;
-        let mut caller = Http::connect(&cluster, standby, root.expose()).await?;
-        let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
-        let pid = wait_for_slow_statement(&database).await?;
-        database.set_backend_paused(&pid, true)?;
-        let response = call.await.map_err(text)??;
-        database.set_backend_paused(&pid, false)?;
-        ensure(response.status == 503, || format!("{response:?}"))?;
-        wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
-        scenario.log("the old password is used after the database stalled");
-        wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
-
-        // The active node dies during the rotation, and the database completes it.
-        let active = cluster.wait_active().await?;
-        let mut caller = Http::connect(&cluster, active, root.expose()).await?;
-        let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
-        wait_for_slow_statement(&database).await?;
-        cluster.node_mut(active)?.kill();
-        let response = call.await.map_err(text)?;
-        ensure(response.is_err(), || format!("{response:?}"))?;
-        let next = cluster.wait_active_except(&[active]).await?;
-        wait_until(
-            "the database has finished the rotation",
-            DB_TIMEOUT,
-            async || {
-                let busy = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-                ensure(database.sql(busy)?.is_empty(), || "not yet".into())
-            },
-        )
+pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
+    scenario: &Scenario,
+) -> Outcome<()> {
+    let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
+    http.request("POST", ROTATE_ROOT_PATH, "")
+        .await?
+        .must_be(204)?;
+    ensure(!database.can_log_in("admin", "admin-pw"), || {
+        "the old password still works".into()
+    })?;
+    http.request("GET", "db/creds/app", "")
+        .await?
+        .must_be(200)?;
+    database.prepare_rotations()?;
+    let slow = json!({"root_rotation_statements": [D::SLOW_ROTATION]});
+    let written = http
+        .request("POST", "db/config/pg", &slow.to_string())
         .await?;
-        let mut http = Http::connect(&cluster, next, root.expose()).await?;
-        wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
-        scenario.log("the new password is used after the active node died");
-        wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
-        let created = http.request("GET", "db/creds/app", "").await?;
-        created.must_be(200).map(drop)
-    });
+    written.must_be(204)?;
+
+    // The database stalls during the rotation, and resumes after the deadline.
+    let root = cluster.root();
+    let standby = cluster.standby().await?;
+    let mut caller = Http::connect(&cluster, standby, root.expose()).await?;
+    let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
+    let session = wait_for_slow_statement(&database).await?;
+    database.set_stalled(&session, true)?;
+    let response = call.await.map_err(text)??;
+    database.set_stalled(&session, false)?;
+    ensure(response.status == 503, || format!("{response:?}"))?;
+    wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
+    scenario.log("the old password is used after the database stalled");
+    wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
+
+    // The active node dies during the rotation, and the database completes it.
+    let active = cluster.wait_active().await?;
+    let mut caller = Http::connect(&cluster, active, root.expose()).await?;
+    let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
+    wait_for_slow_statement(&database).await?;
+    cluster.node_mut(active)?.kill();
+    let response = call.await.map_err(text)?;
+    ensure(response.is_err(), || format!("{response:?}"))?;
+    let next = cluster.wait_active_except(&[active]).await?;
+    wait_until(
+        "the database has finished the rotation",
+        DB_TIMEOUT,
+        async || ensure(database.slow_sessions()?.is_empty(), || "not yet".into()),
+    )
+    .await?;
+    let mut http = Http::connect(&cluster, next, root.expose()).await?;
+    wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
+    scenario.log("the new password is used after the active node died");
+    wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
+    let created = http.request("GET", "db/creds/app", "").await?;
+    created.must_be(200).map(drop)
 }
 
 /// Fails if a retried rotation generates a new password instead of reusing the one that it already
@@ -93,102 +92,95 @@ fn no_admin_password_is_lost() {
 fn static_role_password_rotates_periodically() {
     run(
         "database::rotation::static_role_password_rotates",
-        async |scenario| {
-            let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-            database.sql(
-            "CREATE ROLE report LOGIN PASSWORD 'first'; GRANT report TO admin WITH ADMIN OPTION;
-            CREATE TABLE rotations (password text, at timestamptz DEFAULT clock_timestamp());
-            GRANT INSERT ON rotations TO admin",
-        )?;
-            let plain = json!({
-                "plugin_name": "postgresql-database-plugin",
-                "password_authentication": "password",
-            });
-            let written = http
-                .request("POST", "db/config/pg", &plain.to_string())
-                .await?;
-            written.must_be(204)?;
-            let role = |user: &str, statements: &str| {
-                json!({
-                    "db_name": "pg",
-                    "username": user,
-                    "rotation_period": "8s",
-                    "rotation_statements": [statements],
-                })
-                .to_string()
-            };
-            // A static role requires an existing user.
-            let unknown_user = role("nobody-knows", SLOW_ROTATION_SQL);
-            let rejected = http
-                .request("POST", "db/static-roles/none", &unknown_user)
-                .await?;
-            rejected.must_be(400)?;
-            http.request("GET", "db/static-roles/none", "")
-                .await?
-                .must_be(404)?;
-            let recording =
-                format!("{SLOW_ROTATION_SQL}; INSERT INTO rotations VALUES ('{{{{password}}}}')");
-            let written = http
-                .request(
-                    "POST",
-                    "db/static-roles/report",
-                    &role("report", &recording),
-                )
-                .await?;
-            written.must_be(204)?;
-            ensure(!database.can_log_in("report", "first"), || {
-                "the first password still works".into()
-            })?;
-            let initial_password = http.request("GET", "db/static-creds/report", "").await?;
-            let initial_password = initial_password.must_be(200)?.text("/data/password")?;
-            ensure(database.can_log_in("report", &initial_password), || {
-                "the returned password is rejected".into()
-            })?;
-
-            // The active node dies during the next scheduled rotation.
-            wait_for_slow_statement(&database).await?;
-            let mut http = fail_over(&mut cluster).await?;
-            scenario.log("the active node died while a password was changed");
-            let last_password_query = "SELECT password FROM rotations ORDER BY at DESC LIMIT 1";
-            let pending_password = wait_until(
-                "the database has finished the rotation",
-                DB_TIMEOUT,
-                async || match database.sql(last_password_query)? {
-                    password if password != initial_password => Ok(password),
-                    _ => Err("not yet".to_owned()),
-                },
-            )
-            .await?;
-            // The next active node completes the rotation with the same password, and then continues
-            // the schedule.
-            let response = wait_until("the password is known", DB_TIMEOUT, async || {
-                let response = http.request("GET", "db/static-creds/report", "").await?;
-                let response = response.must_be(200)?.text("/data/password")?;
-                ensure(database.can_log_in("report", &response), || {
-                    "the returned password is rejected".into()
-                })?;
-                Ok::<_, String>(response)
-            })
-            .await?;
-            ensure(response == pending_password, || {
-                "a different password was set".into()
-            })?;
-            wait_until("the password is rotated again", DB_TIMEOUT, async || {
-                let response = http.request("GET", "db/static-creds/report", "").await?;
-                let response = response.must_be(200)?.text("/data/password")?;
-                ensure(response != pending_password, || "not yet".into())
-            })
-            .await?;
-            wait_for_status(&mut http, ("POST", "db/rotate-role/report"), 204).await?;
-            let response = http.request("GET", "db/static-creds/report", "").await?;
-            let response = response.must_be(200)?;
-            ensure(response.json()["data"]["rotation_period"] == 8, || {
-                format!("{response:?}")
-            })?;
-            let password = response.text("/data/password")?;
-            ensure(database.can_log_in("report", &password), || {
-                "the manually rotated password is rejected".into()
-            })
-        },
+        check_static_role_password_rotates_periodically::<Postgres>,
     );
+}
+
+pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatabase>(
+    scenario: &Scenario,
+) -> Outcome<()> {
+    let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
+    let plain = database.prepare_rotations()?;
+    let written = http
+        .request("POST", "db/config/pg", &plain.to_string())
+        .await?;
+    written.must_be(204)?;
+    let role = |user: &str, statements: &[&str]| {
+        json!({
+            "db_name": "pg",
+            "username": user,
+            "rotation_period": "8s",
+            "rotation_statements": statements,
+        })
+        .to_string()
+    };
+    // A static role requires an existing user.
+    let unknown_user = role("nobody-knows", &[]);
+    let rejected = http
+        .request("POST", "db/static-roles/none", &unknown_user)
+        .await?;
+    rejected.must_be(400)?;
+    http.request("GET", "db/static-roles/none", "")
+        .await?
+        .must_be(404)?;
+    let written = http
+        .request(
+            "POST",
+            "db/static-roles/report",
+            &role("report", &[D::SLOW_ROTATION]),
+        )
+        .await?;
+    written.must_be(204)?;
+    ensure(!database.can_log_in("report", "first"), || {
+        "the first password still works".into()
+    })?;
+    let initial_password = http.request("GET", "db/static-creds/report", "").await?;
+    let initial_password = initial_password.must_be(200)?.text("/data/password")?;
+    ensure(database.can_log_in("report", &initial_password), || {
+        "the returned password is rejected".into()
+    })?;
+
+    // The active node dies during the next scheduled rotation.
+    wait_for_slow_statement(&database).await?;
+    let mut http = fail_over(&mut cluster).await?;
+    scenario.log("the active node died while a password was changed");
+    let pending_password = wait_until(
+        "the database has finished the rotation",
+        DB_TIMEOUT,
+        async || match database.last_rotated_password()? {
+            password if password != initial_password => Ok(password),
+            _ => Err("not yet".to_owned()),
+        },
+    )
+    .await?;
+    // The next active node completes the rotation with the same password, and then continues
+    // the schedule.
+    let response = wait_until("the password is known", DB_TIMEOUT, async || {
+        let response = http.request("GET", "db/static-creds/report", "").await?;
+        let response = response.must_be(200)?.text("/data/password")?;
+        ensure(database.can_log_in("report", &response), || {
+            "the returned password is rejected".into()
+        })?;
+        Ok::<_, String>(response)
+    })
+    .await?;
+    ensure(response == pending_password, || {
+        "a different password was set".into()
+    })?;
+    wait_until("the password is rotated again", DB_TIMEOUT, async || {
+        let response = http.request("GET", "db/static-creds/report", "").await?;
+        let response = response.must_be(200)?.text("/data/password")?;
+        ensure(response != pending_password, || "not yet".into())
+    })
+    .await?;
+    wait_for_status(&mut http, ("POST", "db/rotate-role/report"), 204).await?;
+    let response = http.request("GET", "db/static-creds/report", "").await?;
+    let response = response.must_be(200)?;
+    ensure(response.json()["data"]["rotation_period"] == 8, || {
+        format!("{response:?}")
+    })?;
+    let password = response.text("/data/password")?;
+    ensure(database.can_log_in("report", &password), || {
+        "the manually rotated password is rejected".into()
+    })
 }

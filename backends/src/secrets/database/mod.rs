@@ -15,6 +15,8 @@ mod watch;
 #[cfg(test)]
 mod field_tests;
 #[cfg(test)]
+mod plugin_tests;
+#[cfg(test)]
 mod tests;
 
 use prost::Message;

@@ -1,0 +1,100 @@
+//! Static roles and root rotation.
+
+use super::*;
+
+pub(super) async fn check(db: &mut Fixture) -> Outcome<()> {
+    static_roles_find_their_account(db).await?;
+    a_password_survives_a_later_failed_statement(db).await?;
+    any_password_stays_text(db).await?;
+    root_rotation_changes_the_account_in_use(db).await
+}
+
+async fn write_static_role(
+    db: &mut Fixture,
+    user: &str,
+    statements: &str,
+) -> Outcome<HttpResponse> {
+    let fields = json!({
+        "db_name": "admin",
+        "username": user,
+        "rotation_period": "24h",
+        "rotation_statements": statements,
+    });
+    db.post(&format!("static-roles/{user}"), fields).await
+}
+
+/// Checks that a static role's password works and the initial one does not.
+async fn expect_rotated(db: &mut Fixture, user: &str) -> Outcome<String> {
+    let response = db.get(&format!("static-creds/{user}")).await?;
+    let password = response.must_be(200)?.text("/data/password")?;
+    db.expect_login(user, "first", false)?;
+    db.expect_login(user, &password, true)?;
+    Ok(password)
+}
+
+async fn static_roles_find_their_account(db: &mut Fixture) -> Outcome<()> {
+    db.database
+        .sql("CREATE USER report@'127.%' IDENTIFIED BY 'first'")?;
+    write_static_role(db, "report", "").await?.must_be(204)?;
+    let old_password = expect_rotated(db, "report").await?;
+    db.post("rotate-role/report", json!({}))
+        .await?
+        .must_be(204)?;
+    expect_rotated(db, "report").await?;
+    db.expect_login("report", &old_password, false)?;
+
+    for (statements, expected) in [("", "ALTER USER failed"), ("DO 1", "do not contain")] {
+        expect_error(write_static_role(db, "ghost", statements).await?, expected)?;
+        db.get("static-roles/ghost").await?.must_be(404)?;
+    }
+
+    // The admin's name is only in the URL.
+    let url = url(&db.database, "tls=false").replace("{{username}}", "admin");
+    let fields = json!({"connection_url": url, "username": ""});
+    db.connect("literal", fields).await?.must_be(204)?;
+    let fields = json!({"db_name": "literal", "username": "admin", "rotation_period": "24h"});
+    expect_error(db.post("static-roles/admin", fields).await?, "rotate-root")?;
+    db.expect_login("admin", "admin-pw", true)
+}
+
+async fn a_password_survives_a_later_failed_statement(db: &mut Fixture) -> Outcome<()> {
+    db.database
+        .sql("CREATE USER partly IDENTIFIED BY 'first'")?;
+    let statements = "ALTER USER '{{name}}' IDENTIFIED BY '{{password}}'; DELETE FROM shop.missing";
+    expect_error(
+        write_static_role(db, "partly", statements).await?,
+        "has changed the password",
+    )?;
+    expect_rotated(db, "partly").await.map(drop)
+}
+
+async fn any_password_stays_text(db: &mut Fixture) -> Outcome<()> {
+    let rules = [r"\\", "'", "\\\"", "`", ";"]
+        .map(|charset| format!("rule \"charset\" {{ charset = \"{charset}\" min-chars = 2 }}\n"));
+    let policy = json!({"policy": format!("length = 20\n{}", rules.concat())}).to_string();
+    let written = db
+        .http
+        .request("POST", "sys/policies/password/quotes", &policy);
+    written.await?.must_be(204)?;
+    db.write_role("quoted", "quotes", (CREATE_USER, "")).await?;
+    for mode in ["", "ANSI_QUOTES,NO_BACKSLASH_ESCAPES"] {
+        let url = url(&db.database, &format!("tls=false&sql_mode=%27{mode}%27"));
+        let fields = json!({"connection_url": url, "password_policy": "quotes"});
+        db.connect("quotes", fields).await?.must_be(204)?;
+        let user = db.issue("quoted").await?;
+        db.expect_login(&user.name, &user.password, true)?;
+        db.revoke_leaving(&user, "").await?;
+    }
+    Ok(())
+}
+
+async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> Outcome<()> {
+    db.database.sql("RENAME USER limited TO limited@'127.%'")?;
+    db.post("reset/limited", json!({})).await?.must_be(204)?;
+    let user = db.issue_with("limited", (CREATE_USER, "")).await?;
+    db.post("rotate-root/limited", json!({}))
+        .await?
+        .must_be(204)?;
+    db.expect_login("limited", "limited-pw", false)?;
+    db.revoke_leaving(&user, "").await
+}

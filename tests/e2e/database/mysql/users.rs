@@ -1,0 +1,150 @@
+//! Dynamic users: no account or session outlives its lease, and no other account is touched.
+
+use super::*;
+
+#[test]
+fn no_account_or_session_outlives_its_lease() {
+    run("database::mysql::users::no_account", async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        for connection in ["admin", "limited"] {
+            scenario.log(format!("connected as {connection}"));
+            revocation_closes_sessions(&mut db, connection).await?;
+            revocation_finds_every_host(&mut db, connection).await?;
+            failed_creation_leaves_no_account(&mut db, connection).await?;
+            revocation_statements_are_completed(&mut db, connection).await?;
+            a_taken_name_is_rejected(&mut db, connection).await?;
+        }
+        other_accounts_are_never_dropped(&mut db).await?;
+        sessions_that_remain_fail_the_revocation(&mut db).await?;
+        renewal_runs_its_statements(&mut db).await
+    });
+}
+
+async fn revocation_closes_sessions(db: &mut Fixture, connection: &str) -> Outcome<()> {
+    let one_session =
+        format!("{CREATE_USER} ALTER USER '{{{{name}}}}' WITH MAX_USER_CONNECTIONS 1");
+    let user = db.issue_with(connection, (&one_session, "")).await?;
+    let other = db.issue("app").await?;
+    let _session = db.open_session(&user.name, &user.password).await?;
+    let _other_session = db.open_session(&other.name, &other.password).await?;
+    db.revoke_leaving(&user, "").await?;
+    db.expect_query(&count_sessions_sql(&other.name), "1")?;
+    db.revoke_leaving(&other, "").await
+}
+
+async fn revocation_finds_every_host(db: &mut Fixture, connection: &str) -> Outcome<()> {
+    let creation =
+        "CREATE USER '{{name}}'@'127.%' IDENTIFIED BY '{{password}}'; -- don't split; here
+        CREATE USER `{{username}}`@`App.Example` IDENTIFIED BY \"{{password}}\"";
+    let user = db.issue_with(connection, (creation, "")).await?;
+    db.expect_hosts(&user.name, "127.%\napp.example")?;
+    db.expect_login(&user.name, &user.password, true)?;
+    db.revoke_leaving(&user, "").await
+}
+
+async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -> Outcome<()> {
+    let create = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
+    for (statement, expected) in [
+        (
+            "GRANT SELECT ON shop.missing TO '{{name}}'@'10.%'",
+            "statement 2",
+        ),
+        ("CREATE USER admin", "statement 2"),
+        (
+            "ALTER USER '{{name}}'@'10.%' IDENTIFIED {{password}}",
+            "near ***",
+        ),
+        ("DROP USER '{{name}}'@'10.%'", "created no account"),
+    ] {
+        let creation = format!("{create}; {statement}");
+        // These revocation statements would keep the account.
+        let statements = (
+            creation.as_str(),
+            "ALTER USER '{{name}}'@'10.%' ACCOUNT LOCK",
+        );
+        db.write_role("failing", connection, statements).await?;
+        expect_error(db.get("creds/failing").await?, expected)?;
+        db.expect_query("SELECT User FROM mysql.user WHERE User LIKE 'v-%'", "")?;
+    }
+    db.expect_login("admin", "admin-pw", true)?;
+    wait_for_no_leases(&mut db.http).await
+}
+
+async fn revocation_statements_are_completed(db: &mut Fixture, connection: &str) -> Outcome<()> {
+    for (revocation, remaining_hosts) in [
+        // The grant is missing, as it is when a revocation is repeated.
+        (
+            "REVOKE SELECT ON shop.* FROM '{{name}}'; REVOKE SELECT ON shop.* FROM '{{name}}'; DROP USER '{{name}}'",
+            "",
+        ),
+        ("DROP USER '{{name}}'@'localhost'", ""),
+        ("ALTER USER '{{name}}' ACCOUNT UNLOCK", "%"),
+    ] {
+        let user = db.issue_with(connection, (CREATE_USER, revocation)).await?;
+        let _session = db.open_session(&user.name, &user.password).await?;
+        db.revoke_leaving(&user, remaining_hosts).await?;
+        db.database
+            .sql(&format!("DROP USER IF EXISTS '{}'", user.name))?;
+    }
+    Ok(())
+}
+
+async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> Outcome<()> {
+    // The template passes validation, but gives the role `taken` a fixed name.
+    let template = r#"{{if eq .RoleName "taken"}}taken{{else}}v-{{random 20}}{{end}}"#;
+    let fields = json!({"username_template": template});
+    db.post(&format!("config/{connection}"), fields)
+        .await?
+        .must_be(204)?;
+    db.database
+        .sql("CREATE USER IF NOT EXISTS taken IDENTIFIED BY 'mine'")?;
+    let creation = "CREATE USER IF NOT EXISTS '{{name}}' IDENTIFIED BY '{{password}}'";
+    db.write_role("taken", connection, (creation, "")).await?;
+    expect_error(db.get("creds/taken").await?, "already exists")?;
+    db.http
+        .request("LIST", "sys/leases/lookup/db", "")
+        .await?
+        .must_be(404)?;
+    db.expect_login("taken", "mine", true)
+}
+
+async fn other_accounts_are_never_dropped(db: &mut Fixture) -> Outcome<()> {
+    let user = db.issue("app").await?;
+    db.database
+        .sql(&format!("CREATE USER '{}'@'10.%'", user.name))?;
+    db.revoke_leaving(&user, "10.%").await?;
+
+    // A renamed account still has the leased password, so the revocation must not succeed.
+    let user = db.issue("app").await?;
+    let name = &user.name;
+    db.database
+        .sql(&format!("RENAME USER '{name}' TO '{name}'@'127.%'"))?;
+    expect_error(db.revoke(&user).await?, "which Tenure did not create")?;
+    db.database.sql(&format!("DROP USER '{name}'@'127.%'"))?;
+    db.revoke_leaving(&user, "").await
+}
+
+/// The limited admin can close sessions only by logging in as the user, which this host prevents.
+async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> Outcome<()> {
+    let creation = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
+    let user = db.issue_with("limited", (creation, "")).await?;
+    expect_error(db.revoke(&user).await?, "grant PROCESS")?;
+    db.database.sql("GRANT PROCESS ON *.* TO limited")?;
+    db.post("reset/limited", json!({})).await?.must_be(204)?;
+    db.revoke_leaving(&user, "").await?;
+
+    // With PROCESS it sees the sessions, but may not kill them.
+    revocation_closes_sessions(db, "limited").await
+}
+
+async fn renewal_runs_its_statements(db: &mut Fixture) -> Outcome<()> {
+    let renewal = "START TRANSACTION; INSERT INTO shop.orders VALUES (LENGTH('{{expiration}}'))";
+    let fields = json!({"renew_statements": renewal});
+    db.post("roles/app", fields).await?.must_be(204)?;
+    let lease = json!({"lease_id": db.issue("app").await?.lease}).to_string();
+    db.http
+        .request("POST", "sys/leases/renew", &lease)
+        .await?
+        .must_be(200)?;
+    db.expect_query("SELECT id FROM shop.orders", "24")
+}
