@@ -11,7 +11,10 @@ use std::{
 };
 
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, OptsBuilder, SslOpts};
-use rustls::RootCertStore;
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+};
 use tenure_backends::database::DatabaseServer;
 use tokio::{
     net::lookup_host,
@@ -24,10 +27,7 @@ use super::{
     dsn::{Address, Dsn, TlsMode},
     session::{Session, SessionError, code},
 };
-use crate::effects::{
-    https::{is_allowed_address, root_store},
-    session_pool::TIMED_OUT,
-};
+use crate::effects::{https::is_allowed_address, session_pool::TIMED_OUT};
 
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -124,15 +124,18 @@ async fn resolve(host: &str, deadline: Instant) -> Result<Vec<IpAddr>, String> {
 }
 
 fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
-    let roots: Vec<Vec<u8>> = if server.ca_certificates.is_empty() {
-        // mysql_async fails on a certificate that it cannot parse.
-        let system = rustls_native_certs::load_native_certs().certs.into_iter();
-        let usable = system.filter(|root| RootCertStore::empty().add(root.clone()).is_ok());
-        usable.map(|root| root.to_vec()).collect()
-    } else if root_store(&server.ca_certificates)?.is_empty() {
-        return Err("tls_ca: expected certificates in PEM".to_owned());
+    // mysql_async fails on a certificate that it cannot parse.
+    let is_valid =
+        |root: &CertificateDer<'static>| RootCertStore::empty().add(root.clone()).is_ok();
+    let roots = if server.ca_certificates.is_empty() {
+        let mut roots = rustls_native_certs::load_native_certs().certs;
+        roots.retain(is_valid);
+        roots
     } else {
-        vec![server.ca_certificates.clone().into_bytes()]
+        let roots = CertificateDer::pem_slice_iter(server.ca_certificates.as_bytes());
+        let roots = roots.collect::<Result<Vec<_>, _>>().ok();
+        let roots = roots.filter(|roots| !roots.is_empty() && roots.iter().all(is_valid));
+        roots.ok_or("tls_ca: expected certificates in PEM")?
     };
     let pem = server.certificate.expose();
     let identity = (!pem.is_empty()).then(|| {
@@ -147,7 +150,7 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
     };
     Ok(SslOpts::default()
         .with_disable_built_in_roots(true)
-        .with_root_certs(roots.into_iter().map(Into::into).collect())
+        .with_root_certs(roots.iter().map(|root| root.to_vec().into()).collect())
         .with_client_identity(identity)
         .with_danger_tls_hostname_override(Some(name.to_owned())))
 }
