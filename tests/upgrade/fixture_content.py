@@ -293,6 +293,8 @@ def write_raised_limits(r: Recorder) -> None:
 
 def write_mysql(r: Recorder) -> None:
     """Needs cluster version 3. It issues no user, so nothing ever connects to the address."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 3:
+        return
     r.write("sys/mounts/mysql", {"type": "database"})
     connection = {
         "plugin_name": "mysql-rds-database-plugin",
