@@ -180,6 +180,8 @@ def write_auth_methods(r: Recorder) -> None:
 
     password = {"password": "correct horse"}
     r.store("auth/userpass/users/alice", password | grants)
+    legacy = {"policies": ["Web", "app"], "bound_cidrs": ["127.0.0.1", "10.1.2.3/8"]}
+    r.store("auth/userpass/users/legacy", password | legacy)
     auth = r.write("auth/userpass/login/alice", password)["auth"]
     r.write(f"identity/entity/id/{auth['entity_id']}", {"metadata": {"team": "a"}})
     r.read(f"identity/entity/id/{auth['entity_id']}")
