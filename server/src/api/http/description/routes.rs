@@ -127,7 +127,8 @@ fn describe_field(
     })
 }
 
-/// Returns the comment of the field with this name, in a message or in one directly inside it.
+/// Returns the comment of the field with this name, in a message or in one directly inside it. The
+/// comments of enum fields are skipped, because HTTP spells their values differently.
 fn field_comment(message: &MessageDescriptor, name: &str) -> Option<String> {
     let name = name.rsplit('.').next()?;
     let nested = message
@@ -135,7 +136,8 @@ fn field_comment(message: &MessageDescriptor, name: &str) -> Option<String> {
         .filter_map(|field| field.kind().as_message().cloned());
     let mut messages = std::iter::once(message.clone()).chain(nested);
     let field = messages.find_map(|message| message.get_field_by_name(name))?;
-    Some(comment(&field.parent_file(), field.path()))
+    let is_enum = field.kind().as_enum().is_some();
+    (!is_enum).then(|| comment(&field.parent_file(), field.path()))
 }
 
 /// Finds a method by its gRPC path, such as `/tenure.v1.TokenService/CreateToken`.
