@@ -41,6 +41,7 @@ pub use framework::{
     hooks::{CredentialRevocation, DuePasswords},
     https_server, intent,
     lockout::lock,
+    postgres_url,
     records::Record,
     request::{Page, Request, Scope},
     unsupported,

@@ -68,7 +68,13 @@ pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
             }
             None => {
                 let object: Fields = serde_json::from_str(text::without_bom(&value))
-                    .map_err(|_| Failure::local("Error: the input is not a JSON object"))?;
+                    .map_err(|error| {
+                        // The parser's own message can quote a value.
+                        let (line, column) = (error.line(), error.column());
+                        Failure::local(format!(
+                            "Error: the input is not a JSON object: see line {line}, column {column}"
+                        ))
+                    })?;
                 fields.extend(object);
             }
         }

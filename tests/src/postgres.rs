@@ -124,7 +124,11 @@ impl Postgres {
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = crate::command(self.bin_dir.join(program));
+        self.unprivileged(&self.bin_dir.join(program))
+    }
+
+    fn unprivileged(&self, program: &Path) -> Command {
+        let mut command = crate::command(program);
         command.current_dir(self.temp_dir.path());
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
@@ -176,17 +180,71 @@ impl Postgres {
 
     /// Restarts the server with TLS, using a certificate and key in PEM.
     pub fn enable_tls(&mut self, certificate: &str, key: &str) -> Outcome<()> {
-        for (name, pem) in [("server.crt", certificate), ("server.key", key)] {
-            let path = self.data_dir().join(name);
-            std::fs::write(&path, pem).map_err(error_string)?;
-            std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(error_string)?;
-            if geteuid().is_root() {
-                chown(&path, Some(NOBODY), Some(NOBODY)).map_err(error_string)?;
-            }
-        }
+        self.write_file("server.crt", certificate)?;
+        self.write_file("server.key", key)?;
         self.sql("ALTER SYSTEM SET ssl = on")?;
         self.stop()?;
         self.resume()
+    }
+
+    /// Restarts the server so that `user` must log in with a client certificate from this CA.
+    pub fn require_client_certificate(&mut self, user: &str, ca: &str) -> Outcome<()> {
+        self.write_file("clients.crt", ca)?;
+        self.sql("ALTER SYSTEM SET ssl_ca_file = 'clients.crt'")?;
+        self.prepend_hba_rule(&format!("hostssl all {user} all cert"))
+    }
+
+    /// Writes a file into the data directory that only the server can read, and returns its path.
+    fn write_file(&self, name: &str, contents: &str) -> Outcome<PathBuf> {
+        let path = self.data_dir().join(name);
+        std::fs::write(&path, contents).map_err(error_string)?;
+        std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(error_string)?;
+        if geteuid().is_root() {
+            chown(&path, Some(NOBODY), Some(NOBODY)).map_err(error_string)?;
+        }
+        Ok(path)
+    }
+
+    /// Starts PgBouncer in transaction mode, and returns its process and address. Consecutive
+    /// transactions of a client run on different connections. Passwords are looked up in the server.
+    pub fn start_pgbouncer(&self) -> Outcome<(Process, SocketAddr)> {
+        let address = ports::free_address();
+        let users =
+            self.write_file("pgbouncer.users", &format!("{:?} {:?}\n", ADMIN.0, ADMIN.1))?;
+        let config = [
+            "[databases]".to_owned(),
+            format!(
+                "postgres = host={} port={}",
+                self.address.ip(),
+                self.address.port()
+            ),
+            "[pgbouncer]".to_owned(),
+            format!("listen_addr = {}", address.ip()),
+            format!("listen_port = {}", address.port()),
+            format!("auth_file = {}", users.display()),
+            format!("auth_user = {}", ADMIN.0),
+            "auth_type = scram-sha-256".to_owned(),
+            "unix_socket_dir =".to_owned(),
+            "pool_mode = transaction".to_owned(),
+            "server_round_robin = 1".to_owned(),
+            "min_pool_size = 3\n".to_owned(),
+        ];
+        // Debian installs it outside the PATH of ordinary users.
+        let debian = Path::new("/usr/sbin/pgbouncer");
+        let program = if debian.exists() {
+            debian
+        } else {
+            Path::new("pgbouncer")
+        };
+        let mut command = self.unprivileged(program);
+        command.arg(self.write_file("pgbouncer.ini", &config.join("\n"))?);
+        let process = Process::spawn(command, &self.logs, "pgbouncer");
+        let process =
+            process.map_err(|error| format!("pgbouncer: {error}: run .ci/setup --tests"))?;
+        try_eventually(TIMEOUT, || {
+            require_success(self.as_user_at(address, ADMIN, "SELECT 1").output()).map(drop)
+        })?;
+        Ok((process, address))
     }
 
     /// Runs a statement as the superuser and returns its output, one row per line.
@@ -197,13 +255,23 @@ impl Postgres {
 
     /// Returns a `psql` command that runs a statement as `user`.
     pub fn as_user(&self, user: &str, password: &str, statement: &str) -> Command {
+        self.as_user_at(self.address, (user, password), statement)
+    }
+
+    /// Like [`Self::as_user`], but connects to another address, such as a pooler's.
+    pub fn as_user_at(
+        &self,
+        address: SocketAddr,
+        (user, password): (&str, &str),
+        statement: &str,
+    ) -> Command {
         let mut client = self.command("psql");
-        let port = self.address.port().to_string();
+        let port = address.port().to_string();
         client
             .env("PGPASSWORD", password)
             .env("PGCONNECT_TIMEOUT", "30");
         client.args(["-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-d", "postgres"]);
-        client.arg("-h").arg(self.address.ip().to_string());
+        client.arg("-h").arg(address.ip().to_string());
         client.args(["-p", &port, "-U", user, "-c", statement]);
         client
     }

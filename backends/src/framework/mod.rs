@@ -17,6 +17,7 @@ pub mod intent;
 pub(crate) mod lockout;
 pub(crate) mod name_template;
 pub(crate) mod pattern;
+pub mod postgres_url;
 pub(crate) mod records;
 pub(crate) mod refusals;
 pub(crate) mod request;

@@ -52,16 +52,6 @@ pub fn decode_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(join_lines(text).as_bytes()).ok()
 }
 
-/// Removes all byte order marks from a PEM file. Concatenated files can have several, and PEM
-/// parsers silently skip a block that follows one.
-pub fn clean_pem(pem: &[u8]) -> Vec<u8> {
-    let mut cleaned = Vec::with_capacity(pem.len());
-    for line in pem.split_inclusive(|byte| *byte == b'\n') {
-        cleaned.extend_from_slice(line.strip_prefix(BOM.as_bytes()).unwrap_or(line));
-    }
-    cleaned
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,11 +76,5 @@ mod tests {
         assert_eq!(from_utf8(b"\xff\xfea\0"), Err(EncodingError::Utf16));
         assert_eq!(from_utf8(b"caf\xe9"), Err(EncodingError::Invalid));
         assert_eq!(from_utf8("\u{feff}a".as_bytes()), Ok("\u{feff}a"));
-    }
-
-    #[test]
-    fn each_concatenated_pem_file_loses_its_mark() {
-        let cleaned = clean_pem("\u{feff}-A-\r\nx\r\n\u{feff}-B-".as_bytes());
-        assert_eq!(cleaned, b"-A-\r\nx\r\n-B-");
     }
 }

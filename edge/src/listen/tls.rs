@@ -297,5 +297,5 @@ fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
         return Err(error(std::io::Error::other("the file is too large")));
     }
     let pem = std::fs::read(path).map_err(error)?;
-    Ok(tenure_core::types::text::clean_pem(&pem))
+    Ok(tenure_tls::without_byte_order_marks(&pem))
 }

@@ -78,8 +78,19 @@ pub fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
 pub fn client_config_builder(
     verifier: ServerVerifier,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
+    client_config_builder_with_versions(verifier, rustls::DEFAULT_VERSIONS)
+}
+
+/// Like [`client_config_builder`], but allows only these TLS versions.
+///
+/// # Errors
+/// The cryptography provider supports none of them.
+pub fn client_config_builder_with_versions(
+    verifier: ServerVerifier,
+    versions: &[&'static rustls::SupportedProtocolVersion],
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
     let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(versions)
         .map_err(|error| error.to_string())?;
     Ok(builder
         .dangerous()

@@ -10,18 +10,19 @@ use crate::run;
 const COUNT_MEMBERSHIPS_SQL: &str = "SELECT count(*) FROM pg_auth_members
     WHERE member = 'admin'::regrole AND pg_get_userbyid(roleid) LIKE 'v-%' AND NOT admin_option";
 
+/// Creates a group that, like `rds_iam`, can be barred from password logins, and that the admin can
+/// grant only through a function.
+const CREATE_BARRED_GROUP_SQL: &str = "CREATE ROLE by_ticket;
+    CREATE FUNCTION enrol(username text) RETURNS void SECURITY DEFINER LANGUAGE plpgsql
+    AS $$ BEGIN EXECUTE format('GRANT by_ticket TO %I', username); END $$";
+
 #[test]
 fn membership_in_a_leased_user_is_never_committed() {
     run(
         "database::admin::membership_in_a_leased_user",
         async |scenario| {
             let mut db = Fixture::start(scenario).await?;
-            // As with rds_iam, the members of this group cannot log in with a password.
-            db.database.sql(
-                "CREATE ROLE by_ticket;
-            CREATE FUNCTION enrol(username text) RETURNS void SECURITY DEFINER LANGUAGE plpgsql
-            AS $$ BEGIN EXECUTE format('GRANT by_ticket TO %I', username); END $$",
-            )?;
+            db.database.sql(CREATE_BARRED_GROUP_SQL)?;
             // From PostgreSQL 16 on, creating such a user already puts the admin into the group.
             if !db.database.needs_admin_option()? {
                 db.database
@@ -63,6 +64,38 @@ fn membership_in_a_leased_user_is_never_committed() {
                 })?;
             }
             Ok(())
+        },
+    );
+}
+
+#[test]
+fn a_user_in_a_barred_group_never_locks_the_admin_out() {
+    run(
+        "database::admin::a_user_in_a_barred_group",
+        async |scenario| {
+            let mut db = Fixture::start(scenario).await?;
+            db.database.sql(CREATE_BARRED_GROUP_SQL)?;
+            db.write_role("analyst", "SELECT enrol('{{name}}')", DISABLE_LOGIN_SQL)
+                .await?;
+            // Without a rule for the group, its members are ordinary users.
+            let user = db.issue("analyst").await?;
+            db.revoke_fully(&user).await?;
+            db.database.sql(&format!(r#"DROP ROLE "{}""#, user.name))?;
+            db.database
+                .prepend_hba_rule("host all +by_ticket all reject")?;
+            let response = db.http.request("GET", "db/creds/analyst", "").await?;
+            if db.database.needs_admin_option()? {
+                expect_error(response, "made the admin a member of by_ticket")?;
+                db.expect_query(
+                    "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'",
+                    "0",
+                )?;
+            } else {
+                db.revoke_fully(&User::from_response(&response)?).await?;
+            }
+            db.expect_query("SELECT pg_has_role('admin', 'by_ticket', 'MEMBER')", "f")?;
+            db.http.request("POST", "db/reset/pg", "").await?;
+            db.issue("app").await.map(drop)
         },
     );
 }

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use tenure_tests::ports;
 use tenure_tests::server_cluster::TestCa;
 
@@ -155,4 +155,57 @@ fn certificates_are_verified_as_sslmode_says() {
                 .map(drop)
         },
     );
+}
+
+#[test]
+fn tls_parameters_and_client_certificates_apply() {
+    run("database::hosts::tls_parameters", async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        let (host, ca) = ([db.database.address], TestCa::new()?);
+        let (certificate, key) =
+            ca.issue_server_certificate(&scenario.dir().join("tls"), host[0].ip())?;
+        let read = |path| std::fs::read_to_string(path).map_err(text);
+        db.database
+            .sql("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'")?;
+        db.database.enable_tls(&read(certificate)?, &read(key)?)?;
+        let with_ca = |parameters: &str| {
+            let mut fields = connection_fields(&host, parameters);
+            fields["tls_ca"] = json!(format!("\u{feff}{}", ca.pem()));
+            fields
+        };
+        let mut unknown_ca = with_ca("sslmode=require");
+        unknown_ca["tls_ca"] = json!(TestCa::new()?.pem());
+        expect_error(db.configure(unknown_ca).await?, "invalid peer certificate")?;
+        expect_error(
+            db.configure(with_ca("ssl_min_protocol_version=TLSv1.3"))
+                .await?,
+            "TLS handshake",
+        )?;
+        for parameters in [
+            "",
+            "sslmode=allow",
+            "sslmode=prefer",
+            "ssl=true&sslsni=0",
+            "sslmode=verify-full&channel_binding=require&ssl_max_protocol_version=TLSv1.2",
+        ] {
+            db.configure(with_ca(parameters)).await?.must_be(204)?;
+        }
+
+        let mut parameters = CertificateParams::default();
+        parameters
+            .distinguished_name
+            .push(DnType::CommonName, "admin");
+        let key = KeyPair::generate().map_err(text)?;
+        let certificate = parameters.self_signed(&key).map_err(text)?.pem();
+        db.database
+            .require_client_certificate("admin", &certificate)?;
+        let mut fields = with_ca("sslmode=verify-full");
+        expect_error(db.configure(fields.clone()).await?, "client certificate")?;
+        fields["tls_certificate"] = json!(format!("\u{feff}{certificate}"));
+        fields["private_key"] = json!(format!("\u{feff}{}", key.serialize_pem()));
+        fields["password"] = json!("");
+        db.configure(fields).await?.must_be(204)?;
+        let user = db.issue("app").await?;
+        db.revoke_fully(&user).await
+    });
 }

@@ -9,10 +9,12 @@ mod interrupted;
 mod lifecycle;
 mod mysql;
 mod ownership;
+mod providers;
 mod restored;
 mod revocation;
 mod rotation;
 mod server;
+mod statements;
 mod stubborn;
 
 use std::time::Duration;

@@ -1,20 +1,23 @@
 //! Interprets `connection_url`. The user name and password are filled in after parsing, so they cannot change the
 //! rest of the address.
 
-use std::{net::IpAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
-use tenure_backends::database::DatabaseServer;
+use rustls::{
+    SupportedProtocolVersion,
+    version::{TLS12, TLS13},
+};
+use tenure_backends::{database::DatabaseServer, postgres_url};
 use tokio_postgres::config::{ChannelBinding, Config, SslNegotiation};
 
-use super::connection_string;
 use crate::limits::DATABASE_CONNECT_MS_MAX;
 
 const USERNAME: &str = "{{username}}";
 const PASSWORD: &str = "{{password}}";
 const DEFAULT_PORT: u16 = 5432;
 
-/// Parameters of libpq and pgx that tune the client and do not affect what Tenure does in the database.
-const IGNORED_TUNING_PARAMETERS: [&str; 15] = [
+/// Parameters of libpq, pgx and lib/pq that tune the client and do not affect what Tenure does in the database.
+const IGNORED_TUNING_PARAMETERS: &[&str] = &[
     "application_name",
     "fallback_application_name",
     "client_encoding",
@@ -26,27 +29,54 @@ const IGNORED_TUNING_PARAMETERS: [&str; 15] = [
     "tcp_user_timeout",
     "load_balance_hosts",
     "sslcompression",
-    "sslsni",
+    "max_protocol_version",
     "default_query_exec_mode",
     "statement_cache_capacity",
     "description_cache_capacity",
+    "statement_cache_mode",
+    "prefer_simple_protocol",
+    "min_read_buffer_size",
+    "binary_parameters",
+    "disable_prepared_binary_result",
 ];
-/// Parameters of libpq that would change how Tenure connects or authenticates.
-const UNSUPPORTED_PARAMETERS: [&str; 14] = [
+/// Client parameters that would change how Tenure connects or authenticates. `apply_parameter`
+/// accepts the values of some of them that describe what Tenure does anyway.
+const UNSUPPORTED_PARAMETERS: &[&str] = &[
     "passfile",
     "service",
+    "servicefile",
     "replication",
     "require_auth",
     "requirepeer",
-    "requiressl",
-    "sslcertmode",
     "sslcrl",
     "sslcrldir",
-    "ssl_min_protocol_version",
-    "ssl_max_protocol_version",
+    "sslinline",
+    "sslkeylogfile",
     "krbsrvname",
+    "krbspn",
     "gsslib",
     "gssdelegation",
+    "scram_client_key",
+    "scram_server_key",
+    "oauth_issuer",
+    "oauth_client_id",
+    "oauth_client_secret",
+    "oauth_scope",
+];
+/// Parameters of which only some values are supported.
+const CHOICE_PARAMETERS: &[&str] = &[
+    "ssl",
+    "sslmode",
+    "requiressl",
+    "sslnegotiation",
+    "sslcertmode",
+    "sslsni",
+    "ssl_min_protocol_version",
+    "ssl_max_protocol_version",
+    "min_protocol_version",
+    "gssencmode",
+    "channel_binding",
+    "target_session_attrs",
 ];
 
 /// One of the servers that a connection string lists.
@@ -85,8 +115,14 @@ pub(super) enum TlsMode {
 /// Where a database is and how to log in.
 pub(super) struct Address {
     config: Config,
+    /// The `password` parameter, which may contain the placeholder.
+    password: Vec<u8>,
     pub hosts: Vec<Host>,
     pub tls: TlsMode,
+    /// The TLS versions between `ssl_min_protocol_version` and `ssl_max_protocol_version`.
+    pub tls_versions: Vec<&'static SupportedProtocolVersion>,
+    /// `sslsni`.
+    pub sends_server_name: bool,
     /// `sslrootcert`.
     pub ca_file: Option<PathBuf>,
     /// The time limit for logging in at one IP address of one host.
@@ -123,7 +159,10 @@ impl Address {
         let mut address = Self {
             config: Config::new(),
             hosts: Vec::new(),
+            password: PASSWORD.into(),
             tls: TlsMode::VerifyFull,
+            tls_versions: vec![&TLS13, &TLS12],
+            sends_server_name: true,
             ca_file: None,
             connect_timeout: Duration::from_millis(DATABASE_CONNECT_MS_MAX),
             target: Target::Any,
@@ -131,12 +170,23 @@ impl Address {
         address.config.user(&server.username);
         address.config.application_name("tenure");
         let (mut lists, mut options) = (HostLists::default(), Vec::new());
-        for (key, value) in connection_string::parse(&server.url)? {
+        // The last value of a parameter applies, and an empty value selects the default.
+        let mut parameters = BTreeMap::new();
+        for (key, value) in postgres_url::parse(&server.url)? {
+            match (key.as_str(), &value[..]) {
+                // Older spellings of `sslmode`.
+                ("ssl", b"true") | ("requiressl", b"0" | b"1") => {
+                    parameters.insert("sslmode".to_owned(), b"require".to_vec())
+                }
+                _ => parameters.insert(key, value),
+            };
+        }
+        parameters.retain(|key, value| !value.is_empty() || key == "search_path");
+        for (key, value) in parameters {
             let text = String::from_utf8_lossy(&value);
             let list = text.split(',').map(str::to_owned);
             match key.as_str() {
-                "password" if text.contains(PASSWORD) => {}
-                "password" => _ = address.config.password(&value),
+                "password" => address.password.clone_from(&value),
                 "user" => {
                     _ = address
                         .config
@@ -145,9 +195,12 @@ impl Address {
                 "host" => lists.names.extend(list),
                 "hostaddr" => lists.ips.extend(list),
                 "port" => lists.ports.extend(list),
-                "options" => options.push(text.into_owned()),
+                "options" => options.insert(0, text.into_owned()),
                 key => options.extend(address.apply_parameter(key, &text)?),
             }
+        }
+        if address.tls_versions.is_empty() {
+            return Err("ssl_min_protocol_version exceeds ssl_max_protocol_version".to_owned());
         }
         if !options.is_empty() {
             address.config.options(options.join(" "));
@@ -166,9 +219,24 @@ impl Address {
             ("sslmode", "allow" | "prefer" | "require" | "verify-full") => {
                 self.tls = TlsMode::VerifyFull;
             }
-            ("sslrootcert", "system" | "") => self.ca_file = None,
+            ("sslrootcert", "system") => {}
             ("sslrootcert", path) => self.ca_file = Some(path.into()),
-            ("sslnegotiation", "postgres") | ("gssencmode", "disable" | "prefer") => {}
+            ("sslnegotiation", "postgres")
+            | ("gssencmode", "disable" | "prefer")
+            | ("gssdelegation", "0")
+            | ("replication", "0" | "false" | "off" | "no")
+            | ("sslcertmode", "allow")
+            | ("sslsni", "1")
+            | ("min_protocol_version", "3.0")
+            | ("ssl_min_protocol_version", "TLSv1" | "TLSv1.1" | "TLSv1.2")
+            | ("ssl_max_protocol_version", "TLSv1.3") => {}
+            ("ssl_min_protocol_version", "TLSv1.3") => {
+                self.tls_versions.retain(|version| *version == &TLS13)
+            }
+            ("ssl_max_protocol_version", "TLSv1.2") => {
+                self.tls_versions.retain(|version| *version == &TLS12)
+            }
+            ("sslsni", "0") => self.sends_server_name = false,
             ("sslnegotiation", "direct") => _ = self.config.ssl_negotiation(SslNegotiation::Direct),
             ("channel_binding", "disable") => {
                 _ = self.config.channel_binding(ChannelBinding::Disable)
@@ -194,17 +262,12 @@ impl Address {
                     self.connect_timeout = Duration::from_secs(seconds.into());
                 }
             }
-            (
-                "sslmode"
-                | "sslnegotiation"
-                | "gssencmode"
-                | "channel_binding"
-                | "target_session_attrs",
-                _,
-            ) => return Err(format!("the value of {key} is not supported")),
+            _ if CHOICE_PARAMETERS.contains(&key) => {
+                return Err(format!("the value of {key} is not supported"));
+            }
             ("sslcert" | "sslkey" | "sslpassword", _) => {
                 return Err(format!(
-                    "{key} is not supported; put the client certificate and its key in tls_certificate"
+                    "{key} is not supported; put the client certificate in tls_certificate and its key in private_key"
                 ));
             }
             _ if UNSUPPORTED_PARAMETERS.contains(&key) => {
@@ -216,12 +279,14 @@ impl Address {
         Ok(None)
     }
 
-    /// Returns the client configuration for a password. A password in the connection string takes precedence.
+    /// Returns the client configuration for a password. A literal password in the connection
+    /// string takes precedence.
     pub fn with_password(&self, password: &str) -> Config {
         let mut config = self.config.clone();
-        if config.get_password().is_none() {
-            config.password(password);
-        }
+        match std::str::from_utf8(&self.password) {
+            Ok(template) => config.password(template.replace(PASSWORD, password)),
+            Err(_) => config.password(&self.password),
+        };
         config
     }
 
@@ -254,6 +319,12 @@ impl HostLists {
         if count == 0 {
             return Err("no host is specified".to_owned());
         }
+        if self.ports.len() > 1 && self.ports.len() != count {
+            return Err("port must have one value, or one for each host".to_owned());
+        }
+        if !self.ips.is_empty() && !self.names.is_empty() && self.ips.len() != self.names.len() {
+            return Err("hostaddr must have one value for each host".to_owned());
+        }
         let host = |index: usize| {
             let port = match self.ports.get(index).or(self.ports.first()) {
                 Some(port) if !port.is_empty() => port.parse().map_err(|_| "invalid port")?,
@@ -263,7 +334,7 @@ impl HostLists {
             let ip = ip_text.map(|ip| ip.parse()).transpose();
             let ip = ip.map_err(|_| "hostaddr must be an IP address")?;
             let name = self.names.get(index).filter(|name| !name.is_empty());
-            let name = name.or(ip_text).cloned().unwrap_or_default();
+            let name = name.or(ip_text).cloned().ok_or("a host is empty")?;
             Ok(match ip.is_none() && name.starts_with('/') {
                 true => Host::Unix(PathBuf::from(name).join(format!(".s.PGSQL.{port}"))),
                 false => Host::Tcp { name, ip, port },
@@ -274,110 +345,4 @@ impl HostLists {
 }
 
 #[cfg(test)]
-mod tests {
-    use tenure_core::{
-        barrier::NameHash,
-        state::ConnectionKey,
-        types::{MountId, Secret},
-    };
-
-    use super::*;
-
-    fn address(url: &str) -> Result<Address, String> {
-        Address::parse(&DatabaseServer {
-            plugin: tenure_backends::database::POSTGRESQL_PLUGIN,
-            connection: ConnectionKey {
-                mount: MountId::from_slice(&[1; 16]).unwrap(),
-                name: NameHash::ROOT,
-            },
-            tls_server_name: String::new(),
-            url: url.to_owned(),
-            username: "ad@min".to_owned(),
-            password: Secret::new(String::new()),
-            next_password: None,
-            ca_certificates: String::new(),
-            certificate: Secret::new(String::new()),
-            connections_max: 1,
-        })
-    }
-
-    fn hosts(url: &str) -> Vec<String> {
-        let hosts = address(url).unwrap().hosts;
-        hosts.iter().map(Host::to_string).collect()
-    }
-
-    #[test]
-    fn credentials_cannot_change_the_address() {
-        for url in [
-            "postgresql://{{username}}:{{password}}@db:5433/app?sslmode=disable",
-            "postgresql://{{username}}:{{password}}@db:5433/app?sslmode=disable&connect_timeout=3",
-            "host=db port=5433 user={{username}} sslmode=disable password={{password}} dbname=app",
-            "host='db' port='5433' user='{{username}}' sslmode='disable' dbname='app'",
-            "postgresql://db:5433/app?sslmode=disable",
-        ] {
-            let address = address(url).unwrap();
-            let config = address.with_password("p@/?#:");
-            assert_eq!(hosts(url), ["db:5433"], "{url}");
-            assert_eq!(config.get_dbname(), Some("app"));
-            assert_eq!(config.get_user(), Some("ad@min"));
-            assert_eq!(config.get_password(), Some(&b"p@/?#:"[..]));
-            assert_eq!(address.tls, TlsMode::Disable);
-        }
-        let with_inline_password = address("postgresql://u:own@db/app").unwrap();
-        assert_eq!(
-            with_inline_password.with_password("p").get_password(),
-            Some(&b"own"[..])
-        );
-        assert_eq!(with_inline_password.tls, TlsMode::VerifyFull);
-    }
-
-    #[test]
-    fn the_user_name_keeps_its_suffix() {
-        let address = address("postgresql://{{username}}.project:{{password}}@db").unwrap();
-        assert_eq!(address.config.get_user(), Some("ad@min.project"));
-    }
-
-    #[test]
-    fn hosts_are_paired_with_ports() {
-        assert_eq!(hosts("postgres://a:1,b/d"), ["a:1", "b:5432"]);
-        assert_eq!(hosts("host=a,b port=7"), ["a:7", "b:7"]);
-        assert_eq!(hosts("hostaddr=10.0.0.1"), ["10.0.0.1:5432"]);
-        assert_eq!(hosts("postgres:///d?host=/run"), ["/run/.s.PGSQL.5432"]);
-    }
-
-    #[test]
-    fn connect_timeout_replaces_the_default() {
-        for (value, seconds) in [("2", 2), ("30", 30), ("0", 5), ("-1", 5)] {
-            let address = address(&format!("host=h connect_timeout={value}")).unwrap();
-            assert_eq!(address.connect_timeout.as_secs(), seconds);
-        }
-    }
-
-    #[test]
-    fn server_settings_become_options() {
-        let url = r"host=h options='-c a=b' search_path='x, -c y\\' keepalives_count=3";
-        let config = address(url).unwrap().config;
-        assert_eq!(
-            config.get_options(),
-            Some(r"-c a=b -c search_path=x,\ -c\ y\\")
-        );
-    }
-
-    #[test]
-    fn errors_name_the_parameter_but_quote_no_value() {
-        for (url, expected) in [
-            ("postgresql://u:canary@db/app?sslmode=canary", "sslmode"),
-            ("canary", "key=value"),
-            ("postgresql://h?canary!=1", "invalid name"),
-            ("postgresql://h:canary", "port"),
-            ("host=h sslkey=canary", "tls_certificate"),
-            ("host=h sslcrl=canary", "sslcrl"),
-            ("host=h gssencmode=require", "gssencmode"),
-            ("dbname=canary", "no host"),
-        ] {
-            let problem = address(url).err().unwrap();
-            assert!(problem.contains(expected), "{problem}");
-            assert!(!problem.contains("canary"), "{problem}");
-        }
-    }
-}
+mod tests;

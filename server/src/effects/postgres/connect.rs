@@ -22,7 +22,7 @@ use super::{
     TIMED_OUT,
     address::{Address, Host, Target, TlsMode},
     session::{Session, SessionError, describe_error},
-    statements, tls,
+    tls,
 };
 use crate::effects::https::is_allowed_address;
 
@@ -34,6 +34,8 @@ pub(super) struct LoginError {
     pub problem: String,
     /// Whether a host rejected the password.
     pub is_wrong_password: bool,
+    /// Whether a host rejected the login, because of the password or for another reason.
+    pub is_denied: bool,
     /// Whether a host accepted the login but is read-only.
     is_read_only: bool,
 }
@@ -57,6 +59,7 @@ impl LoginError {
         let separator = if self.problem.is_empty() { "" } else { "; " };
         self.problem = format!("{}{separator}{host}: {}", self.problem, other.problem);
         self.is_wrong_password |= other.is_wrong_password;
+        self.is_denied |= other.is_denied;
         self.is_read_only |= other.is_read_only;
     }
 }
@@ -217,14 +220,10 @@ impl Connector<'_> {
         if !is_writable.map_err(SessionError::into_message)? {
             return Err(LoginError {
                 problem: "the server is read-only".to_owned(),
-                is_wrong_password: false,
                 is_read_only: true,
+                ..LoginError::default()
             });
         }
-        let configured = session
-            .run(&statements::session_settings_sql(), deadline)
-            .await;
-        configured.map_err(SessionError::into_message)?;
         Ok(session)
     }
 
@@ -249,6 +248,10 @@ impl Connector<'_> {
         let login_error = |error: tokio_postgres::Error| LoginError {
             problem: describe_error(&error),
             is_wrong_password: error.code() == Some(&SqlState::INVALID_PASSWORD),
+            // Class 28 is "invalid authorization specification".
+            is_denied: error
+                .code()
+                .is_some_and(|code| code.code().starts_with("28")),
             is_read_only: false,
         };
         let mut config = self.address.with_password(password.expose());

@@ -2,13 +2,14 @@
 
 mod address;
 mod connect;
-mod connection_string;
 mod defaults;
+mod lockout;
 mod revocation;
 mod script;
 mod session;
 mod statements;
 mod tls;
+mod transaction_control;
 
 use std::time::Duration;
 
@@ -73,6 +74,28 @@ impl DatabaseDriver for PostgresDriver {
         }
     }
 
+    async fn check_name_is_free(
+        &self,
+        server: &DatabaseServer,
+        name: &str,
+        _creation: &[String],
+        deadline: Instant,
+    ) -> DatabaseOutcome {
+        let pool = self.pools.get(server);
+        let mut pooled = match pool.check_out_session(deadline).await {
+            Ok(pooled) => pooled,
+            Err(problem) => return DatabaseOutcome::Unreachable(problem),
+        };
+        let query = statements::find_user_query(name);
+        let found = pooled.session.query(&query, deadline).await;
+        pool.release(pooled.session);
+        match found {
+            Ok(rows) if rows.is_empty() => DatabaseOutcome::Done,
+            Ok(_) => DatabaseOutcome::Refused(statements::USER_EXISTS.to_owned()),
+            Err(error) => DatabaseOutcome::Unreachable(error.into_message()),
+        }
+    }
+
     async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool> {
         let pool = self.pools.find(&server.connection);
         let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
@@ -102,9 +125,14 @@ impl DatabaseDriver for PostgresDriver {
             }
         };
         let marker = statements::user_marker(cluster, &server.connection, Some(lease));
-        let result = (pooled.session)
+        let session = &mut pooled.session;
+        let mut result = session
             .create_user((user, &marker), is_in_time, deadline)
             .await;
+        if result.is_ok() {
+            let login = (server, pool.cursor.clone());
+            result = lockout::check_new_user(session, login, &user.name, deadline).await;
+        }
         pool.release(pooled.session);
         match result {
             Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),

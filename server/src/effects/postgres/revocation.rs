@@ -15,6 +15,7 @@ use super::{
     script::{self, array, array_variable, do_block, variable},
     session::{Session, SessionError},
     statements::fill_user_name,
+    transaction_control::without_commit,
 };
 use crate::limits::{
     DATABASE_DISABLE_LOGIN_MS_MAX, DATABASE_SESSION_EXIT_MS_MAX, DATABASE_SESSION_EXIT_POLL_MS,
@@ -329,30 +330,6 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
     sql
 }
 
-/// Removes plain `COMMIT` and `END` statements, which would commit the admin's temporary membership
-/// in the user's role. The statements around them commit together at the end. Other forms of commit
-/// fail while the admin is a member.
-fn without_commit(statements: &str) -> String {
-    let (mut quotes, mut dollars) = (0, 0);
-    let retained = statements.split(';').filter(|statement| {
-        let lines = statement
-            .lines()
-            .filter(|line| !line.trim_start().starts_with("--"));
-        let code = lines.collect::<Vec<_>>().join(" ").to_ascii_uppercase();
-        // Inside a string or a dollar-quoted body, END closes a block.
-        let is_quoted = quotes % 2 != 0 || dollars % 4 != 0;
-        quotes += code.matches('\'').count();
-        dollars += code.matches('$').count();
-        let words: Vec<_> = code.split_whitespace().collect();
-        is_quoted
-            || !matches!(
-                words[..],
-                ["COMMIT" | "END"] | ["COMMIT" | "END", "WORK" | "TRANSACTION"]
-            )
-    });
-    retained.collect::<Vec<_>>().join(";")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -379,24 +356,5 @@ mod tests {
         let text = remove_users_sql(&[user(&["SELECT gone('{{name}}')"])]);
         assert!(text.contains("\nSELECT gone('v-\"a')\n;\n"), "{text}");
         assert!(!text.contains("DROP") && !text.contains("REASSIGN"));
-    }
-
-    #[test]
-    fn only_plain_commits_are_removed() {
-        for (input, expected) in [
-            ("BEGIN; DROP ROLE a;\ncommit;", "BEGIN; DROP ROLE a;"),
-            ("COMMIT  work", ""),
-            ("BEGIN; DROP ROLE a;\n-- done\nEND;", "BEGIN; DROP ROLE a;"),
-            (
-                "DO $$ BEGIN NULL; END; $$; END",
-                "DO $$ BEGIN NULL; END; $$",
-            ),
-            (
-                "SELECT 'a;b'; SELECT commit()",
-                "SELECT 'a;b'; SELECT commit()",
-            ),
-        ] {
-            assert_eq!(without_commit(input), expected);
-        }
     }
 }

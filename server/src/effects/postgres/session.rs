@@ -18,6 +18,30 @@ use zeroize::Zeroizing;
 use super::{TIMED_OUT, script, statements};
 use crate::{effects::driver::MarkedUser, limits::DATABASE_STATEMENT_MS_MAX};
 
+/// Advice for TLS failures, by a phrase of their message, because `tokio_postgres` has no codes for them.
+const TLS_HINTS: [(&str, &str); 5] = [
+    (
+        "server does not support TLS",
+        "enable TLS in PostgreSQL, or set sslmode=disable in connection_url",
+    ),
+    (
+        "UnknownIssuer",
+        "Tenure verifies the certificate in every sslmode, so put its CA in tls_ca",
+    ),
+    (
+        "CaUsedAsEndEntity",
+        "if the server's certificate is self-signed, put it in tls_ca",
+    ),
+    (
+        "not valid for name",
+        "connect by a name in its subjectAltName, or set tls_ca and sslmode=verify-ca",
+    ),
+    (
+        "UnsupportedCertVersion",
+        "issue an X.509 version 3 certificate, with a subjectAltName",
+    ),
+];
+
 /// Why a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SessionError {
@@ -82,9 +106,14 @@ impl Session {
     /// Runs statements as one transaction. No transaction depends on the session state of an earlier one, so a
     /// pooler may run each on a different connection.
     pub async fn run(&mut self, sql: &str, deadline: Instant) -> Result<(), SessionError> {
-        let timeout =
-            format!("BEGIN; SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX};\n");
-        let sql = Zeroizing::new([&timeout, sql, "\n;COMMIT"].concat());
+        // PostgreSQL enforces these timeouts even if Tenure no longer waits.
+        let begin = format!(
+            "BEGIN; SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX}; \
+             SET LOCAL idle_in_transaction_session_timeout = {DATABASE_STATEMENT_MS_MAX};\n"
+        );
+        // An operator's SET statements must not affect later transactions.
+        let commit = "\n;RESET ROLE; RESET search_path; COMMIT";
+        let sql = Zeroizing::new([&begin, sql, commit].concat());
         self.is_busy = true;
         let result = timeout_at(deadline, self.client.batch_execute(&sql)).await;
         let result = self.finish_statement(result);
@@ -102,7 +131,10 @@ impl Session {
         query: &str,
         deadline: Instant,
     ) -> Result<Vec<Vec<String>>, SessionError> {
-        let query = format!("SET LOCAL search_path = pg_catalog, pg_temp; {query}");
+        let query = format!(
+            "SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX}; \
+             SET LOCAL search_path = pg_catalog, pg_temp; {query}"
+        );
         self.is_busy = true;
         let result = timeout_at(deadline, self.client.simple_query(&query)).await;
         let rows = self
@@ -263,9 +295,8 @@ pub(super) fn describe_error(error: &tokio_postgres::Error) -> String {
         }
         source = cause.source();
     }
-    // `tokio_postgres` has no error code for this.
-    if text.contains("server does not support TLS") {
-        text.push_str("; enable TLS in PostgreSQL, or set sslmode=disable in connection_url");
+    if let Some((_, hint)) = TLS_HINTS.iter().find(|(cause, _)| text.contains(cause)) {
+        text = format!("{text}; {hint}");
     }
     text
 }

@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 use super::{
     ClusterId,
     script::{advisory_lock_sql, do_block, variable},
+    transaction_control::without_commit,
 };
 use crate::limits::{DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX, MARKED_USERS_PAGE};
 
@@ -21,18 +22,10 @@ const EXPIRATION: &str = "{{expiration}}";
 const SCRAM_PREFIX: &str = "SCRAM-SHA-256$";
 /// The SQLSTATE raised when a user with the requested name already exists.
 pub(super) const USER_EXISTS_CODE: &str = "TN001";
+pub(super) const USER_EXISTS: &str = "a user with this name already exists";
 /// A user's `VALID UNTIL` is this much later than its TTL implies, because the lease's TTL starts
 /// only after the user is created.
 const EXPIRATION_MARGIN_SECONDS: u64 = 15;
-
-/// Returns the settings of a new session. They make PostgreSQL cancel slow statements even if
-/// Tenure no longer waits for them.
-pub(super) fn session_settings_sql() -> String {
-    let timeout_ms = DATABASE_STATEMENT_MS_MAX;
-    format!(
-        "SET statement_timeout = {timeout_ms}; SET idle_in_transaction_session_timeout = {timeout_ms}"
-    )
-}
 
 /// Returns a query for the time, by PostgreSQL's clock, until which a transaction that starts now
 /// may commit.
@@ -71,24 +64,44 @@ pub(super) fn create_user_sql(
     ];
     let check_name_is_free = format!(
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
-RAISE EXCEPTION 'a user with this name already exists' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
+RAISE EXCEPTION '{USER_EXISTS}' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
-    // A missing privilege is ignored, because an admin user that creates users through a function
-    // may not be allowed to comment on them.
-    let check_and_mark_user = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
+    let mark_user = execute_if_permitted(
+        "format('COMMENT ON ROLE %I IS %L', username,
+concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark))",
+    );
+    let check_and_mark_user = format!(
+        "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION 'the statements created no user with exactly the given name: put it in double quotes'; END IF;
-BEGIN EXECUTE format('COMMENT ON ROLE %I IS %L', username,
-concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark));
-EXCEPTION WHEN insufficient_privilege THEN NULL; END;";
+{mark_user}"
+    );
     let parts: [&str; 6] = [
         &advisory_lock_sql(),
         SET_TRANSACTION_FLAG,
         &do_block(&variables, &check_name_is_free),
         &fill_placeholders(statements),
-        &do_block(&variables, check_and_mark_user),
+        &do_block(&variables, &check_and_mark_user),
         &commit_guard_sql(commit_by),
     ];
     Zeroizing::new(parts.concat())
+}
+
+/// Returns PL/pgSQL that executes the statement that `expression` yields: first with the role that
+/// the operator's statements left in effect, and then as the admin. A missing privilege is ignored,
+/// because an admin that manages users through functions cannot change them itself.
+fn execute_if_permitted(expression: &str) -> String {
+    format!(
+        "FOR attempt IN 1..2 LOOP BEGIN EXECUTE {expression}; EXIT;
+EXCEPTION WHEN insufficient_privilege THEN RESET ROLE; END; END LOOP;"
+    )
+}
+
+/// Returns a query that has a row if the user exists.
+pub(super) fn find_user_query(name: &str) -> String {
+    format!(
+        "SELECT 1 FROM pg_roles WHERE rolname = {}",
+        escape_literal(name)
+    )
 }
 
 /// Returns a statement that fails if the session's user could not revoke the existing users of a connection.
@@ -197,41 +210,48 @@ fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
         true => Zeroizing::new(password.expose().replace('\'', "''")),
         false => Zeroizing::new(scram_sha_256(password.expose().as_bytes())),
     });
-    let mut sets_expiration = false;
+    let expiry = statements.ttl.map(expiry_by_local_clock);
+    let mut uses_expiry = false;
     for statement in &statements.templates {
-        let mut rendered = Zeroizing::new(fill_user_name(statement, &statements.name));
+        let statement = without_commit(statement);
+        let mut rendered = Zeroizing::new(fill_user_name(&statement, &statements.name));
+        if let Some(expiry) = &expiry {
+            uses_expiry |= rendered.contains(EXPIRATION);
+            *rendered = rendered.replace(EXPIRATION, expiry);
+        }
         if let Some(password) = &password {
             *rendered = rendered.replace("{{password}}", password);
-        }
-        if rendered.contains(EXPIRATION)
-            && let Some(ttl) = statements.ttl
-        {
-            sets_expiration = true;
-            *rendered = rendered.replace(EXPIRATION, &expiry_by_local_clock(ttl));
         }
         sql.push_str(&rendered);
         // The line break ends a trailing comment.
         sql.push_str("\n;\n");
     }
-    if let Some(ttl) = statements.ttl.filter(|_| sets_expiration) {
-        // Set `VALID UNTIL` again by PostgreSQL's clock, which is the one that enforces it. An
-        // admin user that manages users through functions lacks the privilege for this, so its
-        // users keep the time computed from Tenure's clock.
-        let variables = [
-            variable("username", "name", &statements.name),
-            variable(
-                "ttl",
-                "interval",
-                format!("{} seconds", validity_seconds(ttl)),
-            ),
-        ];
-        sql.push_str(&do_block(
-            &variables,
-            "BEGIN EXECUTE format('ALTER ROLE %I VALID UNTIL %L', username, clock_timestamp() + ttl);
-EXCEPTION WHEN insufficient_privilege THEN NULL; END;",
-        ));
+    if let Some((ttl, expiry)) = statements.ttl.zip(expiry).filter(|_| uses_expiry) {
+        sql.push_str(&correct_expiry_sql(&statements.name, ttl, &expiry));
     }
     sql
+}
+
+/// Returns a statement that sets `VALID UNTIL` again by PostgreSQL's clock, which is the one that
+/// enforces it. It does nothing unless the operator's statements set it to `expiry`.
+fn correct_expiry_sql(name: &str, ttl: Ttl, expiry: &str) -> String {
+    let variables = [
+        variable("username", "name", name),
+        variable("expiry", "timestamptz", expiry),
+        variable(
+            "ttl",
+            "interval",
+            format!("{} seconds", validity_seconds(ttl)),
+        ),
+    ];
+    let alter = execute_if_permitted(
+        "format('ALTER ROLE %I VALID UNTIL %L', username, clock_timestamp() + ttl)",
+    );
+    let script = format!(
+        "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username AND rolvaliduntil = expiry) THEN
+{alter} END IF;"
+    );
+    do_block(&variables, &script)
 }
 
 fn validity_seconds(ttl: Ttl) -> u64 {

@@ -7,8 +7,9 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use tenure_backends::database::DatabaseServer;
-use tenure_tls::{ServerVerifier, client_config_builder};
+use tenure_tls::{ServerVerifier, client_config_builder_with_versions, without_byte_order_marks};
 use tokio::io::AsyncReadExt;
+use zeroize::Zeroizing;
 
 use super::address::{Address, TlsMode};
 use crate::limits::DATABASE_CA_FILE_BYTES_MAX;
@@ -27,17 +28,20 @@ pub(super) async fn client_config(
     if !ca.is_empty() && address.tls != TlsMode::VerifyFull {
         verifier = verifier.without_name_check();
     }
-    let builder = client_config_builder(verifier)?;
-    let identity = server.certificate.expose().as_bytes();
+    let builder = client_config_builder_with_versions(verifier, &address.tls_versions)?;
+    let identity = Zeroizing::new(without_byte_order_marks(
+        server.certificate.expose().as_bytes(),
+    ));
     let mut config = if identity.is_empty() {
         builder.with_no_client_auth()
     } else {
         let invalid = |_| "tls_certificate: expected a certificate and its key in PEM".to_owned();
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(identity).collect();
-        let key = PrivateKeyDer::from_pem_slice(identity).map_err(invalid)?;
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&identity).collect();
+        let key = PrivateKeyDer::from_pem_slice(&identity).map_err(invalid)?;
         let config = builder.with_client_auth_cert(chain.map_err(invalid)?, key);
         config.map_err(|error| format!("tls_certificate: {error}"))?
     };
+    config.enable_sni = address.sends_server_name;
     if address.is_direct_tls() {
         config.alpn_protocols = vec![b"postgresql".to_vec()];
     }

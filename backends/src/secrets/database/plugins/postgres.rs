@@ -1,7 +1,10 @@
 //! PostgreSQL: its rules for user names, and what its connection strings reveal.
 
 use super::Plugin;
-use crate::database::POSTGRESQL_PLUGIN;
+use crate::{
+    database::POSTGRESQL_PLUGIN,
+    postgres_url::{Parameter, parse, split_credentials, split_scheme},
+};
 
 pub(super) const PLUGIN: Plugin = Plugin {
     name: POSTGRESQL_PLUGIN,
@@ -17,87 +20,57 @@ pub(super) const PLUGIN: Plugin = Plugin {
     database_target,
 };
 
-/// Returns the URL with any literal password redacted.
+/// Returns whether a parameter has a value that does not use the placeholder.
+fn is_literal(value: &[u8], placeholder: &str) -> bool {
+    !value.is_empty() && !String::from_utf8_lossy(value).contains(placeholder)
+}
+
+fn is_secret((name, value): &Parameter) -> bool {
+    let is_credential =
+        name.ends_with("password") || name.starts_with("scram_") || name == "oauth_client_secret";
+    is_credential && is_literal(value, "{{password}}")
+}
+
+/// Returns the URL with any literal password redacted. If the password cannot be cut out with
+/// certainty, the whole URL is redacted.
 fn redact(url: &str) -> String {
     const HIDDEN: &str = "***";
-    const PLACEHOLDER: &str = "{{password}}";
-    let Some((scheme, rest)) = url.split_once("://") else {
-        // The key-value format allows spaces around `=`.
-        let text: String = url.split_whitespace().collect();
-        let text = text.replace(&format!("password={PLACEHOLDER}"), "");
-        return match text.contains("password=") {
-            true => HIDDEN.to_owned(),
-            false => url.to_owned(),
-        };
-    };
-    // A parameter name may be percent-encoded.
-    let is_secret = |part: &str| {
-        let (name, value) = part.split_once('=').unwrap_or_default();
-        (name == "password" || name.contains('%')) && value != PLACEHOLDER
-    };
-    let query = rest.split_once('?').map_or("", |(_, query)| query);
-    if query.split('&').any(is_secret) {
-        return HIDDEN.to_owned();
+    let is_safe = |url: &str| parse(url).is_ok_and(|found| !found.iter().any(is_secret));
+    if is_safe(url) {
+        return url.to_owned();
     }
-    match rest.rsplit_once('@') {
-        Some((user, _))
-            if user
-                .split_once(':')
-                .is_some_and(|(_, password)| password == PLACEHOLDER) =>
-        {
-            url.to_owned()
-        }
-        Some((_, address)) => format!("{scheme}://{HIDDEN}@{address}"),
-        None => url.to_owned(),
-    }
+    let redacted = split_scheme(url).and_then(|(scheme, rest)| {
+        let (_, address) = split_credentials(rest)?;
+        (!address.contains('@')).then(|| format!("{scheme}{HIDDEN}@{address}"))
+    });
+    let redacted = redacted.filter(|redacted| is_safe(redacted));
+    redacted.unwrap_or_else(|| HIDDEN.to_owned())
 }
 
 /// Returns whether the URL contains a literal user or password instead of only placeholders.
 fn has_literal_credentials(url: &str) -> bool {
-    let placeholders = ["{{username}}", "{{password}}"];
-    if placeholders
-        .iter()
-        .all(|placeholder| url.contains(placeholder))
-    {
-        return false;
-    }
-    let Some((_, rest)) = url.split_once("://") else {
-        // The key-value format allows spaces around `=`.
-        let text: String = url.split_whitespace().collect();
-        return ["user=", "password="]
-            .iter()
-            .any(|name| text.contains(name));
-    };
-    let query = rest.split_once('?').map_or("", |(_, query)| query);
-    let names = query.split('&').filter_map(|part| part.split_once('='));
-    // A parameter name may be percent-encoded.
-    let is_credential = |name: &str| ["user", "password"].contains(&name) || name.contains('%');
-    rest.contains('@') || names.map(|(name, _)| name).any(is_credential)
+    let parameters = parse(url).unwrap_or_default();
+    parameters.iter().any(|(name, value)| match name.as_str() {
+        "user" => is_literal(value, "{{username}}"),
+        "password" => is_literal(value, "{{password}}"),
+        _ => false,
+    })
 }
 
-/// Returns the parts of the URL that identify the database, without credentials and TLS or
-/// connection options.
+/// Returns the parts of the URL that identify the database. `options` is one of them, because
+/// proxies route by it.
 fn database_target(url: &str) -> String {
-    const IGNORED: [&str; 6] = [
-        "user=",
-        "password=",
-        "sslmode=",
-        "sslrootcert=",
-        "connect_timeout=",
-        "target_session_attrs=",
-    ];
-    let is_target = |part: &&str| !IGNORED.iter().any(|name| part.starts_with(name));
-    let Some((_, rest)) = url.split_once("://") else {
-        return url
-            .split_whitespace()
-            .filter(is_target)
-            .collect::<Vec<_>>()
-            .join(" ");
+    let Ok(parameters) = parse(url) else {
+        return url.to_owned();
     };
-    let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
-    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let query = query.split('&').filter(is_target).collect::<Vec<_>>();
-    [path, &query.join("&")].join("?")
+    let value = |wanted: &str| {
+        let found = parameters.iter().rfind(|(name, _)| name == wanted);
+        found
+            .map(|(_, value)| value)
+            .filter(|value| !value.is_empty())
+    };
+    let target = ["host", "hostaddr", "port", "dbname", "options"].map(value);
+    format!("{target:?}")
 }
 
 #[cfg(test)]
@@ -118,6 +91,11 @@ mod tests {
                 "postgresql://{{username}}:p@h/d?x={{password}}",
                 "postgresql://***@h/d?x={{password}}",
             ),
+            ("postgresql://u:p@ss/word@h/d", "***"),
+            ("postgresql://h/d?password=p@ss", "***"),
+            ("postgresql://u:p@h/d?sslpassword=p", "***"),
+            ("postgresql://u:p?a=b@h/d", "***"),
+            ("postgresql://h/d?user=u@x", "postgresql://h/d?user=u@x"),
             ("host=h password=p", "***"),
             ("host=h user=u password = p", "***"),
             (
@@ -152,6 +130,8 @@ mod tests {
         let url = "postgresql://{{username}}:{{password}}@h:5432/d?sslmode=disable";
         for (other, is_same) in [
             ("postgres://u:p@h:5432/d", true),
+            ("host=h port=5432 dbname=d keepalives=1", true),
+            ("postgres://i:5432/d?user=u@h:5432/d", false),
             ("postgresql://{{username}}:{{password}}@h:5433/d", false),
             ("postgresql://{{username}}:{{password}}@i:5432/d", false),
             ("postgresql://{{username}}:{{password}}@h:5432/e", false),

@@ -1,18 +1,42 @@
-//! Splits a connection string into parameters. Both of libpq's forms are supported: a URL, and `key=value` pairs.
+//! Splits a PostgreSQL connection string into parameters, for the database engine and its driver.
+//! Both of libpq's forms are supported: a URL, and `key=value` pairs.
 //! Errors never quote the string, which may contain a password.
 
 use percent_encoding::percent_decode;
+use tenure_core::types::text;
 
 /// A parameter and its value. The value is bytes because a password in a URL need not be UTF-8.
-pub(super) type Parameter = (String, Vec<u8>);
+pub type Parameter = (String, Vec<u8>);
 
-/// Returns the parameters in order. Each host of a URL becomes a `host` and a `port` parameter.
-pub(super) fn parse(text: &str) -> Result<Vec<Parameter>, &'static str> {
-    let mut schemes = ["postgres://", "postgresql://"].into_iter();
-    match schemes.find_map(|scheme| text.strip_prefix(scheme)) {
-        Some(rest) => parse_url(rest),
+/// Returns the parameters in order. As in libpq, a later parameter replaces an earlier one of the
+/// same name. The hosts of a URL become one `host` and one `port` parameter, each a comma-separated
+/// list.
+///
+/// # Errors
+/// The string is malformed.
+pub fn parse(text: &str) -> Result<Vec<Parameter>, &'static str> {
+    let text = text::trim(text);
+    match split_scheme(text) {
+        Some((_, rest)) => parse_url(rest),
         None => parse_pairs(text),
     }
+}
+
+/// Splits a URL after `://`. Returns `None` for `key=value` pairs.
+pub(crate) fn split_scheme(text: &str) -> Option<(&str, &str)> {
+    let mut schemes = ["postgres://", "postgresql://"].into_iter();
+    schemes.find_map(|scheme| Some((scheme, text.strip_prefix(scheme)?)))
+}
+
+/// Splits a URL without its scheme into the credentials and the rest. As in Vault, the credentials
+/// can contain an unescaped `@`. A password can also contain `/` and `?`.
+pub(crate) fn split_credentials(text: &str) -> Option<(&str, &str)> {
+    let authority = text.split(['/', '?']).next().unwrap_or(text);
+    let at = authority.rfind('@').or_else(|| text.find('@'))?;
+    let (credentials, rest) = (text.get(..at)?, text.get(at + 1..)?);
+    let query = credentials.split_once('?').map(|(_, query)| query);
+    let is_in_parameter = query.is_some_and(|query| query.contains('='));
+    (!is_in_parameter).then_some((credentials, rest))
 }
 
 fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
@@ -21,7 +45,7 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
         let key = percent_decode(key.as_bytes()).decode_utf8_lossy();
         parameters.push((key.into_owned(), percent_decode(value.as_bytes()).collect()));
     };
-    let rest = match text.split_once('@') {
+    let rest = match split_credentials(text) {
         Some((credentials, rest)) => {
             match credentials.split_once(':') {
                 Some((user, password)) => {
@@ -36,7 +60,8 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
-    for host in hosts.split(',').filter(|_| !hosts.is_empty()) {
+    let (mut names, mut ports) = (Vec::new(), Vec::new());
+    for host in hosts.split(',') {
         let (name, port) = match host.strip_prefix('[') {
             Some(bracketed) => match bracketed.split_once(']') {
                 Some((name, "")) => (name, ""),
@@ -45,8 +70,15 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
             },
             None => host.split_once(':').unwrap_or((host, "")),
         };
-        add("host", name);
-        add("port", port);
+        if !port.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err("invalid port");
+        }
+        names.push(name);
+        ports.push(port);
+    }
+    if !hosts.is_empty() {
+        add("host", &names.join(","));
+        add("port", &ports.join(","));
     }
     if !database.is_empty() {
         add("dbname", database);
@@ -99,7 +131,15 @@ mod tests {
         for (text, expected) in [
             (
                 "postgres://u%40x:p:/?%20@a:1,[::1],[::2]:3/d%2F?k=v=w&",
-                "user=u@x|password=p:/? |host=a|port=1|host=::1|port=|host=::2|port=3|dbname=d/|k=v=w",
+                "user=u@x|password=p:/? |host=a,::1,::2|port=1,,3|dbname=d/|k=v=w",
+            ),
+            (
+                "\u{feff}postgres://u@azure:p@h/d\r\n",
+                "user=u@azure|password=p|host=h|port=|dbname=d",
+            ),
+            (
+                "postgres://h:1/d?user=u@x",
+                "host=h|port=1|dbname=d|user=u@x",
             ),
             ("postgresql:///d?host=%2Frun", "dbname=d|host=/run"),
             (r" a = 'b \' c'd=e\ f g='' ", "a=b ' c|d=e f|g="),
@@ -116,6 +156,7 @@ mod tests {
             "postgres://[::1/d",
             "postgres://[::1]x",
             "postgres://h?k",
+            "postgres://u:p?k=v@h",
         ] {
             assert!(parse(text).is_err(), "{text}");
         }
