@@ -41,6 +41,15 @@ pub const TEMPLATE_RETRY_MS: u64 = 250;
 pub const TEMPLATE_RETRY_MS_MAX: u64 = 60_000;
 /// Consecutive failures after which `exit_on_retry_failure` stops the agent.
 pub const TEMPLATE_FAILURES_MAX: u32 = 12;
+/// Maximum secrets that are watched; the others are only polled. A node allows 64 streams for a
+/// token and its descendants.
+pub const TEMPLATE_WATCHES_MAX: usize = 32;
+/// Initial backoff after a secret's watch fails. It doubles with each failure.
+pub const TEMPLATE_WATCH_RETRY_MS: u64 = 1_000;
+/// Maximum backoff after a secret's watch fails.
+pub const TEMPLATE_WATCH_RETRY_MS_MAX: u64 = 300_000;
+/// Minimum interval between reads of a secret that keeps changing.
+pub const TEMPLATE_CHANGE_MS_MIN: u64 = 25;
 /// Time that the `exec` child process has to exit before it is killed.
 pub const EXEC_STOP_MS_MAX: u64 = 30_000;
 /// Timeout of the agent's own calls, including retries. Longer than a failover.

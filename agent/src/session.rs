@@ -14,6 +14,8 @@ pub struct Session {
     pub token: Secret,
     /// The token's accessor. Empty for a batch token.
     pub accessor: String,
+    /// Whether each request spends one of a limited number of uses.
+    pub is_use_limited: bool,
 }
 
 impl Session {

@@ -27,8 +27,12 @@ pub const LEASED_PATH: &str = "/v1/sys/leases/grant/app";
 /// A path without a lease, which the agents proxy on every request.
 pub const UNCACHED_PATH: &str = "/v1/secret/app";
 
+/// The secret that the agents render to a file.
+pub const RENDERED_SECRET: &str = "versioned/data/app";
+
 const POLICY: &str = "path \"sys/leases/grant/*\" { capabilities = [\"update\"] }\n\
-     path \"secret/*\" { capabilities = [\"read\"] }\n";
+     path \"secret/*\" { capabilities = [\"read\"] }\n\
+     path \"versioned/*\" { capabilities = [\"read\"] }\n";
 
 /// The agent implementation to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +72,10 @@ impl Upstream {
             ("sys/auth/approle", json!({ "type": "approle" })),
             ("auth/approle/role/agent", role),
             ("sys/mounts/secret", json!({ "type": "kv" })),
+            (
+                "sys/mounts/versioned",
+                json!({ "type": "kv", "options": { "version": "2" } }),
+            ),
             ("secret/app", secret),
         ] {
             upstream.root_request(Method::POST, path, &body).await?;
@@ -116,13 +124,41 @@ impl Upstream {
     /// # Errors
     /// Fails if the agent does not start or log in.
     pub async fn start_agent(&self, kind: AgentKind) -> Outcome<Agent> {
+        self.start_agent_with(kind, "").await
+    }
+
+    /// Starts an agent that renders the `value` of [`RENDERED_SECRET`] to the returned file. It
+    /// polls every second, which is the shortest interval that both agents support.
+    ///
+    /// # Errors
+    /// Fails if the agent does not start or log in.
+    pub async fn start_rendering_agent(&self, kind: AgentKind) -> Outcome<(Agent, PathBuf)> {
+        let file = format!("rendered-{kind:?}");
+        let stanzas = format!(
+            r#"template_config {{
+  static_secret_render_interval = "1s"
+}}
+template {{
+  contents    = "{{{{ with secret `{RENDERED_SECRET}` }}}}{{{{ .Data.data.value }}}}{{{{ end }}}}"
+  destination = "{file}"
+}}
+"#
+        );
+        Ok((
+            self.start_agent_with(kind, &stanzas).await?,
+            self.dir.join(file),
+        ))
+    }
+
+    async fn start_agent_with(&self, kind: AgentKind, stanzas: &str) -> Outcome<Agent> {
         let (program, name) = match kind {
             AgentKind::Tenure => (tenure_binary()?, "agent-tenure"),
             AgentKind::OpenBao => (self.openbao.clone(), "agent-openbao"),
         };
         let address = free_address();
         let config = self.dir.join(format!("{name}.hcl"));
-        std::fs::write(&config, self.config(address)?).map_err(|error| error.to_string())?;
+        std::fs::write(&config, self.config(address)? + stanzas)
+            .map_err(|error| error.to_string())?;
         let mut command = tenure_tests::command(&program);
         command
             .arg("agent")

@@ -179,6 +179,7 @@ impl AuthHandler {
             client: login.client,
             token: Secret::new(auth.client_token),
             accessor: auth.accessor,
+            is_use_limited: auth.num_uses.is_some(),
         };
         Ok(Login::Unwrapped(Token::new(
             session,
@@ -239,6 +240,7 @@ impl AuthHandler {
                     client,
                     token: session.token.clone(),
                     accessor: session.accessor.clone(),
+                    is_use_limited: session.is_use_limited,
                 });
                 self.sessions.send_replace(Some(Arc::clone(&session)));
             }
@@ -329,6 +331,7 @@ impl Token {
             client,
             token: Secret::new(info.id),
             accessor: info.accessor,
+            is_use_limited: info.num_uses.is_some(),
         };
         Self::new(session, info.renewable, info.ttl)
     }

@@ -226,6 +226,7 @@ mod tests {
         let cache = cache();
         let name = |token: &str| {
             cache.track_session(&Session {
+                is_use_limited: false,
                 client: client(),
                 token: Secret::new(token),
                 accessor: String::new(),

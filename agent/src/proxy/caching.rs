@@ -125,7 +125,13 @@ impl Proxy {
             true => FlightOutcome::Cached,
             false => FlightOutcome::Uncacheable,
         };
-        self.0.cache.store_response(&request, response, info);
+        let copy = match exchange.protocol {
+            Protocol::Grpc => grpc::without_token_expiry(exchange.request.uri().path(), response),
+            Protocol::Http => None,
+        };
+        self.0
+            .cache
+            .store_response(&request, copy.as_ref().unwrap_or(response), info);
         outcome
     }
 }

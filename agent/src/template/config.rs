@@ -104,6 +104,8 @@ pub struct Settings {
     pub max_connections: usize,
     /// `lease_renewal_threshold`.
     pub renewal_threshold: f64,
+    /// `watch_secrets`.
+    pub watch_secrets: bool,
 }
 
 impl Default for Settings {
@@ -113,6 +115,7 @@ impl Default for Settings {
             render_interval: Duration::from_millis(TEMPLATE_INTERVAL_MS),
             max_connections: TEMPLATE_CONNECTIONS,
             renewal_threshold: 0.9,
+            watch_secrets: true,
         }
     }
 }
@@ -359,6 +362,7 @@ fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settin
         max_connections: connections.unwrap_or(default_value.max_connections),
         renewal_threshold: value(section.parse("lease_renewal_threshold", fraction)?)
             .unwrap_or(default_value.renewal_threshold),
+        watch_secrets: flag(&mut section, "watch_secrets", default_value.watch_secrets)?,
     };
     section.finish(warnings)?;
     Ok(settings)

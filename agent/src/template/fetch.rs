@@ -11,7 +11,9 @@ use tokio::io::AsyncReadExt as _;
 
 use super::LOG;
 use super::language::{Query, Value, clean_path, json, to_text};
+use super::mount::{Engine, MountedPath};
 use super::response::{Fetched, Validity, list, lookup, to_secret};
+use super::watcher::WatchTarget;
 use crate::limits::TEMPLATE_BYTES_MAX;
 use crate::proxy::Proxy;
 
@@ -40,11 +42,6 @@ const ESCAPED: &AsciiSet = &CONTROLS
     .add(b'{')
     .add(b'|')
     .add(b'}');
-
-/// The kv version 2 endpoints that `secret` can name. Any other path is the name of a secret.
-const SECRET_ENDPOINTS: &[&str] = &["data/", "metadata/", "subkeys/"];
-/// The same for `secrets`.
-const LIST_ENDPOINTS: &[&str] = &["metadata/"];
 
 /// A response's status and parsed body.
 struct Reply {
@@ -78,8 +75,8 @@ impl Reply {
 #[derive(Clone)]
 pub(super) struct Fetcher<U> {
     upstream: U,
-    /// Known mounts, and whether each is a kv version 2 engine.
-    mounts: Arc<Mutex<BTreeMap<String, bool>>>,
+    /// Known mounts, by path.
+    mounts: Arc<Mutex<BTreeMap<String, Engine>>>,
 }
 
 impl<U: Upstream> Fetcher<U> {
@@ -90,11 +87,12 @@ impl<U: Upstream> Fetcher<U> {
         }
     }
 
-    /// Executes a query.
-    pub async fn fetch(&self, query: &Query) -> Result<Fetched, String> {
+    /// Executes a query. Also returns what to watch for changes, even if the secret is missing.
+    pub async fn fetch(&self, query: &Query) -> (Result<Fetched, String>, Option<WatchTarget>) {
+        let mut watch_target = None;
         let fetched = match query {
-            Query::File(path) => return read_file(path).await,
-            Query::Read(path) => self.read(path).await,
+            Query::File(path) => return (read_file(path).await, None),
+            Query::Read(path) => self.read(path, &mut watch_target).await,
             Query::Write(path, data) => self.write(path, data).await,
             Query::List(path) => self.list(path).await,
         };
@@ -102,20 +100,22 @@ impl<U: Upstream> Fetcher<U> {
             // The mount may have been replaced by one of another kv version.
             self.mounts().clear();
         }
-        fetched
+        (fetched, watch_target)
     }
 
-    fn mounts(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
+    fn mounts(&self) -> MutexGuard<'_, BTreeMap<String, Engine>> {
         self.mounts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn read(&self, target: &str) -> Result<Fetched, String> {
+    async fn read(
+        &self,
+        target: &str,
+        watch_target: &mut Option<WatchTarget>,
+    ) -> Result<Fetched, String> {
         let (path, parameters) = target.split_at(target.find('?').unwrap_or(target.len()));
-        let path = clean_path(path);
-        let path = self
-            .kv2_path(&path, SECRET_ENDPOINTS)
-            .await?
-            .unwrap_or(path);
+        let mount = self.find_mount(&clean_path(path)).await?;
+        *watch_target = mount.watch_target();
+        let path = mount.secret_path();
         let reply = self
             .send(Method::GET, &(path + parameters), Vec::new())
             .await?;
@@ -123,13 +123,13 @@ impl<U: Upstream> Fetcher<U> {
     }
 
     async fn write(&self, path: &str, data: &BTreeMap<String, String>) -> Result<Fetched, String> {
-        let path = clean_path(path);
-        let (path, body) = match self.kv2_path(&path, SECRET_ENDPOINTS).await? {
-            Some(path) => (path, serde_json::json!({"data": data})),
-            None => (path, serde_json::json!(data)),
+        let mount = self.find_mount(&clean_path(path)).await?;
+        let body = match mount.engine {
+            Engine::Kv2 => serde_json::json!({"data": data}),
+            _ => serde_json::json!(data),
         };
         let reply = self
-            .send(Method::PUT, &path, body.to_string().into())
+            .send(Method::PUT, &mount.secret_path(), body.to_string().into())
             .await?;
         Ok(to_secret(&reply.into_body()?))
     }
@@ -140,7 +140,7 @@ impl<U: Upstream> Fetcher<U> {
         // A path of the wrong kv version would look like an empty directory, so check it each time.
         self.mounts()
             .retain(|mount, _| !format!("{path}/").starts_with(mount.as_str()));
-        let path = self.kv2_path(&path, LIST_ENDPOINTS).await?.unwrap_or(path);
+        let path = self.find_mount(&path).await?.list_path();
         let target = format!("{path}?list=true&{parameters}");
         let reply = self
             .send(Method::GET, target.trim_end_matches('&'), Vec::new())
@@ -187,51 +187,39 @@ impl<U: Upstream> Fetcher<U> {
         Ok(reply)
     }
 
-    /// Returns the API path if `path` is in a kv version 2 mount. The first of `endpoints` is
-    /// inserted unless the template named one of them.
-    async fn kv2_path(&self, path: &str, endpoints: &[&str]) -> Result<Option<String>, String> {
-        let directory = format!("{path}/");
-        let mount = self
-            .find_mount(&directory)
-            .await?
-            .filter(|(_, is_kv2)| *is_kv2);
-        Ok(mount.and_then(|(mount, _)| {
-            let rest = directory.strip_prefix(&mount)?;
-            // `secret "secret/data"` reads the secret that is named "data".
-            let is_named = |endpoint: &&str| {
-                rest.starts_with(endpoint) && (rest != *endpoint || endpoints == LIST_ENDPOINTS)
-            };
-            Some(match endpoints.iter().any(is_named) {
-                true => path.to_owned(),
-                false => clean_path(&format!("{mount}{}{rest}", endpoints.first()?)),
-            })
-        }))
-    }
-
-    /// Returns the mount that contains `directory`, and whether it is a kv version 2 engine.
-    async fn find_mount(&self, directory: &str) -> Result<Option<(String, bool)>, String> {
+    /// Splits a path at its mount.
+    async fn find_mount(&self, path: &str) -> Result<MountedPath, String> {
+        let unknown = || MountedPath::unknown(path);
         let cached = self
             .mounts()
             .iter()
-            .find(|(mount, _)| directory.starts_with(mount.as_str()))
-            .map(|(mount, is_kv2)| (mount.clone(), *is_kv2));
-        if cached.is_some() || directory.starts_with("auth/") || directory.starts_with("sys/") {
-            return Ok(cached);
+            .find_map(|(mount, engine)| MountedPath::new(path, mount, *engine));
+        if cached.is_some() || path.starts_with("auth/") || path.starts_with("sys/") {
+            return Ok(cached.unwrap_or_else(unknown));
         }
-        let path = format!("sys/internal/ui/mounts/{}", directory.trim_end_matches('/'));
-        let reply = self.send(Method::GET, &path, Vec::new()).await?;
+        let lookup_path = format!("sys/internal/ui/mounts/{path}");
+        let reply = self.send(Method::GET, &lookup_path, Vec::new()).await?;
         // The path is used unchanged if the token may not see its mount. After a transient failure
         // that would be a guess, which could read another secret.
         if matches!(reply.status.as_u16(), 400 | 403 | 404) {
-            return Ok(None);
+            return Ok(unknown());
         }
-        let body = reply.into_body()?;
-        let is_kv2 = lookup(&body, &["data", "options", "version"]).as_str() == Some("2");
-        let mount = lookup(&body, &["data", "path"])
-            .as_str()
-            .map(|mount| (mount.to_owned(), is_kv2));
-        self.mounts().extend(mount.clone());
-        Ok(mount)
+        let data = lookup(&reply.into_body()?, &["data"]);
+        let engine = match (
+            lookup(&data, &["type"]).as_str(),
+            lookup(&data, &["options", "version"]).as_str(),
+        ) {
+            (Some("kv" | "generic"), Some("2")) => Engine::Kv2,
+            (Some("kv" | "generic"), _) => Engine::Kv1,
+            (Some("database"), _) => Engine::Database,
+            _ => Engine::Other,
+        };
+        let mount = lookup(&data, &["path"]).as_str().map(str::to_owned);
+        self.mounts()
+            .extend(mount.clone().map(|mount| (mount, engine)));
+        Ok(mount
+            .and_then(|mount| MountedPath::new(path, &mount, engine))
+            .unwrap_or_else(unknown))
     }
 }
 
@@ -272,7 +260,7 @@ mod tests {
             let (status, data) = match &uri {
                 uri if uri.contains("/ui/mounts/") => (
                     self.mount_status,
-                    serde_json::json!({"path": "team/kv/", "options": {"version": "2"}}),
+                    serde_json::json!({"path": "team/kv/", "type": "kv", "options": {"version": "2"}}),
                 ),
                 uri if uri.contains("/empty") => (404, serde_json::json!({})),
                 uri => (200, serde_json::json!({"keys": [format!("{uri}{body}")]})),
@@ -319,7 +307,7 @@ mod tests {
             // Guessing the path would render an empty list.
             (503, list("team/kv/empty"), "503 Service Unavailable: "),
         ] {
-            let fetched = Fetcher::new(Echo { mount_status }).fetch(&query).await;
+            let (fetched, _) = Fetcher::new(Echo { mount_status }).fetch(&query).await;
             let seen = fetched.map_or_else(
                 |problem| problem,
                 |fetched| match query {

@@ -234,6 +234,12 @@ pub const SETTINGS: KeyTable = KeyTable {
             "Interval for re-reading secrets that have no lease. Values below one second act as one second.",
         ),
         key(
+            "watch_secrets",
+            ValueType::Flag,
+            || "true".into(),
+            "[Watch](agent-templates.md#watched-secrets) kv secrets and static roles, and render their changes immediately. Vault Agent has no such setting.",
+        ),
+        key(
             "max_connections_per_host",
             ValueType::Number(1, TEMPLATE_CONNECTIONS_MAX),
             || TEMPLATE_CONNECTIONS.to_string(),

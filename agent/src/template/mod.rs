@@ -10,11 +10,13 @@ mod file;
 mod job;
 pub mod keys;
 pub mod language;
+mod mount;
 mod response;
 mod run;
 mod store;
 #[cfg(test)]
 mod tests;
+mod watcher;
 
 pub use fetch::Upstream;
 pub use run::{RenderExit, TemplateError, run, validate};

@@ -20,6 +20,7 @@ use super::config::TemplateConfig;
 use super::fetch::Upstream;
 use super::job::{Job, Target, build_jobs};
 use super::store::{FetchEvent, Store, backoff};
+use super::watcher::Watcher;
 use super::{LOG, file};
 use crate::limits::TEMPLATE_FAILURES_MAX;
 use crate::session::Sessions;
@@ -104,11 +105,13 @@ pub async fn run<U: Upstream>(
         variables_sender,
         failure: None,
     };
+    let exits_after_render = exit_after_render && !has_exec;
+    renderer.store.watcher = (!exits_after_render).then(|| Watcher::new(sessions.clone()));
     tokio::pin!(child);
     tracing::info!(target: LOG, "starting template server");
     let code = tokio::select! {
         code = &mut child => code,
-        rendered = renderer.render(sessions, terminations, exit_after_render && !has_exec, &stop) => {
+        rendered = renderer.render(sessions, terminations, exits_after_render, &stop) => {
             if !has_exec {
                 return rendered;
             }

@@ -13,15 +13,18 @@ use super::config::Settings;
 use super::fetch::{Fetcher, Upstream};
 use super::language::{FetchedValues, Query};
 use super::response::{Fetched, Validity, lease_or_accessor};
+use super::watcher::{Watch, WatchTarget, Watcher};
 use crate::limits::{
-    TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS, TEMPLATE_RETRY_MS_MAX,
+    TEMPLATE_CHANGE_MS_MIN, TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS,
+    TEMPLATE_RETRY_MS_MAX,
 };
 use crate::wait::{Backoff, jitter};
 
 /// Longer TTLs are treated as this, so that they cannot overflow an `Instant`.
 const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
 
-type FetchFuture = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
+type FetchResult = (Result<Fetched, String>, Option<WatchTarget>);
+type FetchFuture = Pin<Box<dyn Future<Output = (Query, FetchResult)> + Send>>;
 
 /// The result of a fetch.
 #[derive(Debug)]
@@ -42,18 +45,24 @@ struct Entry {
     failures: u32,
     backoff: Backoff,
     during_fetch: DuringFetch,
+    watch: Option<Watch>,
+    /// Whether the watch, not the schedule, requested the next or current fetch.
+    is_notified: bool,
 }
 
 /// Events during a fetch, which may make its result stale.
 #[derive(Default)]
 struct DuringFetch {
     refresh_requested: bool,
+    changed: bool,
     terminated: Vec<Arc<str>>,
 }
 
 pub(super) struct Store<U> {
     fetcher: Fetcher<U>,
     pub settings: Settings,
+    /// `None` if the agent exits after the first rendering.
+    pub watcher: Option<Watcher>,
     entries: BTreeMap<Query, Entry>,
     fetched_values: Arc<FetchedValues>,
     in_flight: FuturesUnordered<FetchFuture>,
@@ -64,6 +73,7 @@ impl<U: Upstream> Store<U> {
         Self {
             fetcher: Fetcher::new(upstream),
             settings,
+            watcher: None,
             entries: BTreeMap::new(),
             fetched_values: Arc::default(),
             in_flight: FuturesUnordered::new(),
@@ -96,6 +106,8 @@ impl<U: Upstream> Store<U> {
                     failures: 0,
                     backoff: backoff(),
                     during_fetch: DuringFetch::default(),
+                    watch: None,
+                    is_notified: false,
                 };
                 self.entries.insert(query.clone(), entry);
             }
@@ -135,6 +147,22 @@ impl<U: Upstream> Store<U> {
         }
     }
 
+    /// Schedules a read of a secret that may have changed.
+    pub fn secret_changed(&mut self, query: &Query, now: Instant) {
+        let Some(entry) = self.entries.get_mut(query) else {
+            return;
+        };
+        let min_interval = Duration::from_millis(TEMPLATE_CHANGE_MS_MIN);
+        let earliest = entry
+            .last_fetched_at
+            .map_or(now, |fetched| fetched + min_interval);
+        match &mut entry.next_fetch_at {
+            Some(due) => (*due, entry.is_notified) = (earliest.min(*due), true),
+            // The read in flight may have been served before the change.
+            None => entry.during_fetch.changed = true,
+        }
+    }
+
     /// Starts the fetches that are due, and returns the time at which the next fetch is due.
     pub fn start_due_fetches(&mut self, now: Instant) -> Option<Instant> {
         let mut next: Option<Instant> = None;
@@ -156,16 +184,45 @@ impl<U: Upstream> Store<U> {
         next
     }
 
-    /// Waits for the next fetch to finish. Cancel safe.
+    /// Waits for a fetch to finish, or for a watch to request one. Cancel safe.
     pub async fn next_event(&mut self) -> FetchEvent {
-        let Some((query, fetched)) = self.in_flight.next().await else {
-            return std::future::pending().await;
-        };
+        let watcher = self.watcher.as_mut();
+        tokio::select! {
+            Some((query, result)) = self.in_flight.next() => self.finish_fetch(query, result),
+            Some(query) = async { watcher?.next_change().await } => {
+                self.secret_changed(&query, Instant::now());
+                FetchEvent::Unchanged
+            }
+            else => std::future::pending().await,
+        }
+    }
+
+    fn finish_fetch(&mut self, query: Query, (fetched, watch_target): FetchResult) -> FetchEvent {
         let Some(entry) = self.entries.get_mut(&query) else {
             return FetchEvent::Unchanged;
         };
         let during_fetch = std::mem::take(&mut entry.during_fetch);
-        match fetched {
+        let was_notified = std::mem::take(&mut entry.is_notified);
+        match (
+            self.watcher
+                .as_ref()
+                .filter(|_| self.settings.watch_secrets),
+            watch_target,
+        ) {
+            (Some(watcher), Some(target)) => {
+                if entry
+                    .watch
+                    .as_ref()
+                    .is_none_or(|watch| watch.target != target)
+                {
+                    entry.watch = Some(watcher.start(query.clone(), target));
+                }
+            }
+            // The mount is unknown only because its lookup failed.
+            (Some(_), None) if fetched.is_err() => {}
+            _ => entry.watch = None,
+        }
+        let event = match fetched {
             Ok(fetched) => {
                 let now = Instant::now();
                 (entry.failures, entry.backoff) = (0, backoff());
@@ -184,21 +241,25 @@ impl<U: Upstream> Store<U> {
                     true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
                     false => now + refresh_delay(fetched.validity, &self.settings),
                 });
-                self.store_value(query, fetched)
+                self.store_value(query.clone(), fetched, was_notified)
             }
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
                 let failures = entry.failures;
                 entry.next_fetch_at = Some(Instant::now() + entry.backoff.next());
-                FetchEvent::Failed(query, failures, problem)
+                FetchEvent::Failed(query.clone(), failures, problem)
             }
+        };
+        if during_fetch.changed {
+            self.secret_changed(&query, Instant::now());
         }
+        event
     }
 
-    fn store_value(&mut self, query: Query, fetched: Fetched) -> FetchEvent {
-        // As in Vault Agent, each read of a static secret renders its templates. That updates
+    fn store_value(&mut self, query: Query, fetched: Fetched, was_notified: bool) -> FetchEvent {
+        // As in Vault Agent, each poll of a static secret renders its templates. That updates
         // timestamps, and restores a file that was modified or deleted.
-        let always_renders = matches!(fetched.validity, Validity::Static(_));
+        let always_renders = matches!(fetched.validity, Validity::Static(_)) && !was_notified;
         let old = self.fetched_values.get(&query);
         if !always_renders && old.is_some_and(|old| fetched.is_same_as(old)) {
             return FetchEvent::Unchanged;

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::config::{Settings, TemplateConfig};
 use super::language::Query;
-use super::store::Store;
+use super::store::{FetchEvent, Store};
 use super::{RenderExit, TemplateError, Upstream, run};
 use crate::session::Session;
 
@@ -128,6 +128,7 @@ impl Agent {
             client,
             token: Secret::new("token"),
             accessor: "accessor".to_owned(),
+            is_use_limited: false,
         };
         let (session, sessions) = watch::channel(Some(Arc::new(session)));
         let (terminations, terminated) = broadcast::channel(10);
@@ -273,6 +274,24 @@ async fn lease_terminated_during_fetch_is_refetched() {
         let wait = store.start_due_fetches(now).unwrap() - now;
         assert_eq!(wait.as_secs() < 5, is_soon, "{terminated}: {wait:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_during_a_fetch_causes_another_fetch() {
+    let fake = FakeUpstream::default();
+    fake.set_kv("secret/data/a", "one");
+    let (query, now) = (
+        Query::Read("secret/data/a".into()),
+        tokio::time::Instant::now(),
+    );
+    let mut store = Store::new(fake, Settings::default());
+    store.set_tracked_queries(&[query.clone()].into(), now);
+    store.start_due_fetches(now);
+    store.secret_changed(&query, now);
+    assert!(matches!(store.next_event().await, FetchEvent::Changed(_)));
+    assert_eq!(store.start_due_fetches(now + Duration::from_secs(1)), None);
+    // The value is the same, so no template is rendered and no command runs.
+    assert!(matches!(store.next_event().await, FetchEvent::Unchanged));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,6 @@
 //! Compares `tenure agent` and `bao agent` against the same node. It measures the latency of cached
-//! and proxied responses, the number of upstream requests, memory usage, and how long a revoked
-//! lease is still served.
+//! and proxied responses, the number of upstream requests, memory usage, how long a revoked lease
+//! is still served, and how long a changed secret takes to reach a rendered file.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,12 +11,14 @@ use std::{
 use ::http::Method;
 use bytes::Bytes;
 use serde_json::json;
-use tenure_tests::server_cluster::Outcome;
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{format_millis, temp_dir};
 use crate::{
-    agent::{Agent, AgentKind, LEASED_PATH, UNCACHED_PATH, Upstream, lease_request_body},
+    agent::{
+        Agent, AgentKind, LEASED_PATH, RENDERED_SECRET, UNCACHED_PATH, Upstream, lease_request_body,
+    },
     closed_loop::{Sample, StepResult, Window, Worker, measure},
     http_client::HttpClient,
     limits::FILL_CLIENTS,
@@ -43,6 +45,9 @@ pub struct Arguments {
     /// Maximum time to wait for a revoked lease to be evicted, in seconds
     #[arg(long, default_value_t = 5)]
     patience: u64,
+    /// Number of secret changes whose time to reach a rendered file is measured
+    #[arg(long, default_value_t = 30)]
+    changes: u64,
 }
 
 /// Number of identical concurrent requests in the deduplication test.
@@ -63,6 +68,8 @@ struct AgentResults {
     upstream_requests_for_duplicates: u64,
     /// How long a revoked lease was still served.
     revoked_lease_served_for: Option<Duration>,
+    /// The times from the start of a write until the rendered file has the value, sorted.
+    write_to_file: Vec<Duration>,
     /// Memory in MiB with an empty cache, and then at each cache size.
     memory_mib: Vec<u64>,
     /// Upstream requests needed to fill the cache to its final size.
@@ -120,6 +127,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         (AgentKind::Tenure, &mut tenure),
         (AgentKind::OpenBao, &mut bao),
     ] {
+        results.write_to_file = measure_write_to_file(&upstream, kind, arguments.changes).await?;
         measure_memory(&upstream, kind, results, &arguments.cache_sizes).await?;
     }
     print_table(&arguments, &tenure, &bao);
@@ -237,6 +245,35 @@ async fn measure_staleness(
     Ok(None)
 }
 
+/// Returns the sorted times from the start of a write until the rendered file has the new value.
+async fn measure_write_to_file(
+    upstream: &Upstream,
+    kind: AgentKind,
+    changes: u64,
+) -> Outcome<Vec<Duration>> {
+    let (_agent, file) = upstream.start_rendering_agent(kind).await?;
+    let mut times = Vec::new();
+    for change in 0..=changes {
+        // Spread the writes over the poll interval.
+        sleep(Duration::from_millis(100 + change * 379 % 900)).await;
+        let (value, started) = (format!("{kind:?}-{change}"), Instant::now());
+        let body = json!({ "data": { "value": value } });
+        upstream
+            .root_request(Method::POST, RENDERED_SECRET, &body)
+            .await?;
+        while std::fs::read_to_string(&file).unwrap_or_default() != value {
+            if started.elapsed() > WAIT_TIMEOUT {
+                return Err(format!("{} was not updated", file.display()));
+            }
+            sleep(Duration::from_millis(1)).await;
+        }
+        // The first write only waits for the agent's first rendering.
+        times.extend((change > 0).then(|| started.elapsed()));
+    }
+    times.sort();
+    Ok(times)
+}
+
 /// Measures the memory of a new agent as its cache grows.
 async fn measure_memory(
     upstream: &Upstream,
@@ -324,6 +361,16 @@ fn print_table(arguments: &Arguments, tenure: &AgentResults, bao: &AgentResults)
     for (cached, (tenure, bao)) in cached.zip(tenure.memory_mib.iter().zip(&bao.memory_mib)) {
         let label = format!("memory with {cached} leases, MiB");
         lower_is_better(&label, *tenure as f64, *bao as f64, 0);
+    }
+    for (label, percent) in [("write to rendered file: p50, ms", 50), ("… p99, ms", 99)] {
+        let millis = |times: &[Duration]| {
+            times
+                .get(times.len() * percent / 100)
+                .map(|time| time.as_secs_f64() * 1_000.0)
+        };
+        if let Some((tenure, bao)) = millis(&tenure.write_to_file).zip(millis(&bao.write_to_file)) {
+            lower_is_better(label, tenure, bao, 0);
+        }
     }
     let stale = |stale: Option<Duration>| match stale {
         Some(time) => format_millis(time),

@@ -7,6 +7,7 @@ mod page;
 mod renewal;
 mod template;
 mod tutorial;
+mod watch;
 
 use std::path::Path;
 use std::process::{Command, ExitStatus};

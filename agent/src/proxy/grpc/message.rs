@@ -4,12 +4,15 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost_types::FileDescriptorSet;
 use tenure_client::proto::{self, Rpc};
 
 use crate::cache::response::PREFIX_BYTES;
 
 pub(super) const LOGIN: &str = proto::LoginRequest::METHOD;
+pub(super) const ISSUE_DATABASE: &str = proto::IssueDatabaseCredentialRequest::METHOD;
+pub(super) const ISSUE_AWS: &str = proto::IssueAwsCredentialRequest::METHOD;
 pub(super) const CREATE_TOKEN: &str = proto::CreateTokenRequest::METHOD;
 pub(super) const GRANT: &str = proto::GrantLeaseRequest::METHOD;
 pub(super) const READ: &str = proto::ReadRequest::METHOD;
@@ -51,6 +54,21 @@ pub(super) fn single_message(body: &Bytes) -> Option<&[u8]> {
     (length as usize == message.len()).then_some(message)
 }
 
+/// Returns `message` without one field, leaving the other bytes unchanged.
+pub(super) fn without_field(message: &[u8], number: u32) -> Option<Bytes> {
+    let (mut rest, mut remaining_fields) = (message, Vec::with_capacity(message.len()));
+    while !rest.is_empty() {
+        let before = rest;
+        let (field_number, kind) = decode_key(&mut rest).ok()?;
+        skip_field(kind, field_number, &mut rest, DecodeContext::default()).ok()?;
+        let field = before.get(..before.len() - rest.len())?;
+        if field_number != number {
+            remaining_fields.extend_from_slice(field);
+        }
+    }
+    Some(remaining_fields.into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,6 +78,7 @@ mod tests {
         let unary = unary_methods();
         assert!(unary.contains(READ) && unary.contains(LOGIN));
         assert!(!unary.contains(proto::WatchRequest::METHOD));
+        assert!(!unary.contains(proto::KvServiceWatchRequest::METHOD));
         assert!(!unary.contains(proto::KeepAliveRequest::METHOD));
     }
 }

@@ -4,7 +4,8 @@
 mod message;
 mod request;
 mod response;
+mod typed;
 
 pub use self::message::unary_methods;
 pub use self::request::plan;
-pub use self::response::{lease_info, redact_token, response_status};
+pub use self::response::{lease_info, redact_token, response_status, without_token_expiry};

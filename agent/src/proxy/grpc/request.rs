@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use http::{Method, Request};
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tenure_client::{Secret, proto};
 use tenure_edge::listen::RequestId;
 
 use super::message::{
     CREATE_TOKEN, GRANT, LOGIN, LOOKUP_SELF, MOUNT, PATCH, READ, RENEW_SELF, REVOKE_ACCESSOR,
     REVOKE_LEASE, REVOKE_ORPHAN, REVOKE_PREFIX, REVOKE_SELF, REVOKE_TOKEN, WRITE, single_message,
+    without_field,
 };
+use super::typed::plan_typed;
 use crate::cache::Revocation;
 use crate::cache::response::framed;
 use crate::proxy::paths;
@@ -42,6 +43,7 @@ pub fn plan(request: &mut Request<Bytes>) -> Option<RequestPlan> {
         _ => {
             // The cluster rejects an undecodable message itself.
             let _ = plan_by_method(&method, message, &body, &mut plan);
+            let _ = plan_typed(request, message, &mut plan);
         }
     }
     Some(plan)
@@ -65,21 +67,6 @@ fn plan_read(request: &mut Request<Bytes>, message: &[u8], plan: &mut RequestPla
     if paths::is_cacheable(path) {
         plan.cache_body = without_field(message, READ_REQUEST_ID_FIELD);
     }
-}
-
-/// Returns `message` without one field, leaving the other bytes unchanged.
-fn without_field(message: &[u8], number: u32) -> Option<Bytes> {
-    let (mut rest, mut remaining_fields) = (message, Vec::with_capacity(message.len()));
-    while !rest.is_empty() {
-        let before = rest;
-        let (field_number, kind) = decode_key(&mut rest).ok()?;
-        skip_field(kind, field_number, &mut rest, DecodeContext::default()).ok()?;
-        let field = before.get(..before.len() - rest.len())?;
-        if field_number != number {
-            remaining_fields.extend_from_slice(field);
-        }
-    }
-    Some(remaining_fields.into())
 }
 
 fn plan_by_method(

@@ -8,7 +8,8 @@ use tenure_client::{Relayed, Secret, proto};
 use tonic::Status;
 
 use super::message::{
-    CREATE_TOKEN, GRANT, LOGIN, LOOKUP_SELF, READ, RENEW_SELF, WRITE, single_message,
+    CREATE_TOKEN, GRANT, ISSUE_AWS, ISSUE_DATABASE, LOGIN, LOOKUP_SELF, READ, RENEW_SELF, WRITE,
+    single_message,
 };
 use crate::cache::response::{LeaseInfo, Leased, TtlLocation, framed};
 use crate::proxy::http::redact_json;
@@ -30,11 +31,19 @@ fn auth_with_ttl(seconds: i64) -> Option<proto::Auth> {
     })
 }
 
+fn lease_with_ttl(seconds: i64) -> Option<proto::CredentialLease> {
+    Some(proto::CredentialLease {
+        lease_duration: proto_seconds(seconds),
+        ..Default::default()
+    })
+}
+
 /// Returns the renewable lease or token in a response.
 pub fn lease_info(method: &str, response: &Relayed) -> Option<LeaseInfo> {
     let message = single_message(&response.body)?;
     match method {
-        LOGIN => {
+        // The typed logins, such as `LoginAppRole`, respond with the same fields.
+        _ if method.starts_with(LOGIN) => {
             let auth = proto::LoginResponse::decode(message).ok()?.auth?;
             token(auth, |seconds| {
                 let auth = auth_with_ttl(seconds);
@@ -83,6 +92,26 @@ pub fn lease_info(method: &str, response: &Relayed) -> Option<LeaseInfo> {
                 ttl_override.encode_to_vec()
             })
         }
+        ISSUE_DATABASE => {
+            let response = proto::IssueDatabaseCredentialResponse::decode(message).ok()?;
+            credential_lease(response.lease?, |seconds| {
+                let ttl_override = proto::IssueDatabaseCredentialResponse {
+                    lease: lease_with_ttl(seconds),
+                    ..Default::default()
+                };
+                ttl_override.encode_to_vec()
+            })
+        }
+        ISSUE_AWS => {
+            let response = proto::IssueAwsCredentialResponse::decode(message).ok()?;
+            credential_lease(response.lease?, |seconds| {
+                let ttl_override = proto::IssueAwsCredentialResponse {
+                    lease: lease_with_ttl(seconds),
+                    ..Default::default()
+                };
+                ttl_override.encode_to_vec()
+            })
+        }
         GRANT => {
             let response = proto::GrantLeaseResponse::decode(message).ok()?;
             let ttl = (response.renewable, response.lease_duration);
@@ -116,6 +145,51 @@ fn lease(
         ttl,
         renewable: true,
         ttl_location: TtlLocation::Message(ttl_override),
+    })
+}
+
+fn credential_lease(
+    found: proto::CredentialLease,
+    ttl_override: fn(i64) -> Vec<u8>,
+) -> Option<LeaseInfo> {
+    lease(
+        found.lease_id,
+        (found.renewable, found.lease_duration),
+        ttl_override,
+    )
+}
+
+/// Returns a copy of a response for the cache, if it must differ. The agent renews the lease's
+/// token, so a cached `token_expire_time` would soon be too early.
+pub fn without_token_expiry(method: &str, response: &Relayed) -> Option<Relayed> {
+    fn clear<M: Message + Default>(
+        message: &[u8],
+        take: fn(&mut M) -> Option<prost_types::Timestamp>,
+    ) -> Option<Vec<u8>> {
+        let mut decoded = M::decode(message).ok()?;
+        take(&mut decoded).map(|_| decoded.encode_to_vec())
+    }
+    let message = single_message(&response.body)?;
+    let message = match method {
+        READ => clear::<proto::ReadResponse>(message, |read| read.token_expire_time.take()),
+        WRITE => clear::<proto::WriteResponse>(message, |write| write.token_expire_time.take()),
+        GRANT => {
+            clear::<proto::GrantLeaseResponse>(message, |grant| grant.token_expire_time.take())
+        }
+        ISSUE_DATABASE => clear::<proto::IssueDatabaseCredentialResponse>(message, |issued| {
+            issued.lease.as_mut()?.token_expire_time.take()
+        }),
+        ISSUE_AWS => clear::<proto::IssueAwsCredentialResponse>(message, |issued| {
+            issued.lease.as_mut()?.token_expire_time.take()
+        }),
+        _ => None,
+    }?;
+    Some(Relayed {
+        status: response.status,
+        headers: response.headers.clone(),
+        body: framed(&message).into(),
+        trailers: response.trailers.clone(),
+        rest: None,
     })
 }
 
@@ -225,6 +299,29 @@ mod tests {
         assert_eq!(auth.lease_duration, proto_seconds(7));
         assert_eq!((auth.policies.len(), cached.warnings.len()), (1, 1));
         assert_eq!(auth.client_token, "t");
+    }
+
+    #[test]
+    fn cached_credential_has_the_remaining_ttl_and_no_token_expiry() {
+        let issued = |seconds, token_expire_time| proto::IssueDatabaseCredentialResponse {
+            password: "p".into(),
+            lease: Some(proto::CredentialLease {
+                lease_id: "l".into(),
+                lease_duration: proto_seconds(seconds),
+                renewable: true,
+                token_expire_time,
+            }),
+            ..Default::default()
+        };
+        let response = relayed(&issued(3600, Some(SystemTime::now().into())));
+        let info = lease_info(ISSUE_DATABASE, &response).unwrap();
+        let copy = without_token_expiry(ISSUE_DATABASE, &response).unwrap();
+        let cached =
+            CachedResponse::new(&copy, info.ttl_location).to_response(Duration::from_secs(7));
+        assert_eq!(
+            Message::decode(single_message(&cached.body).unwrap()),
+            Ok(issued(7, None))
+        );
     }
 
     #[test]
