@@ -299,7 +299,7 @@ fn invalid_policies_are_rejected() {
                 .await
                 .map_err(text)?;
             let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
-            let large = "#".repeat(1 << 20);
+            let large = "#".repeat((1 << 20) + 1);
             let bad = [
                 ("", "POLICY_MALFORMED"),
                 ("path", "POLICY_MALFORMED"),
