@@ -16,7 +16,8 @@ impl HttpUrl {
     /// # Errors
     /// The URL is invalid. The message never quotes it, because it may contain a password.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        if !text.starts_with("https://") && !text.starts_with("http://") {
+        let scheme = text.split_once("://").unwrap_or_default().0;
+        if !scheme.eq_ignore_ascii_case("https") && !scheme.eq_ignore_ascii_case("http") {
             return Err("must begin with https:// or http://");
         }
         // `Uri` drops a fragment silently.
@@ -129,7 +130,7 @@ mod tests {
                 443,
                 false,
             ),
-            ("http://a/b//?c", "http://a/b", "a", 80, false),
+            ("HTTP://a/b//?c", "http://a/b", "a", 80, false),
             ("[::1]:8200/", "https://[::1]:8200", "::1", 8200, true),
             (
                 "http://localhost:1",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 use super::{config::ClientConfig, lookup::look_up, principal::Principal};
 use crate::{
@@ -104,10 +104,13 @@ impl Role {
         }
         // An assumed-role ARN omits the role's path, so the role must be looked up. AWS's error is
         // about Tenure's credentials, and is not for the caller to see.
-        let role = look_up(request, client, principal).map_err(|error| match error.reason {
-            "SYSTEM_REFUSED" | "SYSTEM_UNREACHABLE" => UNREACHABLE
-                .with_cause("failed to look up the IAM role; check config/client and config/sts"),
-            _ => error,
+        let role = look_up(request, client, principal).map_err(|error| {
+            let cause = "failed to look up the IAM role; check config/client and config/sts";
+            match error.kind == ErrorKind::FailedPrecondition || error.reason == UNREACHABLE.reason
+            {
+                true => UNREACHABLE.with_cause(cause),
+                false => error,
+            }
         })?;
         // Compare the unique IDs: since the session was issued, the role may have been deleted and
         // another created with the same name.

@@ -105,7 +105,7 @@ async fn account_wide_errors_are_not_attributed_to_a_user() {
     }
     let (url, _) = mock_server(|_| "<R><Error><Code>AccessDenied</Code></Error></R>").await;
     let rejected = driver().revoke(&[user_to_delete(&url, "1")]).await.unwrap();
-    assert!(rejected[0].is_some());
+    assert!(rejected[0].as_ref().unwrap().contains("user/vault-*"));
 }
 
 /// An AWS server error does not prove that nothing was created. Assuming so would leak the user.
