@@ -84,7 +84,7 @@ pub const WATCH_PACE_MS: u64 = 10;
 /// are at most a few hundred KiB.
 pub const WATCH_MESSAGE_BYTES: usize = 64 << 10;
 /// Interval at which an idle watch of secrets is authorized again although no record has changed,
-/// because a token or a policy rule can expire. Each delivery is authorized in any case.
+/// because a policy rule can expire. Each delivery is authorized in any case.
 pub const KV_WATCH_RECHECK_MS: u64 = 30_000;
 /// Timeout for confirming with the leader that the state for a delivery of secrets is current.
 pub const KV_WATCH_CONFIRM_MS_MAX: u64 = 5_000;

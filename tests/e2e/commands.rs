@@ -20,8 +20,8 @@ use crate::{ensure, run, text};
 
 /// Commands that would write files, or start, seal or step down a server.
 const SKIPPED_COMMANDS: [&str; 4] = ["man", "server", "operator seal", "operator step-down"];
-/// The command that runs until it is interrupted.
-const ENDLESS_COMMAND: [&str; 2] = ["lease", "watch"];
+/// The subcommand of `kv` and `lease` that runs until it is interrupted.
+const ENDLESS_COMMAND: &str = "watch";
 /// The exit code after an interrupt.
 const INTERRUPTED_EXIT_CODE: usize = 130;
 /// The argument that would revoke the test's own token.
@@ -119,7 +119,7 @@ impl Shell {
     async fn run(&self, args: &[OsString], input: &[u8], directory: &Path) -> Outcome<Output> {
         let program = tenure_binary()?;
         // Interrupt an endless command after two seconds.
-        let mut command = match args.starts_with(&ENDLESS_COMMAND.map(OsString::from)) {
+        let mut command = match args.get(1).is_some_and(|arg| arg == ENDLESS_COMMAND) {
             true => {
                 let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
                 command.args(["--preserve-status", "--signal=INT", "2"]);

@@ -37,6 +37,7 @@ mod input;
 mod join_after_rekey;
 mod keys;
 mod kubernetes;
+mod kv_watch;
 mod lease;
 mod limits;
 mod liveness;

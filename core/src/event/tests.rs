@@ -4,7 +4,10 @@
 
 use super::*;
 use crate::{
-    state::{Event, EventKind, EventMarks, EventSubject, Events, Op, RestoreMarks, Txn, View},
+    state::{
+        Event, EventKind, EventMarks, EventSubject, Events, Op, RestoreMarks, SecretEvent,
+        SecretEvents, Txn, View,
+    },
     token::tests::TestCluster,
     types::{
         Path, UnixMillis,
@@ -110,6 +113,30 @@ fn bytes_are_bounded_across_a_change_of_the_active_node() {
     assert!(deleted);
     let (floor, rows, _) = floor_and_row_counts(&cluster);
     assert!(floor > 0 && rows > 0);
+}
+
+#[test]
+fn secret_events_count_against_the_limits_and_are_deleted() {
+    let (mut cluster, mut tidy) = (TestCluster::new(5), EventTidy::with_limits(2_000, 500));
+    for round in 0..100 {
+        let mut txn = Txn::default();
+        let view = View::new(&cluster.store, &cluster.barrier);
+        record_secret_event(&view, &mut txn, SecretEvent::RecordingStarted);
+        cluster.apply(txn);
+        if round % 20 == 0 {
+            emit_events(&mut cluster, 10);
+        }
+        while step(&mut cluster, &mut tidy).is_some() {}
+        assert!(cluster.rows::<SecretEvents>().len() < 50, "round {round}");
+    }
+    let (floor, ..) = floor_and_row_counts(&cluster);
+    let rows = cluster.rows::<SecretEvents>();
+    assert!(!rows.is_empty() && rows.iter().all(|row| row.key > floor));
+    for _ in 0..3 {
+        cluster.now = UnixMillis::new(cluster.now.get() + EVENT_AGE_MS_MAX + 1);
+        while step(&mut cluster, &mut tidy).is_some() {}
+    }
+    assert!(cluster.rows::<SecretEvents>().is_empty());
 }
 
 /// Events from before a restore are below the floor, including any emitted while it was in

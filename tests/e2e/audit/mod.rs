@@ -4,6 +4,7 @@
 mod recipe;
 mod records;
 mod trouble;
+mod watch;
 
 use std::fs;
 use std::path::PathBuf;

@@ -18,9 +18,9 @@ use crate::http_client::Http;
 use crate::{create_token, ensure, run, start, text, token_request};
 
 /// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
-const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
+pub(super) const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 /// The file size limit. No other file of a new node is this large.
-const FILE_SIZE_LIMIT: u64 = 256 << 20;
+pub(super) const FILE_SIZE_LIMIT: u64 = 256 << 20;
 /// The space left below the limit, which is less than any record.
 const FREE_BYTES: u64 = 100;
 /// The timeout for a hung device, plus a margin for a busy machine.

@@ -16,7 +16,7 @@ pub(super) struct Fixture {
     pub database: Postgres,
     pub http: Http,
     logs: PathBuf,
-    _cluster: ServerCluster,
+    pub cluster: ServerCluster,
 }
 
 impl Fixture {
@@ -33,7 +33,7 @@ impl Fixture {
             database,
             http,
             logs: scenario.logs(),
-            _cluster: cluster,
+            cluster,
         })
     }
 

@@ -16,6 +16,7 @@ mod rotation;
 mod server;
 mod statements;
 mod stubborn;
+mod watch;
 
 use std::time::Duration;
 

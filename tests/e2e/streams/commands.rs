@@ -15,7 +15,7 @@ use crate::{create_token, ensure, run, run_with_input, seconds, text, three_node
 const INTERRUPTED: i32 = 130;
 
 /// Builds a CLI command with this token and the addresses of all nodes.
-fn command(
+pub fn command(
     scenario: &Scenario,
     cluster: &ServerCluster,
     token: &Secret,
@@ -44,7 +44,7 @@ fn describe(output: &Output) -> String {
 }
 
 /// Parses each complete output line of a process as JSON.
-fn json_lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
+pub fn json_lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
     let written = std::fs::read_to_string(process.stdout()).map_err(text)?;
     let complete_lines = written
         .split_inclusive('\n')

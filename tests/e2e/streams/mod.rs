@@ -2,7 +2,7 @@
 //! stream outlives its token.
 
 mod closing;
-mod commands;
+pub mod commands;
 mod keep_alive;
 mod ledger;
 mod lifetimes;

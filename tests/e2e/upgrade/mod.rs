@@ -7,3 +7,4 @@ mod interfaces;
 mod released_sdk;
 mod stored_data;
 mod tables;
+mod watch;

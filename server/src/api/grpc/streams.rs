@@ -58,10 +58,10 @@ async fn watch(services: Arc<Services>, request: Request<Body>) -> StreamResult 
 }
 
 async fn kv_watch(services: Arc<Services>, request: Request<Body>) -> StreamResult {
-    let gzip = accepts_gzip(request.headers());
     let request = single(request).await?;
     let messages = services.streams.kv_watch(&services.pipeline, request);
-    Ok(response(messages.await?, gzip))
+    // The length of a compressed message would reveal something about the secrets in it.
+    Ok(response(messages.await?, false))
 }
 
 async fn save(services: Arc<Services>, request: Request<Body>) -> StreamResult {

@@ -7,7 +7,7 @@ use tenure_backends::{Page, WatchEvent, WatchTarget};
 use tenure_core::{
     event,
     state::{SecretEvent, View},
-    types::{MountId, limits::EVENT_ROWS_READ_MAX},
+    types::{Expiry, MountId, limits::EVENT_ROWS_READ_MAX},
 };
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -39,6 +39,12 @@ pub(super) struct WatchTask<'a> {
     pub(super) mount: MountId,
 }
 
+/// What makes an idle watch check its authorization again.
+struct Triggers {
+    subscription: Subscription,
+    recheck_at: Instant,
+}
+
 /// The part of the initial state that has not been sent.
 #[derive(Default)]
 struct UnsentState {
@@ -58,28 +64,31 @@ impl WatchTask<'_> {
     }
 
     // The steps are boxed, so that an idle watch does not reserve memory for them.
-    async fn serve(&self, mut subscription: Subscription) -> Result<(), Status> {
+    async fn serve(&self, subscription: Subscription) -> Result<(), Status> {
+        let mut triggers = Triggers {
+            subscription,
+            recheck_at: Instant::now(),
+        };
         let (after, mut progress_at) = match self.request.start_revision {
             Some(start) => (start.saturating_sub(1), Instant::now()),
             None => {
-                let revision = Box::pin(self.send_state(&mut subscription)).await?;
+                let revision = Box::pin(self.send_state(&mut triggers)).await?;
                 (revision, Instant::now() + PROGRESS_INTERVAL)
             }
         };
-        let (mut cursor, mut recheck_at) = (Cursor::after(after), Instant::now());
+        let mut cursor = Cursor::after(after);
         loop {
-            let wakeup = subscription.take();
+            let wakeup = triggers.subscription.take();
             cursor.advance(&wakeup);
             self.check_serving()?;
             let has_backlog = cursor.has_backlog();
-            if has_backlog || wakeup.must_recheck || Instant::now() >= recheck_at {
+            if has_backlog || wakeup.must_recheck || Instant::now() >= triggers.recheck_at {
                 self.wait_until_readable(wakeup.revision).await?;
                 if !has_backlog {
-                    Box::pin(self.recheck(&mut subscription)).await?;
-                } else if Box::pin(self.send_changes(&mut subscription, &mut cursor)).await? {
+                    Box::pin(self.recheck(&mut triggers)).await?;
+                } else if Box::pin(self.send_changes(&mut triggers, &mut cursor)).await? {
                     progress_at = Instant::now() + PROGRESS_INTERVAL;
                 }
-                recheck_at = Instant::now() + Duration::from_millis(KV_WATCH_RECHECK_MS);
             }
             if Instant::now() >= progress_at {
                 self.send(Vec::new(), cursor.delivered_to, false).await?;
@@ -94,14 +103,14 @@ impl WatchTask<'_> {
                 sleep(Duration::from_millis(WATCH_PACE_MS)).await;
             }
             tokio::select! {
-                () = subscription.woken() => {}
-                () = sleep_until(progress_at) => {}
+                () = triggers.subscription.woken() => {}
+                () = sleep_until(progress_at.min(triggers.recheck_at)) => {}
             }
         }
     }
 
     /// Sends the state at one revision, in as many messages as it takes, and returns that revision.
-    async fn send_state(&self, subscription: &mut Subscription) -> Result<u64, Status> {
+    async fn send_state(&self, triggers: &mut Triggers) -> Result<u64, Status> {
         let snapshot = self.pin_confirmed().await?;
         let (started, mut sent_at) = (Instant::now(), Instant::now());
         // The names and versions come from the snapshot. Each later message is authorized, and its
@@ -109,7 +118,7 @@ impl WatchTask<'_> {
         let (mut unsent, mut newer) = (UnsentState::default(), None);
         loop {
             let state = newer.as_ref().unwrap_or(&snapshot);
-            let batch = self.with_target(state, subscription, |scope, target| {
+            let batch = self.with_target(state, triggers, |scope, target| {
                 if unsent.events.is_empty() {
                     self.read_state_page(&snapshot, target, &mut unsent)?;
                 }
@@ -171,13 +180,13 @@ impl WatchTask<'_> {
     /// to see any.
     async fn send_changes(
         &self,
-        subscription: &mut Subscription,
+        triggers: &mut Triggers,
         cursor: &mut Cursor,
     ) -> Result<bool, Status> {
         self.sender.wait_for_capacity().await?;
         let state = self.pin_confirmed().await?;
         let range = (cursor.delivered_to, cursor.read_to);
-        let (batch, revision) = self.with_target(&state, subscription, |scope, target| {
+        let (batch, revision) = self.with_target(&state, triggers, |scope, target| {
             self.read_changes(scope, target, range)
         })?;
         drop(state);
@@ -222,8 +231,8 @@ impl WatchTask<'_> {
     }
 
     /// Checks that the caller is still authorized, while there is nothing to deliver.
-    async fn recheck(&self, subscription: &mut Subscription) -> Result<(), Error> {
-        let check = |scope: &Scope<'_>, _| self.authorize(scope, subscription).map(drop);
+    async fn recheck(&self, triggers: &mut Triggers) -> Result<(), Error> {
+        let check = |scope: &Scope<'_>, _| self.authorize(scope, triggers).map(drop);
         self.pipeline
             .recheck_locally(self.context, &(), check)
             .await
@@ -233,28 +242,30 @@ impl WatchTask<'_> {
     fn with_target<T>(
         &self,
         state: &Pinned,
-        subscription: &mut Subscription,
+        triggers: &mut Triggers,
         read: impl FnOnce(&Scope<'_>, &WatchTarget) -> Result<T, Error>,
     ) -> Result<T, Error> {
         (self.pipeline).with_scope(state, self.context, &(), |scope, _| {
-            read(scope, &self.authorize(scope, subscription)?)
+            read(scope, &self.authorize(scope, triggers)?)
         })
     }
 
     /// Authorizes the watch, and subscribes to the rows that the result depends on: the token and
     /// its ancestors, their revocations, the policies, the entity and the mount table.
-    fn authorize(
-        &self,
-        scope: &Scope<'_>,
-        subscription: &mut Subscription,
-    ) -> Result<WatchTarget, Error> {
+    fn authorize(&self, scope: &Scope<'_>, triggers: &mut Triggers) -> Result<WatchTarget, Error> {
         let request = kv_watch_request(self.request);
         let (target, _) = WatchTarget::authorize(scope.context, scope.caller, request)?;
         let view = scope.context.view;
         if target.mount_id() != self.mount {
             return Err(compacted(view.revision() + 1));
         }
-        subscription.depend_on(view.reads().keys);
+        triggers.subscription.depend_on(view.reads().keys);
+        let valid_ms = match scope.caller.entry().record().expiry {
+            Expiry::At(at) => at.get().saturating_sub(scope.context.now.get()),
+            Expiry::Never => u64::MAX,
+        };
+        let wait = Duration::from_millis(valid_ms.clamp(WATCH_PACE_MS, KV_WATCH_RECHECK_MS));
+        triggers.recheck_at = Instant::now() + wait;
         Ok(target)
     }
 

@@ -1,0 +1,154 @@
+//! The initial state, changes that no request makes, progress messages and the CLI.
+//! `backends/src/dispatch/watch/tests.rs` covers each kind of write.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::try_join_all;
+use serde_json::json;
+use tenure_client::Client;
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::{Process, Scenario};
+
+use super::{RawWatch, describe, expect_events, mount_kv, open, request, write};
+use crate::streams::commands::{command, json_lines};
+use crate::{ensure, run, single_node, text};
+
+#[test]
+fn a_watch_reports_the_state_and_then_the_changes() {
+    run("kv_watch::changes", async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let root = cluster.client()?;
+        mount_kv(&root, "kv", 2).await?;
+        tokio::try_join!(
+            large_state_is_paged(&cluster, &root),
+            deletion_by_time_is_reported(&root),
+            idle_watch_advances(&root),
+            cli_prints_events(scenario, &cluster, &root),
+        )
+        .map(drop)
+    });
+}
+
+/// The state spans several pages of names and several messages, and secrets change while it is sent.
+async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome<()> {
+    const SECRETS: usize = 300;
+    mount_kv(root, "large", 1).await?;
+    let value = json!({"value": "x".repeat(1000)});
+    let write_some = async |first: usize| {
+        for n in (first..SECRETS).step_by(10) {
+            write(root, &format!("large/{first}/{n}"), value.clone()).await?;
+        }
+        Outcome::Ok(())
+    };
+    try_join_all((0..10).map(write_some)).await?;
+
+    let mut stream = RawWatch::open(cluster, 0, request("large", "", None)).await?;
+    let mut message = stream.next().await?.map_err(text)?;
+    ensure(!message.state_complete, || {
+        "the state is one message".into()
+    })?;
+    write(root, "large/new", json!({"n": 1})).await?;
+    root.delete("large/0/0").await.map_err(text)?;
+    let mut state = Vec::new();
+    while !message.state_complete {
+        ensure(message.revision == 0, || {
+            "a partial state has a revision".into()
+        })?;
+        state.append(&mut message.events);
+        message = stream.next().await?.map_err(text)?;
+    }
+    state.append(&mut message.events);
+    let names: BTreeSet<_> = state.iter().map(|event| event.path.clone()).collect();
+    let expected: BTreeSet<_> = (0..SECRETS).map(|n| format!("{}/{n}", n % 10)).collect();
+    ensure(state.len() == SECRETS && names == expected, || {
+        format!("{names:?}")
+    })?;
+    for event in &state {
+        let has_value = event.data.is_some() || event.path == "0/0";
+        ensure(has_value && event.revision == message.revision, || {
+            event.path.clone()
+        })?;
+    }
+    let mut changes = Vec::new();
+    while changes.len() < 2 {
+        changes.extend(describe(&stream.next().await?.map_err(text)?.events));
+    }
+    let expected = [r#"Write new 0 {"n":1}"#, "Remove 0/0 0"];
+    ensure(changes == expected, || format!("{changes:?}"))
+}
+
+async fn deletion_by_time_is_reported(root: &Client) -> Outcome<()> {
+    write(
+        root,
+        "kv/metadata/timed",
+        json!({"delete_version_after": "1s"}),
+    )
+    .await?;
+    let mut request = request("", "kv/data/timed", None);
+    request.omit_data = true;
+    let mut watch = root.kv_watch(request);
+    watch.next().await.map_err(text)?;
+    write(root, "kv/data/timed", json!({"data": {"n": 1}})).await?;
+    expect_events(&mut watch, &["Write timed 1", "Delete timed 1"]).await?;
+    let (_, state) = open(root, "kv", "timed").await?;
+    let is_deleted = matches!(&state[..], [event] if event.deleted && event.data.is_none());
+    ensure(is_deleted, || format!("{:?}", describe(&state)))
+}
+
+async fn idle_watch_advances(root: &Client) -> Outcome<()> {
+    let (mut watch, _) = open(root, "kv", "idle").await?;
+    let opened_at = watch.revision();
+    write(root, "kv/data/other", json!({"data": {"n": 1}})).await?;
+    while watch.revision() == opened_at {
+        let message = watch.next().await.map_err(text)?;
+        ensure(message.events.is_empty(), || {
+            "another secret was reported".into()
+        })?;
+    }
+    write(root, "kv/data/idle", json!({"data": {"n": 2}})).await?;
+    let next = watch.revision().map(|revision| revision + 1);
+    let mut resumed = root.kv_watch(request("kv", "idle", next));
+    expect_events(&mut resumed, &[r#"Write idle 1 {"n":2}"#]).await
+}
+
+async fn cli_prints_events(
+    scenario: &Scenario,
+    cluster: &ServerCluster,
+    root: &Client,
+) -> Outcome<()> {
+    write(root, "kv/data/cli/a", json!({"data": {"n": 1}})).await?;
+    let spawn = |name: &str, arguments: &[&str]| {
+        let arguments = [&["kv", "watch", "-format=json"], arguments].concat();
+        let command = command(scenario, cluster, &cluster.root(), &arguments)?;
+        Process::spawn(command, &scenario.logs(), name).map_err(text)
+    };
+    let with_values = spawn("values", &["-values", "-mount=kv", "cli/a"])?;
+    let without_values = spawn("names", &["kv/cli/"])?;
+    let expect = async |process: &Process, expected: &[&str]| {
+        wait_until("the events are printed", WAIT_TIMEOUT, async || {
+            let lines = json_lines(process)?.into_iter();
+            let lines = lines.map(|line| json!([line["event"], line["path"], line["data"]]));
+            let lines: Vec<_> = lines.map(|line| line.to_string()).collect();
+            ensure(lines == expected, || {
+                format!("{lines:?} {}", process.log_tail(5))
+            })
+        })
+        .await
+    };
+    let marker = r#"["state_complete",null,null]"#;
+    let values = [
+        r#"["current","cli/a",{"n":1}]"#,
+        marker,
+        r#"["write","cli/a",{"n":2}]"#,
+    ];
+    let names = [
+        r#"["current","cli/a",null]"#,
+        marker,
+        r#"["write","cli/a",null]"#,
+    ];
+    expect(&with_values, &values[..2]).await?;
+    expect(&without_values, &names[..2]).await?;
+    write(root, "kv/data/cli/a", json!({"data": {"n": 2}})).await?;
+    expect(&with_values, &values).await?;
+    expect(&without_values, &names).await
+}

@@ -1,0 +1,103 @@
+//! An idle watch closes when it cannot continue, and never resumes across a gap.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tenure_client::proto::{CreateTokenRequest, TokenType};
+use tenure_client::{Client, KvWatch};
+use tenure_tests::server_cluster::Outcome;
+
+use super::{RawWatch, expect_failure, mount_kv, open, request, watcher_request, write};
+use crate::backup::{restore, save};
+use crate::{create_token, ensure, run, seconds, single_node, text};
+
+#[test]
+fn a_watch_closes_when_it_cannot_continue() {
+    run("kv_watch::closing", async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let root = cluster.client()?;
+        mount_kv(&root, "kv", 2).await?;
+        tokens_are_enforced(&root).await?;
+        mount_changes_leave_no_gap(&root).await?;
+
+        let snapshot = save(&root).await?;
+        write(&root, "kv/data/app/a", json!({"data": {"n": 1}})).await?;
+        let (mut watch, _) = open(&root, "kv", "app/a").await?;
+        restore(&root, &snapshot, false).await.map_err(text)?;
+        expect_failure(&mut watch, "COMPACTED").await?;
+        expect_failure(&mut resume(&root, "kv", &watch), "COMPACTED").await?;
+        let mut future = root.kv_watch(request("kv", "", Some(u64::MAX)));
+        expect_failure(&mut future, "COMPACTED").await?;
+
+        let mut stream = RawWatch::open(&cluster, 0, request("kv", "", None)).await?;
+        stream.next().await?.map_err(text)?;
+        root.seal().await.map_err(text)?;
+        stream.read_to_end().await.map(drop)
+    });
+}
+
+/// Returns a watch of a whole mount that continues after another watch's revision.
+fn resume(client: &Client, mount: &str, watch: &KvWatch) -> KvWatch {
+    client.kv_watch(request(mount, "", watch.revision().map(|last| last + 1)))
+}
+
+async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
+    let watcher = watcher_request(root).await?;
+    let client_of = async |parent: &Client, request: CreateTokenRequest| {
+        let (token, _) = create_token(parent, request).await?;
+        root.with_token(token).map_err(text)
+    };
+
+    let parent = client_of(root, watcher.clone()).await?;
+    let child = client_of(&parent, watcher.clone()).await?;
+    let (mut watch, _) = open(&child, "kv", "app/").await?;
+    parent.revoke_self().await.map_err(text)?;
+    expect_failure(&mut watch, "INVALID_TOKEN").await?;
+
+    // A batch token expires without a change to any record.
+    let batch = CreateTokenRequest {
+        r#type: TokenType::Batch.into(),
+        ttl: seconds(2),
+        ..watcher.clone()
+    };
+    let batch = client_of(root, batch).await?;
+    expect_failure(
+        &mut batch.kv_watch(request("kv", "app/", None)),
+        "INVALID_TOKEN",
+    )
+    .await?;
+
+    let limited = CreateTokenRequest {
+        num_uses: Some(1),
+        ..watcher
+    };
+    let limited = client_of(root, limited).await?;
+    expect_failure(
+        &mut limited.kv_watch(request("kv", "app/", None)),
+        "PERMISSION_DENIED",
+    )
+    .await?;
+    let unspent = limited.lookup_self().await;
+    ensure(unspent.is_ok(), || "the watch spent a use".into())?;
+
+    let wrapping = root.with_wrapping(Duration::from_secs(60));
+    expect_failure(
+        &mut wrapping.kv_watch(request("kv", "app/", None)),
+        "NOT_OFFERED",
+    )
+    .await
+}
+
+async fn mount_changes_leave_no_gap(root: &Client) -> Outcome<()> {
+    mount_kv(root, "here", 1).await?;
+    let (mut watch, _) = open(root, "here", "").await?;
+    root.remount("here", "there").await.map_err(text)?;
+    expect_failure(&mut watch, "MOUNT_NOT_FOUND").await?;
+    expect_failure(&mut resume(root, "there", &watch), "COMPACTED").await?;
+
+    let (mut watch, _) = open(root, "there", "").await?;
+    root.unmount("there").await.map_err(text)?;
+    expect_failure(&mut watch, "MOUNT_NOT_FOUND").await?;
+    mount_kv(root, "there", 1).await?;
+    expect_failure(&mut resume(root, "there", &watch), "COMPACTED").await
+}
