@@ -21,7 +21,9 @@ fn require_success(command: &mut Command) -> Outcome<()> {
 fn the_wheel_passes_its_tests() {
     run("sdk::python", async |scenario| {
         let python = ensure_installed("python-sdk", &["python"])?;
-        let (project, dist) = (repository().join("sdk/python"), scenario.dir().join("dist"));
+        let project = repository().join("sdk/python");
+        // The scenario's directory has colons, which `PYTHONPATH` takes as separators.
+        let dist = tempfile::tempdir().map_err(text)?;
         let mut build = tenure_tests::command(&python);
         build.args([
             "-B",
@@ -32,8 +34,11 @@ fn the_wheel_passes_its_tests() {
             "wheel",
             "--directory",
         ]);
-        require_success(build.arg(&dist).current_dir(&project))?;
-        let wheel = std::fs::read_dir(&dist).map_err(text)?.flatten().next();
+        require_success(build.arg(dist.path()).current_dir(&project))?;
+        let wheel = std::fs::read_dir(dist.path())
+            .map_err(text)?
+            .flatten()
+            .next();
         let wheel = wheel.ok_or("no wheel was built")?.path();
         let expected = concat!(
             "tenure_sdk-",
