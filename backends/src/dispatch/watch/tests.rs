@@ -2,13 +2,16 @@
 
 use tenure_core::{
     event,
-    state::{KvDeletions, SecretEvents, View},
+    state::{KvDeletions, SecretEvent, SecretEvents, Txn, View},
     token::{Plan, identify},
-    types::{ClusterVersion, TokenId},
+    types::{ClusterVersion, TokenId, UnixMillis},
 };
 
 use super::*;
-use crate::testing::{TestCluster, json, reason};
+use crate::{
+    Page,
+    testing::{TestCluster, json, reason},
+};
 
 fn cluster(version: u32) -> TestCluster {
     let mut cluster = TestCluster::with_kv(1, version);

@@ -32,7 +32,6 @@ pub(super) const JOB_ORDER: &[JobKind] = &[
     events::JOB,
     expiry::JOB,
     quotas::JOB,
-    expiry::JOB,
     kv_deletions::JOB,
     // Rarely has work.
     old_path_tombstones::JOB,
