@@ -63,4 +63,10 @@ impl KvWatch {
     pub fn revision(&self) -> Option<u64> {
         self.request.start_revision?.checked_sub(1)
     }
+
+    /// Makes `next` return every failure at once.
+    pub(crate) fn without_retries(mut self) -> Self {
+        self.stream.retries = false;
+        self
+    }
 }

@@ -22,6 +22,8 @@ pub(crate) struct ResumingStream {
     open: Option<OpenStream>,
     /// The client's token when the stream was last opened.
     token: Option<Arc<Secret>>,
+    /// Whether a failure is retried, or returned to a caller that has its own backoff.
+    pub(crate) retries: bool,
 }
 
 struct OpenStream {
@@ -43,6 +45,7 @@ impl ResumingStream {
             client,
             open: None,
             token: None,
+            retries: true,
         }
     }
 
@@ -70,6 +73,9 @@ impl ResumingStream {
                 return Err(error);
             }
             self.client.fail_over_after(&error);
+            if !self.retries {
+                return Err(error);
+            }
             // A node closes all its streams at once, so even the first retry has jitter.
             let next = Instant::now() + backoff(failures);
             failures += 1;

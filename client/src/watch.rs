@@ -42,4 +42,10 @@ impl Watch {
     pub fn revision(&self) -> Option<u64> {
         self.request.start_revision?.checked_sub(1)
     }
+
+    /// Makes `next` return every failure at once.
+    pub(crate) fn without_retries(mut self) -> Self {
+        self.stream.retries = false;
+        self
+    }
 }

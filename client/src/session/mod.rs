@@ -62,9 +62,9 @@ impl Client {
     /// Fails if the first login does. Later logins are retried until they succeed.
     pub async fn session(&self, method: AuthMethod) -> Result<Session, Error> {
         let client = self.without_token();
-        let token = Token::log_in(&client, &method).await?;
+        let (token, revocations) = Token::log_in(&client, &method).await?;
         let (sender, state) = watch::channel(LoginState { token, error: None });
-        let task = Task::spawn(token::stay_logged_in(client, method, sender));
+        let task = Task::spawn(token::stay_logged_in(client, method, sender, revocations));
         Ok(Session { state, task })
     }
 }

@@ -52,7 +52,7 @@ impl Watchable for DatabaseCredential {
 impl Session {
     /// Reads a kv secret, and returns a handle that always holds its latest version.
     ///
-    /// The server pushes changes. If it cannot, the secret is read at least every 10 seconds.
+    /// The server pushes changes. If it cannot, the secret is read about every 10 seconds.
     ///
     /// # Errors
     /// Fails if the first read does, for example because the secret does not exist.
@@ -120,7 +120,10 @@ impl<T: Watchable> Tracker<T> {
     async fn follow(&self, token: &Token) {
         let mut backoff = Backoff::default();
         loop {
-            let mut watch = token.client.kv_watch(self.request.clone());
+            let mut watch = token
+                .client
+                .kv_watch(self.request.clone())
+                .without_retries();
             let error = loop {
                 match watch.next().await {
                     Ok(message) => {

@@ -1,20 +1,21 @@
 //! A session's task: renews the token, watches for revocations, and logs in again.
 
-use std::{convert::Infallible, future::pending, sync::Arc};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use tenure_proto::v1::{self, lease_event::Subject};
 use tokio::{
     sync::{broadcast, watch},
-    time::Instant,
+    time::{Instant, timeout},
 };
 
 use super::{auth_method::AuthMethod, lifetime::Lifetime, task::Backoff};
 use crate::{
     call::Client,
     error::{Error, INVALID_TOKEN},
-    limits::{REVOCATIONS_QUEUED, SESSION_REJECTED_RETRY_MS_MAX},
+    limits::{READ_ATTEMPT_MS, REVOCATIONS_QUEUED, SESSION_REJECTED_RETRY_MS_MAX},
     renewer::api::to_std_duration,
     secret::Secret,
+    watch::Watch,
 };
 
 /// A session's latest token, and why it could not be replaced.
@@ -35,7 +36,11 @@ pub(super) struct Token {
 }
 
 impl Token {
-    pub(super) async fn log_in(client: &Client, method: &AuthMethod) -> Result<Arc<Self>, Error> {
+    /// Logs in, and returns the token with the watch of its revocations.
+    pub(super) async fn log_in(
+        client: &Client,
+        method: &AuthMethod,
+    ) -> Result<(Arc<Self>, Watch), Error> {
         let requested_at = Instant::now();
         let login = method.log_in(client).await?;
         let (client, auth) = (login.client, login.auth);
@@ -51,13 +56,27 @@ impl Token {
             tracing::warn!(warning, "the server returned a warning for the login");
         }
         let ttl = auth.lease_duration.map(to_std_duration);
-        Ok(Arc::new(Self {
+        let token = Arc::new(Self {
             secret,
             client,
             lifetime: Arc::new(Lifetime::new(requested_at, ttl, auth.renewable)),
             invalid_leases: broadcast::Sender::new(REVOCATIONS_QUEUED),
             accessor: auth.accessor,
-        }))
+        });
+        // Start the watch before the token has leases, so that it misses no revocation. If that
+        // fails, the session's task tries again.
+        let mut watch = token.new_watch();
+        let _ = timeout(Duration::from_millis(READ_ATTEMPT_MS), watch.next()).await;
+        Ok((token, watch))
+    }
+
+    fn new_watch(&self) -> Watch {
+        let request = v1::WatchRequest {
+            accessor: self.accessor.clone(),
+            ends_only: true,
+            ..v1::WatchRequest::default()
+        };
+        self.client.watch(request).without_retries()
     }
 
     /// Starts the next login if `error`, from a call with this token, shows that it is invalid.
@@ -67,24 +86,18 @@ impl Token {
         }
     }
 
-    async fn maintain(&self) -> Infallible {
+    async fn maintain(&self, watch: Watch) -> Infallible {
         let renewals = self.lifetime.keep_renewed(|timeout| async move {
             let auth = self.client.with_deadline(timeout).renew_self(None).await?;
             Ok(auth.lease_duration.map(to_std_duration).unwrap_or_default())
         });
-        tokio::join!(renewals, self.watch_revocations());
+        tokio::join!(renewals, self.watch_revocations(watch));
         pending().await
     }
 
     /// Reports the revocation of the token and of its leases. Without this watch, the next renewal
     /// finds it.
-    async fn watch_revocations(&self) {
-        let request = v1::WatchRequest {
-            accessor: self.accessor.clone(),
-            ends_only: true,
-            ..v1::WatchRequest::default()
-        };
-        let mut watch = self.client.watch(request.clone());
+    async fn watch_revocations(&self, mut watch: Watch) {
         let mut backoff = Backoff::default();
         loop {
             match watch.next().await {
@@ -98,7 +111,7 @@ impl Token {
                     }
                     continue;
                 }
-                Err(error) if error.is_compacted() => watch = self.client.watch(request.clone()),
+                Err(error) if error.is_compacted() => watch = self.new_watch(),
                 Err(error) if error.is_transient() => {}
                 Err(error) => {
                     tracing::debug!(%error, "stopped watching the token for revocations");
@@ -115,6 +128,7 @@ pub(super) async fn stay_logged_in(
     client: Client,
     method: AuthMethod,
     state: watch::Sender<LoginState>,
+    mut revocations: Watch,
 ) {
     loop {
         let current = Arc::clone(&state.borrow().token);
@@ -123,12 +137,13 @@ pub(super) async fn stay_logged_in(
             log_in_again(&client, &method, &state).await
         };
         // The current token is maintained for as long as the next login takes.
-        let token = tokio::select! {
-            token = replacement => token,
-            never = current.maintain() => match never {},
+        let (token, watch) = tokio::select! {
+            login = replacement => login,
+            never = current.maintain(revocations) => match never {},
         };
         tracing::info!(accessor = token.accessor, "logged in again");
         state.send_replace(LoginState { token, error: None });
+        revocations = watch;
     }
 }
 
@@ -137,7 +152,7 @@ async fn log_in_again(
     client: &Client,
     method: &AuthMethod,
     state: &watch::Sender<LoginState>,
-) -> Arc<Token> {
+) -> (Arc<Token>, Watch) {
     let report = |error: &Error| {
         tracing::warn!(%error, "failed to log in again");
         state.send_modify(|state| state.error = Some(error.clone()));
@@ -151,7 +166,7 @@ async fn log_in_again(
     let mut backoff = Backoff::default();
     loop {
         match Token::log_in(client, method).await {
-            Ok(token) => return token,
+            Ok(login) => return login,
             Err(error) => {
                 report(&error);
                 backoff.wait_after(&error).await;

@@ -42,6 +42,8 @@ class ScriptedServer:
 
     def service(self, details: grpc.HandlerCallDetails) -> Any:
         name = details.method.rpartition("/")[2]
+        if "LeaseService" in details.method:
+            return None
 
         def play(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
             self.requests[name].append(request)
@@ -159,6 +161,15 @@ class FailoverTest(unittest.TestCase):
         eventually(lambda: handle.current().version == 2)
         self.assertIsNone(handle.last_error)
 
+    def test_a_secret_is_polled_while_no_stream_is_available(self) -> None:
+        full = (StatusCode.RESOURCE_EXHAUSTED, "TOO_MANY_STREAMS", "no")
+        server = ScriptedServer(
+            self, LoginUserpass=[[LOGIN]], GetSecret=[[secret(1)], [secret(2)]], Watch=[[full]]
+        )
+        client = self.client(server.address).with_timeout(10 * TIMEOUT_S)
+        handle = client.session(USER).track_secret("a")
+        eventually(lambda: handle.current().version == 2)
+
     def test_closing_the_client_ends_every_thread_and_iterator(self) -> None:
         server = ScriptedServer(
             self, LoginUserpass=[[LOGIN]], GetSecret=[[secret(1)]], Watch=[[self.hang()]]
@@ -169,7 +180,7 @@ class FailoverTest(unittest.TestCase):
             values = pool.submit(list, handle)
             events = pool.submit(list, client.kv.watch("a"))
             try:
-                eventually(lambda: len(server.requests["Watch"]) == 3)
+                eventually(lambda: len(server.requests["Watch"]) == 2)
             finally:
                 client.close()
         self.assertLessEqual(len(values.result()), 1)

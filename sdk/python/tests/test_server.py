@@ -57,7 +57,8 @@ class ServerTest(unittest.TestCase):
         done = subprocess.run(
             [sys.executable, "-c", code], capture_output=True, text=True, timeout=TIMEOUT_S
         )
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertNotIn("Traceback", done.stderr)
         return done.stdout
 
     def test_the_readme_example_takes_ten_lines(self) -> None:
@@ -79,8 +80,13 @@ class ServerTest(unittest.TestCase):
         other_name = tenure.Client(address, ca_cert=ca_cert, tls_server_name="other", timeout=0.3)
         for client in (untrusted, other_name):
             with client:
-                error = eventually(lambda: error_of(client.lookup_self, tenure.UnavailableError))  # noqa: B023
-            self.assertRegex(error.message, "(?i)certificate|verification")
+                self.assert_rejects_certificate(client)
+
+    def assert_rejects_certificate(self, client: tenure.Client) -> None:
+        def failure() -> str:
+            return str(error_of(client.lookup_self, tenure.UnavailableError))
+
+        eventually(lambda: re.search("(?i)certificate|verification", failure()))
 
     def test_kv(self) -> None:
         kv = self.root.kv

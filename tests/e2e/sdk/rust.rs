@@ -288,7 +288,9 @@ async fn max_ttls_cause_replacements(fixture: &Fixture) -> Outcome<()> {
 
 async fn secret_is_polled_when_no_stream_is_available(fixture: &Fixture) -> Outcome<()> {
     put(fixture, "polled", "one").await?;
-    let session = log_in(fixture, "app").await?;
+    // The handle must not wait for a stream until the deadline.
+    let patient = fixture.root.with_deadline(CALL_TIMEOUT * 10);
+    let session = patient.session(approle("app")).await.map_err(text)?;
     let client = session.client().with_deadline(Duration::from_secs(1));
     let mut streams = Vec::new();
     loop {

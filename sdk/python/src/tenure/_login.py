@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import threading
 import time
 from collections.abc import MutableMapping
 from typing import TYPE_CHECKING
@@ -13,7 +14,8 @@ from ._auth import AuthMethod, Token
 from ._errors import ClosedError, CompactedError, ConfigError, InvalidTokenError, TenureError
 from ._lifetime import Lifetime
 from ._stream import ResumingStream
-from ._worker import REJECTED_RETRY_MAX_S, Retry, Worker
+from ._transport import ATTEMPT_TIMEOUT_S
+from ._worker import REJECTED_RETRY_MAX_S, WATCH_RETRY_S, Retry, Worker
 from .v1 import lease_pb2
 
 if TYPE_CHECKING:
@@ -53,9 +55,9 @@ class LoginWorker(Worker):
         self.error: TenureError | None = None
         # The workers of the session's handles.
         self.dependents: set[Worker] = set()
-        self._revocations = RevocationWorker(self, self.login)
+        self._watch_revocations(self.login)
         self.transport.on_close.add(self.stop)
-        self._revocations.start("revocations")
+        self.is_stopped = self.transport.closed.is_set()
         self.start("session")
 
     def step(self) -> float:
@@ -87,11 +89,16 @@ class LoginWorker(Worker):
             self._retry.failed(error)
             return
         log.info("logged in again, with the accessor %s", login.info.accessor)
-        self.login, self.error, self._retry = login, None, Retry()
         self._revocations.stop()
+        self._watch_revocations(login)
+        self.login, self.error, self._retry = login, None, Retry()
+
+    def _watch_revocations(self, login: Login) -> None:
+        """Starts the watch before the token has leases, so that it misses no revocation."""
         # If the session was stopped meanwhile, its thread stops this worker as it exits.
-        self._revocations = RevocationWorker(self, login)
+        self._revocations: RevocationWorker = RevocationWorker(self, login)
         self._revocations.start("revocations")
+        self._revocations.has_tried.wait(ATTEMPT_TIMEOUT_S)
 
     def _report(self, error: TenureError) -> None:
         self.error = error
@@ -133,8 +140,12 @@ class RevocationWorker(Worker):
         self._retry = Retry()
         self._request = lease_pb2.WatchRequest(accessor=login.info.accessor, ends_only=True)
         self._stream = ResumingStream(
-            login.client._caller, "/tenure.v1.LeaseService/Watch", lease_pb2.WatchResponse
+            login.client.with_timeout(WATCH_RETRY_S)._caller,
+            "/tenure.v1.LeaseService/Watch",
+            lease_pb2.WatchResponse,
         )
+        # Set once the first attempt to open the stream has succeeded or failed.
+        self.has_tried = threading.Event()
 
     def step(self) -> float:
         try:
@@ -149,6 +160,8 @@ class RevocationWorker(Worker):
                 self.stop()
             self._retry.postpone(REJECTED_RETRY_MAX_S)
             return self._retry.at
+        finally:
+            self.has_tried.set()
         self._request.start_revision, self._retry = message.revision + 1, Retry()
         for event in message.events:
             if lifetime := self._login.leases.get(event.lease_id):

@@ -19,6 +19,7 @@ from ._kv import KvSecret
 from ._login import LoginWorker
 from ._secret import Secret
 from ._updaters import CredentialUpdater, SecretUpdater
+from ._worker import WATCH_RETRY_S
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -81,7 +82,7 @@ class Session:
     def track_secret(self, path: str, *, mount: str = "secret") -> Handle[KvSecret]:
         """Reads a kv secret, and returns a handle that always holds its latest version.
 
-        The server pushes changes. If it cannot, the secret is read at least every 10 seconds.
+        The server pushes changes. If it cannot, the secret is read about every 10 seconds.
         Raises if the first read fails, for example because the secret does not exist.
         """
         return self._track(mount or "secret", path, lambda client: client.kv.get(path, mount=mount))
@@ -115,7 +116,7 @@ class Session:
         self.close()
 
     def _track(self, mount: str, path: str, read: Callable[[Client], T]) -> Handle[T]:
-        kv, worker = self.client.kv, self._open_worker()
+        kv, worker = self.client.with_timeout(WATCH_RETRY_S).kv, self._open_worker()
         return _start(
             SecretUpdater(worker, read, lambda: kv.watch(path, omit_data=True, mount=mount))
         )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import threading
 import time
 
@@ -12,6 +13,11 @@ RETRY_FIRST_S = 0.25
 # The maximum delay while the cluster is unavailable, and while the server rejects the call.
 _RETRY_MAX_S = 5.0
 REJECTED_RETRY_MAX_S = 30.0
+# The time for which a background watch retries by itself, before its worker's backoff applies.
+WATCH_RETRY_S = 0.1
+_EXIT_WAIT_S = 1.0
+
+_running: dict[Worker, threading.Thread] = {}
 
 
 class Worker:
@@ -28,7 +34,9 @@ class Worker:
         raise NotImplementedError
 
     def start(self, name: str) -> None:
-        threading.Thread(target=self._run, name=f"tenure-{name}", daemon=True).start()
+        thread = threading.Thread(target=self._run, name=f"tenure-{name}", daemon=True)
+        _running[self] = thread
+        thread.start()
 
     def wake(self) -> None:
         self._wake.set()
@@ -46,6 +54,19 @@ class Worker:
         finally:
             # After an unexpected exception, a handle must not keep serving its last value.
             self.stop()
+            del _running[self]
+
+
+@atexit.register
+def _stop_workers() -> None:
+    """Gets the threads out of gRPC's native code before the interpreter shuts down."""
+    # A forked child has none of its parent's threads.
+    running = [(worker, thread) for worker, thread in _running.copy().items() if thread.is_alive()]
+    for worker, _ in running:
+        worker.stop()
+    deadline = time.monotonic() + _EXIT_WAIT_S
+    for _, thread in running:
+        thread.join(max(deadline - time.monotonic(), 0))
 
 
 class Retry:
