@@ -87,7 +87,8 @@ impl HostPort {
     /// Parses `host:port`, `[IPv6]:port`, or Vault's URL form `https://host:port`. The scheme is
     /// ignored, because nodes always use mutual TLS.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, String> {
-        let url = HttpUrl::parse_or_https(text).and_then(HttpUrl::require_no_path)?;
+        let url = HttpUrl::parse_or_https(text).and_then(HttpUrl::require_no_path);
+        let url = url.map_err(|problem| url_error(text, problem))?;
         let port = url.uri().port_u16().or(default_port);
         let port = port.ok_or_else(|| format!("{text:?} is missing a port"))?;
         Self::new(url.host(), port)
@@ -111,6 +112,14 @@ impl fmt::Display for HostPort {
         } else {
             write!(f, "{}:{}", self.host, self.port)
         }
+    }
+}
+
+/// Returns an error that quotes an invalid URL, unless it may contain a password.
+fn url_error(text: &str, problem: &str) -> String {
+    match text.contains('@') {
+        true => problem.to_owned(),
+        false => format!("{text:?} {problem}"),
     }
 }
 
@@ -144,7 +153,8 @@ impl ApiUrl {
 
     /// Parses `https://host:port` or `http://host:port`. The port defaults to 443 or 80.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let url = HttpUrl::parse(text).and_then(HttpUrl::require_no_path)?;
+        let url = HttpUrl::parse(text).and_then(HttpUrl::require_no_path);
+        let url = url.map_err(|problem| url_error(text, problem))?;
         Ok(Self::new(
             url.is_tls(),
             HostPort::new(url.host(), url.port())?,

@@ -33,7 +33,7 @@ impl HttpUrl {
             false => !host.is_empty() && host.chars().all(is_name),
         };
         if !is_valid {
-            return Err("the host must be a host name or an IP address");
+            return Err("must have a valid host name or IP address");
         }
         // `Uri` accepts any text as a port, and then reports that there is none.
         let port = url.authority().strip_prefix(host).unwrap_or("?");
@@ -41,7 +41,7 @@ impl HttpUrl {
         let is_valid = port.strip_prefix(':').is_some_and(is_number) && url.0.port_u16() > Some(0);
         match port.is_empty() || is_valid {
             true => Ok(url),
-            false => Err("the port must be a number from 1 to 65535"),
+            false => Err("must have a port from 1 to 65535"),
         }
     }
 
