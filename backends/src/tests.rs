@@ -201,6 +201,8 @@ fn tables_are_well_formed() {
 fn every_endpoint_requires_its_capability() {
     for_each_endpoint(|cluster, endpoint, path| {
         let token = cluster.child();
+        // The built-in `default` policy grants `sys/tools/hash`.
+        cluster.write_policy("default", r#"path "unrelated" { capabilities = ["read"] }"#);
         let data = data_without(endpoint, "");
         let mut send_with = |capabilities: &str| {
             let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
