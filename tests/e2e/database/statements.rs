@@ -67,7 +67,8 @@ fn statements_written_for_vault_work() {
             )?;
 
             // A user that Tenure did not create gets no lease, and stays as it is.
-            db.configure(json!({"username_template": "owner"}))
+            let template = r#"{{ if eq .RoleName "app" }}owner{{ else }}{{ random 20 }}{{ end }}"#;
+            db.configure(json!({ "username_template": template }))
                 .await?
                 .must_be(204)?;
             expect_error(
