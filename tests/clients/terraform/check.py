@@ -173,6 +173,7 @@ def list_contents(server: DevServer) -> dict[str, Any]:
 
 
 def destroy(tofu: Tofu, server: DevServer, initial: dict[str, Any]) -> list[str]:
+    # The provider leaves the users of its ephemeral resources behind.
     server.call("POST", "sys/leases/revoke-prefix/database/creds", {"sync": True})
     tofu.run("destroy", "-auto-approve")
     return [f"{path}: {data}" for path, data in list_contents(server).items() if data != initial[path]]

@@ -95,8 +95,8 @@ resource "vault_database_secret_backend_static_role" "app" {
   rotation_period     = local.seconds
 }
 
-# Each run creates users. The later steps create none, because Vault cannot unmount while users of a
-# deleted connection exist.
+# Each run creates users. The later steps create none, because a connection cannot be destroyed
+# while its users exist.
 ephemeral "vault_database_secret" "user" {
   for_each = var.updated ? {} : vault_database_secret_backend_role.dynamic
   mount    = each.value.backend
