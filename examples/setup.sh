@@ -3,7 +3,7 @@
 set -euo pipefail
 {
   tenure secrets enable transit
-  tenure write -f transit/keys/example
+  tenure write -f transit/keys/example >/dev/null
   tenure policy write example - <<'POLICY'
 path "secret/data/example/*" { capabilities = ["create", "update", "read"] }
 path "transit/encrypt/example" { capabilities = ["update"] }

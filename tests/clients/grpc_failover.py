@@ -1,4 +1,4 @@
-"""Runs a gRPC example against a dev cluster, and then its writer through two failures.
+"""Runs a gRPC example against a dev cluster, and then its writer through three failures.
 
 Usage: grpc_failover.py BINARY EXAMPLE WRITER. The last two are shell-quoted commands. The writer
 prints a secret's version after each write, and exits if a call fails.
@@ -41,15 +41,17 @@ def spawn(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 
 @contextlib.contextmanager
-def dev_cluster(binary: str, home: Path) -> Iterator[dict[str, int]]:
-    """Yields the process ID of each node, by URL."""
+def dev_cluster(binary: str, home: Path) -> Iterator[tuple[dict[str, int], str]]:
+    """Yields the process ID of each node by URL, and the unseal key."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     banner = home / "banner"
     command = [binary, "server", "-dev-cluster", f"-dev-listen-address=127.0.0.1:{port}"]
     with spawn(command, banner):
         wait_until("the cluster is up", lambda: "Ctrl-C" in banner.read_text())
-        yield {url: int(pid) for url, pid in re.findall(r"(\S+)  pid (\d+)", banner.read_text())}
+        text = banner.read_text()
+        nodes = {url: int(pid) for url, pid in re.findall(r"(\S+)  pid (\d+)", text)}
+        yield nodes, re.findall(r"Unseal key: (\S+)", text)[0]
 
 
 def role(url: str) -> str | None:
@@ -61,20 +63,24 @@ def role(url: str) -> str | None:
         return None
 
 
-def active_pid(nodes: dict[str, int]) -> int:
+def active_url(nodes: dict[str, int]) -> str:
     """Waits until all nodes are ready, and returns the active one."""
-    roles: dict[str | None, int] = {}
+    roles: dict[str | None, str] = {}
 
     def is_healthy() -> bool:
         roles.clear()
-        roles.update((role(url), pid) for url, pid in nodes.items())
+        roles.update((role(url), url) for url in nodes)
         return roles.keys() == {"active", "standby"}
 
     wait_until("all nodes are ready", is_healthy)
     return roles["active"]
 
 
-def check_writer(command: list[str], nodes: dict[str, int], log: Path) -> None:
+def operator(action: str, url: str, *arguments: str) -> None:
+    subprocess.check_output(["tenure", "operator", action, f"-address={url}", *arguments])
+
+
+def check_writer(command: list[str], nodes: dict[str, int], unseal_key: str, log: Path) -> None:
     with spawn(command, log) as writer:
 
         def versions() -> list[int]:
@@ -87,13 +93,17 @@ def check_writer(command: list[str], nodes: dict[str, int], log: Path) -> None:
             print(f"{WRITES_PER_STEP} writes {situation}: {time.monotonic() - start:.1f} s")
 
         expect_progress("with all nodes up")
-        frozen = active_pid(nodes)
+        sealed = active_url(nodes)
+        operator("seal", sealed)
+        expect_progress("with the leader sealed")
+        operator("unseal", sealed, unseal_key)
+        frozen = nodes[active_url(nodes)]
         os.kill(frozen, signal.SIGSTOP)
         try:
             expect_progress("with the leader frozen")
         finally:
             os.kill(frozen, signal.SIGCONT)
-        os.kill(active_pid(nodes), signal.SIGKILL)
+        os.kill(nodes[active_url(nodes)], signal.SIGKILL)
         expect_progress("with the leader killed")
         written = versions()
         assert written == list(range(1, len(written) + 1)), "a write was lost or applied twice"
@@ -104,13 +114,13 @@ def main(binary: str, example: str, writer: str) -> None:
         home = Path(directory)
         (home / "tenure").symlink_to(binary)
         os.environ.update(HOME=directory, TMPDIR=directory, PATH=f"{home}:{os.environ['PATH']}")
-        with dev_cluster(binary, home) as nodes:
+        with dev_cluster(binary, home) as (nodes, unseal_key):
             os.environ["TENURE_ADDR"] = ",".join(nodes)
             exports = subprocess.check_output([EXAMPLES / "setup.sh"], text=True)
             os.environ.update(re.findall(r"(\w+)=(\S+)", exports))
             output = subprocess.check_output(shlex.split(example), text=True, timeout=TIMEOUT_SECONDS)
             assert output == "version 1: abc\ndecrypted: hello\n", output
-            check_writer(shlex.split(writer), nodes, home / "versions")
+            check_writer(shlex.split(writer), nodes, unseal_key, home / "versions")
 
 
 if __name__ == "__main__":
