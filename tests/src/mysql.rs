@@ -1,5 +1,5 @@
 //! Runs a real MariaDB server for one test, on its own port and in a temporary directory. If
-//! `TENURE_TEST_MYSQLD` names MySQL's server program, runs that instead.
+//! `TENURE_TEST_MYSQLD` names MySQL's server program, runs that and the client next to it instead.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::chown;
@@ -85,6 +85,9 @@ impl Mysql {
         command.arg(format!("--datadir={}/data", directory.display()));
         command.args(["--skip-name-resolve", "--innodb-buffer-pool-size=16M"]);
         command.arg("--innodb-use-native-aio=0");
+        // No test needs the data to survive a crash.
+        command.args(["--loose-debug-no-sync", "--innodb-flush-method=nosync"]);
+        command.arg("--innodb-flush-log-at-trx-commit=0");
         match self.is_mariadb() {
             true => command.arg("--innodb-log-file-size=4M"),
             false => command.args(["--innodb-redo-log-capacity=8M", "--mysqlx=OFF"]),
@@ -135,8 +138,11 @@ impl Mysql {
     }
 
     fn client(statements: &str) -> Command {
-        let mut client = crate::command("mariadb");
+        let mysql = oracle_mysqld().map(|server| server.with_file_name("mysql"));
+        let mut client = crate::command(mysql.as_deref().unwrap_or(Path::new("mariadb")));
         client.args(["--no-defaults", "--batch", "--skip-column-names"]);
+        // MySQL's default authentication needs this without TLS.
+        client.args(mysql.map(|_| "--get-server-public-key"));
         client.args(["--default-character-set=utf8mb4", "--connect-timeout=30"]);
         client.args(["--skip-reconnect", "--execute", statements]);
         client
