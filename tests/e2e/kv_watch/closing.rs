@@ -1,15 +1,15 @@
 //! An idle watch closes when it cannot continue, and never resumes across a gap.
 
-use std::time::Duration;
-
+use prost::Message;
 use serde_json::json;
 use tenure_client::proto::{CreateTokenRequest, TokenType};
 use tenure_client::{Client, KvWatch};
-use tenure_tests::server_cluster::Outcome;
+use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 use super::{RawWatch, expect_failure, mount_kv, open, request, watcher_request, write};
 use crate::backup::{restore, save};
-use crate::{create_token, ensure, run, seconds, single_node, text};
+use crate::{create_token, ensure, raw, run, seconds, single_node, text};
 
 #[test]
 fn a_watch_closes_when_it_cannot_continue() {
@@ -18,6 +18,7 @@ fn a_watch_closes_when_it_cannot_continue() {
         let root = cluster.client()?;
         mount_kv(&root, "kv", 2).await?;
         tokens_are_enforced(&root).await?;
+        wrapping_is_rejected(&cluster).await?;
         mount_changes_leave_no_gap(&root).await?;
 
         let snapshot = save(&root).await?;
@@ -78,14 +79,21 @@ async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
     )
     .await?;
     let unspent = limited.lookup_self().await;
-    ensure(unspent.is_ok(), || "the watch spent a use".into())?;
+    ensure(unspent.is_ok(), || "the watch spent a use".into())
+}
 
-    let wrapping = root.with_wrapping(Duration::from_secs(60));
-    expect_failure(
-        &mut wrapping.kv_watch(request("kv", "app/", None)),
-        "NOT_OFFERED",
-    )
-    .await
+/// The SDK never asks to wrap a stream.
+async fn wrapping_is_rejected(cluster: &ServerCluster) -> Outcome<()> {
+    let mut metadata = MetadataMap::new();
+    metadata.insert("x-vault-wrap-ttl", MetadataValue::from_static("60"));
+    let (channel, token) = (raw::channel(cluster, 0)?, cluster.root());
+    let (path, message) = (
+        "/tenure.v1.KvService/Watch",
+        request("kv", "a", None).encode_to_vec(),
+    );
+    let opened = raw::call_with(&channel, path, message, Some(token.expose()), metadata).await;
+    let status = opened.err().ok_or("a watch ignored the wrapping TTL")?;
+    ensure(raw::details(&status)?.0 == "NOT_OFFERED", || text(&status))
 }
 
 async fn mount_changes_leave_no_gap(root: &Client) -> Outcome<()> {
