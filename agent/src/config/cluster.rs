@@ -1,5 +1,6 @@
 //! The `vault` stanza, also accepted as `tenure`: the cluster's addresses and TLS settings.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -217,6 +218,17 @@ impl ClusterConfig {
         self.with_tls(builder)?
             .build()
             .map_err(|error| error.to_string())
+    }
+
+    /// Returns the variables with which a template's command can reach the cluster, as in Vault Agent.
+    pub(super) fn environment(&self) -> Vec<(&'static str, OsString)> {
+        let variables = [
+            ("VAULT_ADDR", self.addresses.first().map(|address| address.to_string().into())),
+            ("VAULT_CACERT", self.ca_cert.clone().map(OsString::from)),
+            ("VAULT_CAPATH", self.ca_path.clone().map(OsString::from)),
+            ("VAULT_TLS_SERVER_NAME", self.tls_server_name.clone().map(OsString::from)),
+        ];
+        variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
     /// Returns the modification time of each certificate file.

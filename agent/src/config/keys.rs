@@ -116,6 +116,7 @@ const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
         "disable_mlock",
         Ignored("the agent does not lock its memory"),
     ),
+    ("ui", Ignored("there is no web UI")),
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
     ("log_rotate_duration", Ignored(STDERR_LOGS)),

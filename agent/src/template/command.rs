@@ -1,5 +1,6 @@
 //! Runs a template's command. Its output may contain secrets, so only its exit status is logged.
 
+use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use tokio::process::{Child, Command as Process};
 pub struct Command {
     words: Vec<String>,
     timeout: Duration,
+    /// Variables in addition to the agent's own.
+    pub(super) environment: Vec<(&'static str, OsString)>,
 }
 
 /// A running command. Its whole process group is killed on drop.
@@ -41,7 +44,7 @@ pub(super) fn process_group_id(child: &Child) -> Option<Pid> {
 impl Command {
     /// Creates a command from a program with its arguments, and a timeout.
     pub fn new(words: Vec<String>, timeout: Duration) -> Self {
-        Self { words, timeout }
+        Self { words, timeout, environment: Vec::new() }
     }
 
     /// Returns the program's name for logs. Arguments are omitted because they may be secrets.
@@ -64,6 +67,7 @@ impl Command {
         };
         let mut process = Process::new(program);
         process.args(arguments).process_group(0).kill_on_drop(true);
+        process.envs(self.environment.iter().cloned());
         process.stdin(Stdio::null()).stdout(Stdio::null());
         // Do not use a pipe: it would be closed when the command exits, which would kill any daemon
         // that the command started and that still writes to it.

@@ -1,5 +1,6 @@
 //! Parses the `template`, `template_config`, `env_template` and `exec` stanzas.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -162,6 +163,13 @@ impl TemplateConfig {
         Ok(())
     }
 
+    /// Adds environment variables to the templates' commands.
+    pub fn set_command_environment(&mut self, variables: &[(&'static str, OsString)]) {
+        for command in self.files.iter_mut().filter_map(|file| file.command.as_mut()) {
+            command.environment = variables.to_vec();
+        }
+    }
+
     /// Validates the merged configuration.
     ///
     /// # Errors
@@ -257,25 +265,7 @@ fn parse_file_template(
         group: group.or(value(section.parse("gid", as_group)?)),
         backup: section.flag("backup")?,
     };
-    let shorthand_command = value(section.parse("command", parse_command)?).flatten();
-    let timeout = section.lenient_duration("command_timeout")?;
-    let shorthand_command =
-        shorthand_command.map(|words| Command::new(words, timeout_or_default(timeout)));
-    let exec_command = match section.block("exec")? {
-        Some(exec) => {
-            let mut exec = exec
-                .with_table(&keys::TEMPLATE_EXEC)
-                .without_empty_strings();
-            let words = value(exec.parse("command", parse_command)?).flatten();
-            let timeout = timeout_or_default(exec.lenient_duration("timeout")?);
-            exec.finish(warnings)?;
-            words.map(|words| Command::new(words, timeout))
-        }
-        None => None,
-    };
-    if shorthand_command.is_some() && exec_command.is_some() {
-        return Err(section.error("command", "cannot be combined with exec"));
-    }
+    let command = parse_template_command(&mut section, warnings)?;
     let wait = match section.has_string("wait") {
         true => value(section.parse("wait", parse_wait_string)?),
         false => section
@@ -287,13 +277,30 @@ fn parse_file_template(
     Ok(FileTemplate {
         body,
         file,
-        command: shorthand_command.or(exec_command),
+        command,
         wait,
     })
 }
 
-fn timeout_or_default(configured: Option<Configured<Duration>>) -> Duration {
-    value(configured).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
+/// Parses `command`, `command_timeout` and `exec`. As in Vault Agent, `exec` takes precedence.
+fn parse_template_command(section: &mut Section, warnings: &mut Vec<String>) -> Result<Option<Command>, ConfigError> {
+    let mut words = value(section.parse("command", parse_command)?).flatten();
+    let mut timeout = value(section.lenient_duration("command_timeout")?);
+    if let Some(exec) = section.block("exec")? {
+        let mut exec = exec.with_table(&keys::TEMPLATE_EXEC).without_empty_strings();
+        let exec_words = value(exec.parse("command", parse_command)?).flatten();
+        if words.is_some() && exec_words.is_some() {
+            section.warn(&exec.origin(), "command", "is overridden by exec");
+        }
+        words = exec_words.or(words);
+        timeout = value(exec.lenient_duration("timeout")?).or(timeout);
+        if !flag(&mut exec, "enabled", true)? {
+            return Err(exec.error("enabled", "cannot be false; remove the command instead"));
+        }
+        exec.finish(warnings)?;
+    }
+    let timeout = timeout.unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS));
+    Ok(words.map(|words| Command::new(words, timeout)))
 }
 
 /// Parses a command. A string, or a list of one string, runs in a shell. A list that only names a
@@ -337,7 +344,7 @@ fn parse_wait_range(
     let mut section = section.with_table(&keys::WAIT);
     let min = value(section.duration("min")?);
     let max = value(section.duration("max")?);
-    let min = min.ok_or_else(|| section.error("min", "is required"))?;
+    let min = min.unwrap_or_default();
     let max = max.unwrap_or(min * 4);
     if max < min {
         return Err(section.error("max", "must not be less than min"));
@@ -350,7 +357,7 @@ fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settin
     let mut section = section.with_table(&keys::SETTINGS).without_empty_strings();
     let default_value = Settings::default();
     let fraction = |value: &Value| match as_string(value)?.parse() {
-        Ok(fraction) if 0.0 < fraction && fraction < 1.0 => Ok(fraction),
+        Ok(fraction) if 0.0 < fraction && fraction <= 1.0 => Ok(fraction),
         _ => Err("must be a number between 0 and 1".to_owned()),
     };
     let connections = section.lenient_number("max_connections_per_host")?;

@@ -173,6 +173,7 @@ pub const TEMPLATE_EXEC: KeyTable = KeyTable {
             default_command_timeout,
             "Timeout of the command.",
         ),
+        key("enabled", ValueType::Flag, || "true".into(), "Accepted for compatibility. It must be true."),
     ],
     unsupported: &[
         (
@@ -198,7 +199,7 @@ pub const WAIT: KeyTable = KeyTable {
         key(
             "min",
             ValueType::Duration(Duration::ZERO, DAY),
-            required,
+            || "0s".into(),
             "Time to wait after the latest change.",
         ),
         key(

@@ -48,7 +48,7 @@ template {
   contents    = "{{ with secret \"kv/app\" }}{{ .Data.data.password }}{{ end }}"
   destination = "out/static"
   perms       = "0600"
-  command     = "cat out/static >> seen"
+  command     = "test -f $VAULT_CACERT -a -n $VAULT_ADDR && cat out/static >> seen"
 }
 template {
   contents    = "{{ with secret \"sys/leases/grant/app\" \"ttl=1h\" }}{{ .LeaseID }}{{ end }}"

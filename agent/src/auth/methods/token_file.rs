@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use tenure_edge::config::keys::UnsupportedKey::Ignored;
 use tenure_edge::config::keys::{KeyTable, PATH, key, required};
 use tenure_edge::config::{ConfigError, Section};
 
@@ -20,7 +21,7 @@ pub const TOKEN_FILE: KeyTable = KeyTable {
         required,
         "Path to a file that contains the token.",
     )],
-    unsupported: &[],
+    unsupported: &[("remove_token_file_after_reading", Ignored("the file is never removed, as in Vault Agent"))],
 };
 
 /// The token file and its cached token.

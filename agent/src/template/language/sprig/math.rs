@@ -240,7 +240,7 @@ fn parse_integer(text: &str) -> Option<i64> {
 fn to_float(value: &Value) -> f64 {
     match value {
         Value::Bool(value) => f64::from(u8::from(*value)),
-        Value::String(text) => text.parse().unwrap_or_default(),
+        Value::String(text) => text.replace('_', "").parse().unwrap_or_default(),
         other => other.to_float().unwrap_or_default(),
     }
 }
