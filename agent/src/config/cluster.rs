@@ -223,12 +223,23 @@ impl ClusterConfig {
     /// Returns the variables with which a template's command can reach the cluster, as in Vault Agent.
     pub(super) fn environment(&self) -> Vec<(&'static str, OsString)> {
         let variables = [
-            ("VAULT_ADDR", self.addresses.first().map(|address| address.to_string().into())),
+            (
+                "VAULT_ADDR",
+                self.addresses
+                    .first()
+                    .map(|address| address.to_string().into()),
+            ),
             ("VAULT_CACERT", self.ca_cert.clone().map(OsString::from)),
             ("VAULT_CAPATH", self.ca_path.clone().map(OsString::from)),
-            ("VAULT_TLS_SERVER_NAME", self.tls_server_name.clone().map(OsString::from)),
+            (
+                "VAULT_TLS_SERVER_NAME",
+                self.tls_server_name.clone().map(OsString::from),
+            ),
         ];
-        variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+        variables
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect()
     }
 
     /// Returns the modification time of each certificate file.

@@ -152,7 +152,8 @@ impl Draft {
         let format = options.log_format.or(format);
         let format = format.or(self.log_format.map(|configured| configured.value));
         let cluster = self.cluster.finish(options, env, &mut self.warnings)?;
-        self.template.set_command_environment(&cluster.environment());
+        self.template
+            .set_command_environment(&cluster.environment());
         let exit_after_auth = options.exit_after_auth
             || self
                 .exit_after_auth

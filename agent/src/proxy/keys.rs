@@ -69,7 +69,7 @@ const IN_MEMORY_REASON: &str =
     "the cache is in memory only, so secrets are fetched again after a restart";
 const CONSISTENCY_REASON: &str = "reads are always consistent, on every server";
 const STATIC_SECRETS_REASON: &str =
-    "secrets without a lease are not cached, because the agent is not notified of changes";
+    "secrets without a lease are not cached, so that a response is never stale";
 
 const USE_AUTO_AUTH_TOKEN: ConfigKey = key(
     "use_auto_auth_token",

@@ -44,7 +44,11 @@ pub(super) fn process_group_id(child: &Child) -> Option<Pid> {
 impl Command {
     /// Creates a command from a program with its arguments, and a timeout.
     pub fn new(words: Vec<String>, timeout: Duration) -> Self {
-        Self { words, timeout, environment: Vec::new() }
+        Self {
+            words,
+            timeout,
+            environment: Vec::new(),
+        }
     }
 
     /// Returns the program's name for logs. Arguments are omitted because they may be secrets.

@@ -165,7 +165,11 @@ impl TemplateConfig {
 
     /// Adds environment variables to the templates' commands.
     pub fn set_command_environment(&mut self, variables: &[(&'static str, OsString)]) {
-        for command in self.files.iter_mut().filter_map(|file| file.command.as_mut()) {
+        for command in self
+            .files
+            .iter_mut()
+            .filter_map(|file| file.command.as_mut())
+        {
             command.environment = variables.to_vec();
         }
     }
@@ -283,11 +287,16 @@ fn parse_file_template(
 }
 
 /// Parses `command`, `command_timeout` and `exec`. As in Vault Agent, `exec` takes precedence.
-fn parse_template_command(section: &mut Section, warnings: &mut Vec<String>) -> Result<Option<Command>, ConfigError> {
+fn parse_template_command(
+    section: &mut Section,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Command>, ConfigError> {
     let mut words = value(section.parse("command", parse_command)?).flatten();
     let mut timeout = value(section.lenient_duration("command_timeout")?);
     if let Some(exec) = section.block("exec")? {
-        let mut exec = exec.with_table(&keys::TEMPLATE_EXEC).without_empty_strings();
+        let mut exec = exec
+            .with_table(&keys::TEMPLATE_EXEC)
+            .without_empty_strings();
         let exec_words = value(exec.parse("command", parse_command)?).flatten();
         if words.is_some() && exec_words.is_some() {
             section.warn(&exec.origin(), "command", "is overridden by exec");

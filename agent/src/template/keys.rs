@@ -173,7 +173,12 @@ pub const TEMPLATE_EXEC: KeyTable = KeyTable {
             default_command_timeout,
             "Timeout of the command.",
         ),
-        key("enabled", ValueType::Flag, || "true".into(), "Accepted for compatibility. It must be true."),
+        key(
+            "enabled",
+            ValueType::Flag,
+            || "true".into(),
+            "Accepted for compatibility. It must be true.",
+        ),
     ],
     unsupported: &[
         (

@@ -401,8 +401,12 @@ fn vault_forms_of_template_keys_are_accepted() {
     assert_eq!(parse("wait = \"2s:10s\"").wait, seconds(2, 10));
     assert_eq!(parse("wait = \"2s\"").wait, seconds(2, 8));
     assert_eq!(parse("wait { max = \"3s\" }").wait, seconds(0, 3));
-    let both = parse("command = \"a\" command_timeout = \"5s\" exec { command = \"b\" enabled = true }");
-    assert_eq!(both.command, parse("exec { command = \"b\" timeout = \"5s\" }").command);
+    let both =
+        parse("command = \"a\" command_timeout = \"5s\" exec { command = \"b\" enabled = true }");
+    assert_eq!(
+        both.command,
+        parse("exec { command = \"b\" timeout = \"5s\" }").command
+    );
     assert_eq!(
         parse("function_denylist = \"env,file\"")
             .body

@@ -21,7 +21,10 @@ pub const TOKEN_FILE: KeyTable = KeyTable {
         required,
         "Path to a file that contains the token.",
     )],
-    unsupported: &[("remove_token_file_after_reading", Ignored("the file is never removed, as in Vault Agent"))],
+    unsupported: &[(
+        "remove_token_file_after_reading",
+        Ignored("the file is never removed, as in Vault Agent"),
+    )],
 };
 
 /// The token file and its cached token.

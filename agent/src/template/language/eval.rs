@@ -126,6 +126,7 @@ impl Evaluator<'_> {
     fn range(&mut self, branch: &BranchNode, dot: &Value) -> Result<Flow, String> {
         let scope = self.variables.len();
         let collection = self.pipeline(&branch.pipe, dot)?;
+        let collection = collection.to_numeric().unwrap_or(collection);
         let entries = match &collection {
             Value::Map(map) => map.entries(),
             _ => Arc::default(),
