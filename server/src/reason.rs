@@ -10,5 +10,7 @@ pub const NO_ACTIVE_NODE: &str = "NO_ACTIVE_NODE";
 pub const INVALID_TOKEN: &str = "INVALID_TOKEN";
 /// Nothing is stored at the path.
 pub const SECRET_NOT_FOUND: &str = "SECRET_NOT_FOUND";
+/// A typed call is for another secrets engine or kv version than the mounted one.
+pub const WRONG_MOUNT_TYPE: &str = "WRONG_MOUNT_TYPE";
 /// An external system did not respond.
 pub const SYSTEM_UNREACHABLE: &str = "SYSTEM_UNREACHABLE";

@@ -9,7 +9,7 @@ use tenure_core::{
 use tenure_proto::internal::ForwardExpectedMount;
 use tonic::Code;
 
-use crate::error::Error;
+use crate::{error::Error, reason};
 
 /// A mount that must exist when a call is planned.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ impl ExpectedMount {
         );
         Err(Error::new(
             Code::FailedPrecondition,
-            "WRONG_MOUNT_TYPE",
+            reason::WRONG_MOUNT_TYPE,
             message,
         ))
     }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{AnyCall, CallParameters, Context, Pipeline, Scope, UnauthenticatedScope};
-use crate::error::Error;
+use crate::{error::Error, reason};
 
 /// How long the standby waits for a current state before it falls back to its local state.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +27,8 @@ impl Pipeline {
     /// Evaluates the call as a dry run, committing nothing, if the leader runs an older release.
     ///
     /// # Errors
-    /// The call needs a higher cluster version. Every other outcome is left to the active node.
+    /// The call needs a higher cluster version, or is a typed call on the wrong type of mount, which
+    /// an older release does not check. Every other outcome is left to the active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,
@@ -38,6 +39,7 @@ impl Pipeline {
         }
         match self.plan_and_discard(call, context).await {
             Err(error) if error.reason == VersionTooLow::REASON => Err(error),
+            Err(error) if error.reason == reason::WRONG_MOUNT_TYPE => Err(error),
             _ => Ok(()),
         }
     }
@@ -72,6 +74,9 @@ impl Pipeline {
             deadline: context.deadline,
             external_results: &external_results,
         })?;
+        if let Some(expected) = &context.expected_mount {
+            expected.check(token_context)?;
+        }
         permitted.plan(&context.options.list).map(drop)
     }
 }

@@ -81,7 +81,8 @@ async fn stored_version(
     let view = View::new(&pinned.state, &keys.barrier);
     let ttl = state.ttl.load();
     let context = pinned.context(&view, &keys, &ttl, &(), None);
-    Some(mount_for_path(context, mount).ok()??.version())
+    let mount = mount_for_path(context, mount).ok()??;
+    (mount.backend == "kv").then(|| mount.version())
 }
 
 /// A secret or a directory in a kv mount.
