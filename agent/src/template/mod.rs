@@ -5,6 +5,8 @@
 mod child;
 mod command;
 pub mod config;
+#[cfg(test)]
+mod config_tests;
 mod fetch;
 mod file;
 mod job;
