@@ -341,4 +341,3 @@ async fn deleted_file_is_restored_by_the_next_read() {
     std::fs::remove_file(agent.dir.path().join("file")).unwrap();
     agent.wait_for_content("file", "one").await;
 }
-

@@ -224,7 +224,9 @@ fn with_type(value: &Value) -> String {
 pub(super) fn quote(text: &str) -> String {
     static ESCAPED: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r#"["\\]|[^\pL\pM\pN\pP\pS ]"#).ok());
-    let escape = |found: &regex::Captures<'_>| -> String { found[0].chars().map(escape).collect() };
+    let escape = |found: &regex::Captures<'_>| -> String {
+        found.get_match().as_str().chars().map(escape).collect()
+    };
     let escaped = ESCAPED
         .as_ref()
         .map(|escaped| escaped.replace_all(text, escape));

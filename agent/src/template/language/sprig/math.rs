@@ -270,12 +270,9 @@ fn steps(start: i64, end: i64, step: i64) -> Result<Vec<i64>, String> {
 }
 
 fn decimals(args: Args<'_>, operation: fn(Decimal, Decimal) -> Option<Decimal>) -> FunctionResult {
-    let result = args
-        .from(1)
-        .iter()
-        .fold(Decimal::new(args.value(0)), |result, next| {
-            operation(result?, Decimal::new(next)?)
-        });
+    let apply = |result, next: &Value| operation(result, Decimal::new(next)?);
+    let first = Decimal::new(args.value(0));
+    let result = first.and_then(|first| args.from(1).iter().try_fold(first, apply));
     let result = result.and_then(|result| {
         format!("{}e{}", result.digits, result.exponent)
             .parse()
