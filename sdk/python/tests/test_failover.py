@@ -8,6 +8,7 @@ import unittest
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest import mock
 
 import grpc
 from google.protobuf.message import Message
@@ -188,6 +189,13 @@ class FailoverTest(unittest.TestCase):
         self.assertRaises(tenure.ClosedError, handle.current)
         self.assertRaises(tenure.ClosedError, client.kv.get, "a")
         eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("tenure-")])
+
+    def test_a_forked_child_gets_errors_instead_of_stale_values(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[LOGIN]], GetSecret=[[secret(1)]])
+        handle = self.client(server.address).session(USER).track_secret("a")
+        with mock.patch("os.getpid", return_value=0):
+            self.assertRaisesRegex(tenure.ClosedError, "fork", handle.current)
+            self.assertRaisesRegex(tenure.ConfigError, "fork", tenure.Client, server.address)
 
     def test_bad_settings_are_rejected_without_printing_secrets(self) -> None:
         tls = "https://127.0.0.1:1"

@@ -22,6 +22,7 @@ from ._secret import Secret
 from ._session import Session
 from ._transit import Transit
 from ._transport import Caller, M, Transport
+from ._worker import check_not_forked
 from .v1 import credential_pb2, lease_pb2, secrets_pb2, token_pb2
 
 DEFAULT_TIMEOUT_S = 10.0
@@ -64,6 +65,7 @@ class Client:
         tls_server_name: str | None = None,
         timeout: float = DEFAULT_TIMEOUT_S,
     ) -> None:
+        check_not_forked()
         listed = addresses.split(",") if isinstance(addresses, str) else addresses
         urls = [url.strip().rstrip("/") for url in listed if url.strip()]
         if not urls:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import atexit
+import os
 import threading
 import time
 
-from ._errors import TenureError
+from ._errors import ConfigError, TenureError
 from ._transport import Backoff
 
 RETRY_FIRST_S = 0.25
@@ -28,6 +29,7 @@ class Worker:
 
     def __init__(self) -> None:
         self.is_stopped = False
+        self.pid = os.getpid()
         self._wake = threading.Event()
 
     def step(self) -> float:
@@ -55,6 +57,15 @@ class Worker:
             # After an unexpected exception, a handle must not keep serving its last value.
             self.stop()
             del _running[self]
+
+
+def check_not_forked() -> None:
+    """Raises in a process that was forked while a session ran, where gRPC can hang or crash."""
+    if any(worker.pid != os.getpid() for worker in _running.copy()):
+        raise ConfigError(
+            "this process was forked while a session was running, which gRPC does not support: "
+            "create sessions only after the fork"
+        )
 
 
 @atexit.register
