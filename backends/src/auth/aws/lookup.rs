@@ -39,6 +39,25 @@ pub(super) fn look_up<'a>(
     Ok(is_same.then_some(values))
 }
 
+/// Returns whether Tenure has credentials for an account: its own, or a role in `config/sts`.
+pub(super) fn has_access_to(
+    request: &Request<'_>,
+    client: &ClientConfig,
+    account_id: &str,
+) -> Result<bool, RequestError> {
+    if request.get::<StsRole>(account_id)?.is_some() {
+        return Ok(true);
+    }
+    let identity = request.call_aws(AwsCall {
+        account: client.account(),
+        operation: AwsOperation::Action(AwsAction::sts("GetCallerIdentity")),
+    })?;
+    match identity.get("Account").filter(|own| !own.is_empty()) {
+        Some(own) => Ok(own == account_id),
+        None => Err(external_unreachable("the response contains no account ID")),
+    }
+}
+
 /// Assumes the role that is configured for an account. Without one, returns the client's own
 /// credentials.
 fn credentials_for(

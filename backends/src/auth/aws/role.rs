@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tenure_core::{request_error::RequestError, token::ErrorKind};
 
-use super::{config::ClientConfig, lookup::look_up, principal::Principal};
+use super::{config::ClientConfig, lookup::{has_access_to, look_up}, principal::Principal};
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,
@@ -93,31 +93,42 @@ impl Role {
             "arn:{}:iam::{}:role/",
             principal.partition, principal.account
         );
-        if matches_prefix(&role_arn_prefix) {
+        let covers_every_role = matches_prefix(&role_arn_prefix);
+        if covers_every_role && self.by_name {
             return Ok(true);
         }
-        if !patterns
-            .iter()
-            .any(|prefix| prefix.starts_with(&role_arn_prefix))
-        {
+        let covers_some_roles = |prefix: &&str| prefix.starts_with(&role_arn_prefix);
+        if !covers_every_role && !patterns.iter().any(covers_some_roles) {
             return Ok(false);
         }
-        // An assumed-role ARN omits the role's path, so the role must be looked up. AWS's error is
-        // about Tenure's credentials, and is not for the caller to see.
-        let role = look_up(request, client, principal).map_err(|error| {
-            let cause = "failed to look up the IAM role; check config/client and config/sts";
-            match error.kind == ErrorKind::FailedPrecondition || error.reason == UNREACHABLE.reason
-            {
-                true => UNREACHABLE.with_cause(cause),
-                false => error,
+        // An assumed-role ARN omits the role's path, so the role must be looked up. Compare the
+        // unique IDs too: since the session was issued, the role may have been deleted and another
+        // created with the same name.
+        let is_allowed = match look_up(request, client, principal) {
+            Ok(role) => Ok(role
+                .filter(|role| role.get("RoleId") == Some(id))
+                .and_then(|role| role.get("Arn"))
+                .is_some_and(matches_prefix)),
+            Err(error) if is_aws_error(&error) => Err(error),
+            Err(error) => return Err(error),
+        };
+        let is_allowed = match is_allowed {
+            // If Tenure has no access to the account, the lookup says nothing about the role.
+            Ok(false) | Err(_) if covers_every_role => {
+                match has_access_to(request, client, &principal.account) {
+                    Ok(true) => is_allowed,
+                    Ok(false) => Ok(true),
+                    Err(error) => Err(error),
+                }
             }
-        })?;
-        // Compare the unique IDs: since the session was issued, the role may have been deleted and
-        // another created with the same name.
-        let role = role.filter(|role| role.get("RoleId") == Some(id));
-        Ok(role
-            .and_then(|role| role.get("Arn"))
-            .is_some_and(matches_prefix))
+            _ => is_allowed,
+        };
+        // AWS's error is about Tenure's credentials, and is not for the caller to see.
+        is_allowed.map_err(|error| match is_aws_error(&error) {
+            true => UNREACHABLE
+                .with_cause("failed to look up the IAM role; check config/client and config/sts"),
+            false => error,
+        })
     }
 
     fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
@@ -192,6 +203,11 @@ impl Role {
         }
         Ok(())
     }
+}
+
+/// Returns whether AWS rejected a call or could not be reached.
+fn is_aws_error(error: &RequestError) -> bool {
+    error.kind == ErrorKind::FailedPrecondition || error.reason == UNREACHABLE.reason
 }
 
 pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {

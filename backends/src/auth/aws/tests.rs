@@ -31,6 +31,8 @@ struct MockAws {
     caller: Rc<RefCell<(String, String)>>,
     ids: Rc<RefCell<Vec<(String, String)>>>,
     forwarded: Rc<RefCell<Vec<SignedRequest>>>,
+    /// The actions that AWS denies.
+    denied: Rc<RefCell<Vec<&'static str>>>,
 }
 
 impl MockAws {
@@ -45,6 +47,12 @@ impl MockAws {
                 self.forwarded.borrow_mut().push(signed.clone());
                 let (arn, id) = self.caller.borrow().clone();
                 values(vec![("Arn", arn), ("UserId", id)])
+            }
+            AwsOperation::Action(action) if self.denied.borrow().contains(&action.name) => {
+                rejection("AccessDenied")
+            }
+            AwsOperation::Action(action) if action.name == "GetCallerIdentity" => {
+                values(vec![("Account", "123456789012".to_owned())])
             }
             AwsOperation::Action(action) if action.name == "AssumeRole" => {
                 let external_id = ("ExternalId".to_owned(), "shared".to_owned());

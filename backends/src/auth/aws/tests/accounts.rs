@@ -26,7 +26,7 @@ fn bind(cluster: &mut TestCluster, name: &str, resource: &str) -> Result<(), Req
 }
 
 #[test]
-fn a_wildcard_for_every_role_needs_no_lookup() {
+fn a_wildcard_for_every_role_needs_no_access_to_the_account() {
     let mut cluster = with_foreign_caller();
     for (resource, expected) in [
         ("role/*", "OK"),
@@ -40,6 +40,57 @@ fn a_wildcard_for_every_role_needs_no_lookup() {
             expected,
             "{resource}"
         );
+    }
+}
+
+#[test]
+fn a_deleted_role_cannot_renew_if_its_account_is_accessible() {
+    for (account, has_sts_role, resolve, expected) in [
+        ("123456789012", false, true, "NOT_RENEWABLE"),
+        ("123456789012", false, false, "OK"),
+        (OTHER_ACCOUNT, true, true, "NOT_RENEWABLE"),
+        (OTHER_ACCOUNT, false, true, "OK"),
+    ] {
+        let (mut cluster, aws) = new_cluster();
+        if has_sts_role {
+            let config = json!({"sts_role": LOOKUP_ROLE, "external_id": "shared"});
+            cluster.write(STS_ROLE, config).unwrap();
+        }
+        let roles = format!("arn:aws:iam::{account}:role");
+        let role = json!({
+            "bound_iam_principal_arn": format!("{roles}/*"),
+            "resolve_aws_unique_ids": resolve,
+        });
+        cluster.write("auth/aws/role/r", role).unwrap();
+        *aws.ids.borrow_mut() = vec![(format!("{roles}/batch"), "AROA9".to_owned())];
+        let session = format!("arn:aws:sts::{account}:assumed-role/batch/i-0");
+        *aws.caller.borrow_mut() = (session, "AROA9:i-0".to_owned());
+        let token = cluster.log_in(LOGIN, valid_login("r")).unwrap();
+        cluster.renew(&token.id).unwrap();
+
+        aws.ids.borrow_mut()[0].1 = "RECREATED".to_owned();
+        assert_eq!(reason(cluster.renew(&token.id)), expected, "{account}");
+        aws.ids.borrow_mut().clear();
+        assert_eq!(reason(cluster.renew(&token.id)), expected, "{account}");
+    }
+}
+
+#[test]
+fn a_failed_lookup_is_ignored_only_for_an_account_known_to_be_inaccessible() {
+    for (account, denied, expected) in [
+        ("123456789012", vec!["GetRole"], "SYSTEM_UNREACHABLE"),
+        ("123456789012", vec!["GetCallerIdentity"], "OK"),
+        (OTHER_ACCOUNT, vec!["GetRole"], "OK"),
+        (OTHER_ACCOUNT, vec!["GetCallerIdentity"], "SYSTEM_UNREACHABLE"),
+    ] {
+        let (mut cluster, aws) = new_cluster();
+        let role = json!({"bound_iam_principal_arn": format!("arn:aws:iam::{account}:*")});
+        cluster.write("auth/aws/role/r", role).unwrap();
+        let session = format!("arn:aws:sts::{account}:assumed-role/web/i-0");
+        *aws.caller.borrow_mut() = (session, "AROA1:i-0".to_owned());
+        *aws.denied.borrow_mut() = denied;
+        let outcome = reason(cluster.log_in(LOGIN, valid_login("r")));
+        assert_eq!(outcome, expected, "{account}");
     }
 }
 
