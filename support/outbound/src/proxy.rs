@@ -40,7 +40,7 @@ pub(crate) fn proxy_for(
         return Ok(None);
     }
     match Matcher::builder()
-        .all(proxy.trim())
+        .all(escape_credentials(proxy.trim()))
         .build()
         .intercept(url.uri())
     {
@@ -50,6 +50,19 @@ pub(crate) fn proxy_for(
              proxies are not supported"
         )),
     }
+}
+
+/// Percent-encodes the URL delimiters in a proxy's credentials. Otherwise, part of a password
+/// would be taken for the host, which appears in error messages.
+fn escape_credentials(proxy: &str) -> String {
+    let (scheme, rest) = proxy.split_once("://").unwrap_or(("http", proxy));
+    let Some((credentials, host)) = rest.rsplit_once('@') else {
+        return proxy.to_owned();
+    };
+    let credentials = (credentials.replace('@', "%40").replace('/', "%2F"))
+        .replace('?', "%3F")
+        .replace('#', "%23");
+    format!("{scheme}://{credentials}@{host}")
 }
 
 #[cfg(test)]
@@ -100,8 +113,19 @@ mod tests {
     }
 
     #[test]
+    fn a_password_may_contain_url_delimiters() {
+        let url = HttpUrl::parse("https://x.test").unwrap();
+        for value in ["http://u:@/?#@p:1", "u:%40/?#@p:1/"] {
+            let env = |name: &str| (name == "HTTPS_PROXY").then(|| value.to_owned());
+            let proxy = proxy_for(&url, env).unwrap().unwrap();
+            assert_eq!(proxy.uri().to_string(), "http://p:1/");
+            assert_eq!(proxy.basic_auth().unwrap(), "Basic dTpALz8j");
+        }
+    }
+
+    #[test]
     fn an_unusable_proxy_is_not_bypassed() {
-        for value in ["socks5://p:1", "https://p:1", "http://u:canary word@p"] {
+        for value in ["socks5://u:canary@p:1", "https://p:1", "http://u:canary word@p"] {
             let error = proxy("https://x.test", &[("HTTPS_PROXY", value)]).unwrap_err();
             assert!(error.starts_with("HTTPS_PROXY") && !error.contains("canary"));
         }
