@@ -130,8 +130,7 @@ async fn user_may_exist_after_a_server_error() {
             actions: vec![AwsAction::iam("CreateUser")],
             to_json: |_| None,
         };
-        let deadline = Instant::now() + Duration::from_secs(10);
-        let (_, created) = driver().create(&spec, &|| true, deadline).await;
+        let (_, created) = driver().create(&spec, &|| true, deadline()).await;
         assert_eq!(
             (created, received.lock().await.len()),
             (expected, request_count)

@@ -147,6 +147,46 @@ async fn redirects_are_not_followed_and_responses_are_bounded() {
     );
 }
 
+/// If each address had the whole connection timeout, two silent ones would use up the request's.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn silent_addresses_do_not_hide_a_working_one() {
+    use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+    const SILENT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+    const WORKING: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    let (address, _) = server(|listener| async move {
+        let mut stream = accept(&listener).await;
+        read_head(&mut stream).await.unwrap();
+        respond(&mut stream, "200 OK", "").await;
+    })
+    .await;
+    let port = address.parse::<SocketAddr>().unwrap().port();
+    // Linux ignores connection attempts while a listener's backlog is full.
+    let silent = SocketAddr::new(SILENT, port);
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(silent).unwrap();
+    let _listener = socket.listen(1).unwrap();
+    let connect = || std::net::TcpStream::connect_timeout(&silent, Duration::from_millis(200)).ok();
+    let _backlog: Vec<_> = std::iter::from_fn(connect).collect();
+
+    let connector = Connector {
+        policy: EgressPolicy::AllowHttp,
+        proxy: None,
+        tls: None,
+        server_name: None,
+        ack_timeout: None,
+        resolve: |_| Box::pin(ready(Ok(vec![SILENT, SILENT, WORKING, WORKING, WORKING]))),
+    };
+    let url = format!("http://service.test:{port}/");
+    let client = HttpClient::with_connector(&HttpUrl::parse(&url).unwrap(), connector);
+    let response = client
+        .request(&get(&url), Delivery::AtMostOnce, TIME_LIMIT)
+        .await;
+    assert_eq!(response.unwrap().0, 200);
+}
+
 /// Sends a request through the proxy at `address`. Host names do not resolve.
 async fn send_through(address: &str, url: &str, tls: Option<ClientConfig>) -> u16 {
     let parsed = HttpUrl::parse(url).unwrap();
