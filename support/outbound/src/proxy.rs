@@ -125,7 +125,11 @@ mod tests {
 
     #[test]
     fn an_unusable_proxy_is_not_bypassed() {
-        for value in ["socks5://u:canary@p:1", "https://p:1", "http://u:canary word@p"] {
+        for value in [
+            "socks5://u:canary@p:1",
+            "https://p:1",
+            "http://u:canary word@p",
+        ] {
             let error = proxy("https://x.test", &[("HTTPS_PROXY", value)]).unwrap_err();
             assert!(error.starts_with("HTTPS_PROXY") && !error.contains("canary"));
         }

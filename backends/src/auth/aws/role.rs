@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tenure_core::{request_error::RequestError, token::ErrorKind};
 
-use super::{config::ClientConfig, lookup::{has_access_to, look_up}, principal::Principal};
+use super::{
+    config::ClientConfig,
+    lookup::{has_access_to, look_up},
+    principal::Principal,
+};
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,

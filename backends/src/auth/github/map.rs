@@ -99,12 +99,9 @@ pub(super) fn read<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply,
 }
 
 pub(super) fn write<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let names = request.texts(&VALUE)?.unwrap_or_default();
-    // Validate the names, but store them as written: Terraform compares their order.
-    parse_login_policies(&VALUE, &names)?;
     let policies = Policies {
         key: request.segment("name").to_owned(),
-        names,
+        names: parse_login_policies(&VALUE, &request.texts(&VALUE)?.unwrap_or_default())?,
     };
     request.put(&name(request), &M::with(policies))?;
     Ok(Reply::default())

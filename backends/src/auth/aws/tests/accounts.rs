@@ -81,7 +81,11 @@ fn a_failed_lookup_is_ignored_only_for_an_account_known_to_be_inaccessible() {
         ("123456789012", vec!["GetRole"], "SYSTEM_UNREACHABLE"),
         ("123456789012", vec!["GetCallerIdentity"], "OK"),
         (OTHER_ACCOUNT, vec!["GetRole"], "OK"),
-        (OTHER_ACCOUNT, vec!["GetCallerIdentity"], "SYSTEM_UNREACHABLE"),
+        (
+            OTHER_ACCOUNT,
+            vec!["GetCallerIdentity"],
+            "SYSTEM_UNREACHABLE",
+        ),
     ] {
         let (mut cluster, aws) = new_cluster();
         let role = json!({"bound_iam_principal_arn": format!("arn:aws:iam::{account}:*")});
