@@ -114,7 +114,7 @@ pub const TOP: KeyTable = KeyTable {
 const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
     (
         "disable_mlock",
-        Ignored("the agent does not lock its memory"),
+        Ignored("memory is locked only if RLIMIT_MEMLOCK is unlimited"),
     ),
     ("ui", Ignored("there is no web UI")),
     ("log_file", Ignored(STDERR_LOGS)),
