@@ -29,6 +29,9 @@ pub const REFLECTION_REQUEST_BYTES_MAX: usize = 4 << 10;
 pub const LIST_ROWS_MAX: usize = 100_000;
 /// Maximum memory used to assemble such a list. Many callers may list concurrently.
 pub const LIST_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of a transit response that is saved for retries. It leaves room in the transaction
+/// for the request's own writes.
+pub const SAVED_RESPONSE_BYTES_MAX: usize = TRANSACTION_BYTES_MAX / 4 * 3;
 /// Maximum number of operations in an OpenAPI document, which keeps it below 4 MiB.
 pub const OPENAPI_OPERATIONS_MAX: usize = 8_000;
 /// Maximum number of pages read for one such list, or one part of it. At 500 rows each, that is a

@@ -160,3 +160,15 @@ fn kv_get_reports_the_refresh_interval_of_a_version_1_secret() {
     );
     assert!(output.contains(r#""lease_duration": 7200"#), "{output}");
 }
+
+/// The CLI sends a request ID, and the ciphertext is too large for the idempotency record.
+#[test]
+fn the_largest_plaintext_can_create_its_transit_key() {
+    DevServer::start().run(
+        "tenure secrets enable transit
+         head -c 2097152 /dev/zero | base64 > plaintext
+         tenure write -field=ciphertext transit/encrypt/new plaintext=@plaintext > ciphertext
+         test $(wc -c < ciphertext) -gt 2097152
+         tenure read transit/keys/new",
+    );
+}

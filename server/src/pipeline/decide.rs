@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    limits::SAVED_RESPONSE_BYTES_MAX,
     random::SystemRandom,
     state::{Pinned, Unsealed},
 };
@@ -209,6 +210,13 @@ impl Pipeline {
                 // response.
                 wrapped: planned.response.wrap_info().is_some(),
             };
+            // A transit encryption that creates its key can return more than a record holds. It is
+            // safe to repeat, because the retry uses that key.
+            if response.bytes.expose().len() > SAVED_RESPONSE_BYTES_MAX
+                && call.runs_on_standby(scope.context)
+            {
+                return Ok(planned);
+            }
             // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), response.clone(), until);
