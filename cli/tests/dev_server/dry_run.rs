@@ -48,6 +48,7 @@ auth list
 auth disable staff
 policy write app default.hcl
 policy read app
+read sys/policy/app
 policy list
 policy delete app
 audit enable file file_path=$PWD/audit.log
@@ -70,7 +71,9 @@ token revoke -mode=path auth/token/create-orphan
 lease lookup $(cat lease)
 lease payload $(cat lease)
 lease renew -increment=2h $(cat lease)
+write sys/renew/$(cat lease) increment=1h
 lease revoke $(cat lease)
+write -f sys/revoke-force/db
 lease revoke -prefix db
 lease revoke -prefix -force db
 operator key-status

@@ -35,7 +35,7 @@ const SUDO_PATHS: [&str; 23] = [
 
 /// Returns the policy in HCL. Fails if the path would grant access to other paths too.
 pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
-    let path = &request.path;
+    let path = policy_path(&request.path);
     if path.contains('*') || path.contains("{{") || path.split('/').any(|segment| segment == "+") {
         return Err(Failure::local(format!(
             "Error: no policy can match only {path:?}: *, + and {{{{ have a special meaning in \
@@ -55,21 +55,34 @@ pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
     } else {
         ""
     };
-    // A JSON string is also a valid HCL string.
-    let path = Value::from(request.path.as_str());
-    let note = match request.path.as_str() {
+    let note = match path.as_str() {
         "sys/leases/lookup" | "sys/leases/renew" | "sys/leases/revoke" => {
             "# Add \"sudo\" to act on the leases of other tokens.\n"
         }
         _ => "",
     };
+    // A JSON string is also a valid HCL string.
+    let path = Value::from(path);
     Ok(format!(
         "{note}path {path} {{\n  capabilities = [{capabilities}{sudo}]\n}}"
     ))
 }
 
+/// Returns the path that the server authorizes. It differs for legacy paths, and for paths that end
+/// in a lease ID.
+fn policy_path(path: &str) -> String {
+    let segments: Vec<_> = path.split('/').collect();
+    match segments.as_slice() {
+        ["sys", "policy", _, ..] => path.replacen("sys/policy/", "sys/policies/acl/", 1),
+        ["sys", verb @ ("renew" | "revoke"), ..]
+        | ["sys", "leases", verb @ ("renew" | "revoke"), ..] => format!("sys/leases/{verb}"),
+        ["sys", "revoke-prefix" | "revoke-force", ..] => path.replacen("sys/", "sys/leases/", 1),
+        _ => path.to_owned(),
+    }
+}
+
 fn requires_sudo(request: &HttpRequest) -> bool {
-    let path = request.path.as_str();
+    let path = &*policy_path(&request.path);
     let matches = |entry: &&str| path == *entry || entry.ends_with('/') && path.starts_with(entry);
     request.requires_sudo
         || SUDO_PATHS.iter().any(matches)
