@@ -172,3 +172,15 @@ fn the_largest_plaintext_can_create_its_transit_key() {
          tenure read transit/keys/new",
     );
 }
+
+#[test]
+fn revoking_a_lease_succeeds_only_if_it_is_gone_afterwards() {
+    let server = DevServer::start();
+    server.run("tenure lease grant -ttl=1h -field=lease_id app > lease");
+    let revoke = "tenure lease revoke $(cat lease)";
+    let token =
+        server.token_with_policy(r#"path "sys/leases/revoke" { capabilities = ["update"] }"#);
+    server.assert_fails(&format!("TENURE_TOKEN={token} {revoke}"), 2, "require sudo");
+    assert_eq!(server.run(revoke), "Success! Revoked lease\n");
+    assert!(server.run(revoke).starts_with("Nothing to revoke"));
+}

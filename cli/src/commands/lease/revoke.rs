@@ -1,7 +1,7 @@
 //! `tenure lease revoke`.
 
 use clap::Args;
-use tenure_client::{Client, proto::RevokePrefixResponse};
+use tenure_client::{Client, Error, proto::RevokePrefixResponse};
 
 use super::super::common::{Context, trim_slashes};
 use crate::{
@@ -10,6 +10,9 @@ use crate::{
     output::print_warnings,
     progress,
 };
+
+/// The error metadata key that the server sets if it searched only the caller's own leases.
+const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
 
 /// Flags of `tenure lease revoke`.
 #[derive(Args, Clone, Debug)]
@@ -40,6 +43,12 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     let target = trim_slashes(&args.id);
     if !args.prefix {
         let revoked = progress::wait("Revoking lease", client.revoke_lease(target)).await;
+        if revoked.as_ref().is_err_and(is_unknown_lease) {
+            context
+                .console
+                .line("Nothing to revoke: the lease does not exist")?;
+            return Ok(code::OK);
+        }
         revoked.map_err(|error| {
             let failure = Failure::call("revoking lease", &error);
             match error.message().contains("invalid lease ID") {
@@ -51,6 +60,13 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         return Ok(code::OK);
     }
     revoke_prefix(&client, target, args.force, context).await
+}
+
+/// Returns whether no token has the lease. Without `sudo`, the server searches only the caller's
+/// own leases, so the lease may still be valid.
+fn is_unknown_lease(error: &Error) -> bool {
+    error.reason() == Some("LEASE_NOT_FOUND")
+        && !error.metadata().contains_key(ONLY_OWN_LEASES_SEARCHED)
 }
 
 /// Revokes the leases and tokens under the prefix `target`, and prints the outcome.
