@@ -279,7 +279,8 @@ pub fn fields(content_type: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields
 
 fn parse_form(bytes: &[u8]) -> Result<Fields, Error> {
     let error_message = "invalid form data";
-    let text = std::str::from_utf8(bytes).map_err(|_| Error::invalid_argument(error_message))?;
+    let text = text::from_utf8(bytes)
+        .map_err(|error| Error::invalid_argument(format!("{error_message}: {error}")))?;
     Ok(Fields::from_pairs(QueryParams::parse(
         text,
         error_message,

@@ -187,3 +187,10 @@ fn integers_may_have_a_zero_fraction() {
         assert_eq!(parsed.ok().flatten(), expected, "{body}");
     }
 }
+
+/// `curl -d @file` declares a form, whatever the file holds.
+#[test]
+fn a_utf16_form_is_named() {
+    let error = parse_form(b"\xff\xfe{\0}\0").err().unwrap();
+    assert!(error.message.contains("UTF-16"), "{}", error.message);
+}
