@@ -2,6 +2,7 @@
 
 use clap::Args;
 use tenure_client::{Client, Error, proto::RevokePrefixResponse};
+use tenure_server::error::ONLY_OWN_LEASES_SEARCHED;
 
 use super::super::common::{Context, trim_slashes};
 use crate::{
@@ -10,9 +11,6 @@ use crate::{
     output::print_warnings,
     progress,
 };
-
-/// The error metadata key that the server sets if it searched only the caller's own leases.
-const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
 
 /// Flags of `tenure lease revoke`.
 #[derive(Args, Clone, Debug)]
