@@ -47,6 +47,6 @@ pub use framework::{
     unsupported,
 };
 use framework::{
-    aws_unsupported, expiring, name_template, records, refusals, request, secret_bytes, watch,
+    aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, watch,
 };
 pub use registry::{ALL, check_mount};

@@ -81,7 +81,7 @@ fn valid_value(field: &Field) -> Value {
         FieldKind::Numbers => json!([1]),
         FieldKind::Bool => json!(false),
         FieldKind::Duration => json!("1h"),
-        FieldKind::Texts | FieldKind::Statements => json!([CANARY]),
+        FieldKind::StringList | FieldKind::Statements => json!([CANARY]),
         FieldKind::Choice(texts) => json!(texts[0]),
         FieldKind::Networks => json!("10.0.0.0/8"),
         FieldKind::Map | FieldKind::Object | FieldKind::Others => json!({CANARY: CANARY}),
@@ -92,7 +92,7 @@ fn valid_value(field: &Field) -> Value {
 /// Returns invalid values for the field.
 fn invalid_values(field: &Field) -> Vec<Value> {
     match field.kind {
-        FieldKind::Text | FieldKind::Texts | FieldKind::Statements => {
+        FieldKind::Text | FieldKind::StringList | FieldKind::Statements => {
             vec![json!({CANARY: CANARY}), json!([[CANARY]])]
         }
         FieldKind::Others => Vec::new(),

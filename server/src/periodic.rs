@@ -47,7 +47,7 @@ pub async fn run_now(state: &State, credentials: &CredentialManager, mount: Moun
 /// Runs every mount's task, even if one fails, and returns the first error.
 async fn run_all(state: &State, credentials: &CredentialManager) -> Result<(), Error> {
     let mounts = {
-        let pinned = state.pin(false, Instant::now() + STEP_TIMEOUT).await?;
+        let pinned = state.pin_local(Instant::now() + STEP_TIMEOUT).await?;
         let keys = state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let bounds = state.ttl.load_full();

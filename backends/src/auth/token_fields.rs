@@ -104,12 +104,12 @@ pub const OLD_NUM_USES: Field = Field::new(
 pub const POLICIES: [Field; 2] = [
     Field::new(
         "token_policies",
-        FieldKind::Texts,
+        FieldKind::StringList,
         "Policies to attach to issued tokens.",
     ),
     Field::new(
         "policies",
-        FieldKind::Texts,
+        FieldKind::StringList,
         "Deprecated name of token_policies.",
     ),
 ];
@@ -296,7 +296,7 @@ impl TokenFields {
     /// Fails if a name is invalid or is `root`.
     pub fn update_policies(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         for field in &POLICIES {
-            let Some(names) = request.texts(field)? else {
+            let Some(names) = request.string_list(field)? else {
                 continue;
             };
             self.policies = parse_login_policies(field, &names)?;

@@ -13,10 +13,10 @@ use tenure_core::{
 
 use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
+    errors::too_large,
     external_call::ExternalCalls,
     fields::{self, Body},
     pattern::Capture,
-    refusals::too_large,
     request::{Page, Request, Scope},
     unsupported,
 };

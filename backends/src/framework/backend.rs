@@ -13,10 +13,10 @@ use tenure_core::{
 use zeroize::Zeroizing;
 
 use super::{
+    errors::UNSUPPORTED,
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
     pattern::{Capture, match_pattern},
-    refusals::UNSUPPORTED,
     request::{Request, Scope},
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
 };

@@ -7,7 +7,7 @@ use tenure_core::{
     types::{Secret, Ttl},
 };
 
-use super::refusals::{external_rejection, external_unreachable};
+use super::errors::{external_rejection, external_unreachable};
 
 /// The `plugin_name` of PostgreSQL connections.
 pub const POSTGRESQL_PLUGIN: &str = "postgresql-database-plugin";

@@ -15,10 +15,10 @@ use zeroize::Zeroizing;
 use super::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
+    errors::UNREACHABLE,
     failed_logins::{FailedLogins, LoginAttempt},
     follow_up::FollowUp,
     intent::IntentRecord,
-    refusals::UNREACHABLE,
 };
 
 /// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.

@@ -40,7 +40,7 @@ pub enum FieldKind {
     /// A duration: seconds, or a string such as `1h30m`.
     Duration,
     /// Strings: a list, or a comma-separated string.
-    Texts,
+    StringList,
     /// Strings that may contain commas, such as SQL statements: a list, or a single string.
     Statements,
     /// One of the given strings. An empty string is treated as unset.
@@ -94,7 +94,7 @@ impl Field {
     pub fn normalization(&self) -> Normalization {
         match self.kind {
             FieldKind::Text
-            | FieldKind::Texts
+            | FieldKind::StringList
             | FieldKind::Statements
             | FieldKind::Choice(_)
             | FieldKind::Networks
@@ -109,7 +109,7 @@ impl Field {
     fn is_list(&self) -> bool {
         matches!(
             self.kind,
-            FieldKind::Texts | FieldKind::Networks | FieldKind::Numbers
+            FieldKind::StringList | FieldKind::Networks | FieldKind::Numbers
         )
     }
 
@@ -128,7 +128,7 @@ impl Field {
             // Some endpoints accept negative durations.
             FieldKind::Duration if is_negative(value) => Ok(()),
             FieldKind::Duration => self.duration(value).map(drop),
-            FieldKind::Texts => self.texts(value).map(drop),
+            FieldKind::StringList => self.string_list(value).map(drop),
             FieldKind::Statements => self.statements(value).map(drop),
             FieldKind::Map => self.entries(value).map(drop),
             FieldKind::Object => self.object(value).map(drop),
@@ -148,7 +148,7 @@ impl Field {
     }
 
     pub(crate) fn networks(&self, value: &str) -> Result<AsWritten<Cidrs>, RequestError> {
-        AsWritten::cidrs(&self.texts(value)?).map_err(|error| self.invalid(error))
+        AsWritten::cidrs(&self.string_list(value)?).map_err(|error| self.invalid(error))
     }
 
     /// Parses an integer. `null` and `""` are 0 rather than unset, so that an empty `cas` value
@@ -197,7 +197,7 @@ impl Field {
         }
     }
 
-    pub(crate) fn texts(&self, value: &str) -> Result<Vec<String>, RequestError> {
+    pub(crate) fn string_list(&self, value: &str) -> Result<Vec<String>, RequestError> {
         let trimmed = |text: &str| text.trim().to_owned();
         let texts: Option<Vec<_>> = match json::items(value) {
             Some(items) => {
@@ -439,9 +439,9 @@ mod tests {
             (FieldKind::Bool, r#""T""#, "true"),
             (FieldKind::Bool, "0", "false"),
             (FieldKind::Bool, r#""yes""#, "f: must be true or false"),
-            (FieldKind::Texts, r#"" a, b ,,""#, r#"["a", "b"]"#),
-            (FieldKind::Texts, r#"["a,b", 1]"#, r#"["a,b", "1"]"#),
-            (FieldKind::Texts, "{}", "f: must be a list of strings"),
+            (FieldKind::StringList, r#"" a, b ,,""#, r#"["a", "b"]"#),
+            (FieldKind::StringList, r#"["a,b", 1]"#, r#"["a,b", "1"]"#),
+            (FieldKind::StringList, "{}", "f: must be a list of strings"),
             (FieldKind::Statements, r#""a, b""#, r#"["a, b"]"#),
             (FieldKind::Statements, r#"["a, b", ""]"#, r#"["a, b"]"#),
             (
@@ -490,7 +490,7 @@ mod tests {
                 FieldKind::Numbers => read(kind, |field| field.numbers(value)),
                 FieldKind::Bool => read(kind, |field| field.boolean(value)),
                 FieldKind::Duration => read(kind, |field| field.duration(value)),
-                FieldKind::Texts => read(kind, |field| field.texts(value)),
+                FieldKind::StringList => read(kind, |field| field.string_list(value)),
                 FieldKind::Statements => read(kind, |field| field.statements(value)),
                 FieldKind::Map => read(kind, |field| field.entries(value)),
                 FieldKind::Objects => {

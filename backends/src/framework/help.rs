@@ -33,7 +33,7 @@ impl FieldKind {
             Self::Numbers => "list of integers",
             Self::Bool => "boolean",
             Self::Duration => "duration",
-            Self::Texts | Self::Statements => "list of strings",
+            Self::StringList | Self::Statements => "list of strings",
             Self::Networks => "list of networks",
             Self::Map => "map of strings",
             Self::Object => "object",

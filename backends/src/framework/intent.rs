@@ -10,7 +10,7 @@ use tenure_core::{
     types::{MountId, Secret},
 };
 
-use super::refusals::NOT_FOUND;
+use super::errors::NOT_FOUND;
 
 /// A record that must be committed before its request continues. Does not implement `Debug` because
 /// it may hold secrets.

@@ -15,9 +15,9 @@ use tenure_core::{
 
 use super::{
     backend::Reply,
+    errors::{NOT_FOUND, UNREACHABLE},
     external_call::{ExternalCall, ExternalResult},
     intent::IntentRecord,
-    refusals::{NOT_FOUND, UNREACHABLE},
     request::{Request, Scope},
 };
 

@@ -20,13 +20,13 @@ use zeroize::Zeroizing;
 use super::{
     aws::{AwsCall, AwsOutcome, AwsValues},
     database::{DatabaseCall, DatabaseOutcome},
+    errors::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
     external_call::{
         Computation, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
     },
     fields::{Body, Field, is_negative},
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
-    refusals::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
 };
 
 /// A computation rejected its input. This is an internal error, because this crate built the input.
@@ -349,8 +349,8 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn texts(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
-        self.field(field, Field::texts)
+    pub fn string_list(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
+        self.field(field, Field::string_list)
     }
 
     /// Returns a list of strings that may contain commas, omitting empty ones.

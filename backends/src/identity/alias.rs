@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     backend::{LoginSupport, Reply},
+    errors::NOT_FOUND,
     json::time,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 

@@ -16,9 +16,9 @@ use tenure_core::{
 
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    errors::{NO_SUCH_PATH, NOT_FOUND},
     fields::{Field, FieldKind},
     json::time,
-    refusals::{NO_SUCH_PATH, NOT_FOUND},
     request::{Request, Scope},
 };
 
@@ -31,7 +31,7 @@ const METADATA: Field = Field::new(
 );
 const POLICIES: Field = Field::new(
     "policies",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Policies that the entity's tokens get in addition to their own.",
 );
 const DISABLED: Field = Field::new(
@@ -245,7 +245,7 @@ fn write_entity(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         "" => non_empty_text(request, &NAME)?,
         name => Some(name.to_owned()),
     };
-    let policies = request.texts(&POLICIES)?;
+    let policies = request.string_list(&POLICIES)?;
     let policies = policies.map(|names| AsWritten::policies(&names));
     let policies = policies.transpose();
     let change = EntityChange {

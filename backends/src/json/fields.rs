@@ -277,13 +277,13 @@ impl Fields {
     /// Takes a list of strings, or returns `None` if the field is absent.
     ///
     /// # Errors
-    /// See [`Self::texts`].
+    /// See [`Self::string_list`].
     pub fn optional_texts(
         &mut self,
         name: &'static str,
     ) -> Result<Option<Vec<String>>, RequestError> {
         let is_present = self.values.contains_key(name);
-        let texts = self.texts(name)?;
+        let texts = self.string_list(name)?;
         Ok(is_present.then_some(texts))
     }
 
@@ -291,8 +291,8 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if an item is not a string.
-    pub fn texts(&mut self, name: &'static str) -> Result<Vec<String>, RequestError> {
-        self.record(name, FieldKind::Texts);
+    pub fn string_list(&mut self, name: &'static str) -> Result<Vec<String>, RequestError> {
+        self.record(name, FieldKind::StringList);
         let value = self.take(name).filter(|value| value != "\"\"");
         let Some(value) = value else {
             return Ok(Vec::new());
@@ -424,7 +424,7 @@ mod tests {
         let text = r#"{"a":"1","b":"x \"y\"","d":["1","2"],"e":""}"#;
         assert_eq!(form.to_json(), text);
         assert_eq!(form.count("a").ok().flatten(), Some(1));
-        assert_eq!(form.texts("d").unwrap_or_default(), ["1", "2"]);
+        assert_eq!(form.string_list("d").unwrap_or_default(), ["1", "2"]);
         let many = (0..=JSON_STRINGS_MAX / 2).map(|n| (n.to_string(), String::new()));
         assert!(Fields::from_pairs(many).is_err());
     }
@@ -479,13 +479,13 @@ mod tests {
         );
         assert_eq!(parsed.flag("b").ok().flatten(), Some(true));
         assert_eq!(parsed.flag("c").ok().flatten(), Some(false));
-        assert_eq!(parsed.texts("one").unwrap_or_default(), ["a,b"]);
-        assert_eq!(parsed.texts("many").unwrap_or_default(), ["a", "1"]);
+        assert_eq!(parsed.string_list("one").unwrap_or_default(), ["a,b"]);
+        assert_eq!(parsed.string_list("many").unwrap_or_default(), ["a", "1"]);
         let map = parsed.text_map("map").unwrap_or_default();
         let (keys, values): (Vec<_>, Vec<_>) = map.into_iter().unzip();
         assert_eq!(keys, ["a", "b", "c", "d"]);
         assert_eq!(values, ["1", "true", "x", "12345678901234567890123"]);
-        assert!(parsed.texts("bad").is_err());
+        assert!(parsed.string_list("bad").is_err());
         assert!(parsed.text("absent").is_ok_and(|text| text.is_empty()));
         for invalid in ["\"many\"", "-1", "4294967296"] {
             let body = format!(r#"{{"a":{invalid}}}"#);

@@ -15,9 +15,9 @@ use tenure_core::{
 pub(crate) use self::policy::Policy;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    errors::{NO_SUCH_PATH, NOT_FOUND},
     fields::{Field, FieldKind},
     records::{self, Record},
-    refusals::{NO_SUCH_PATH, NOT_FOUND},
     request::{Request, Scope},
     unsupported::Unsupported,
 };

@@ -138,7 +138,7 @@ async fn restore_unaudited(
     let revision = loop {
         // The upload may have taken a long time. The caller must still be authorized at the moment
         // when the snapshot is activated.
-        let auth_reads = pipeline.still_allowed(&options, context).await?;
+        let auth_reads = pipeline.check_still_allowed(&options, context).await?;
         // The transaction emits no events, so the barrier has nothing more to encrypt.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
         let extra_txn = transaction(auth_reads, txn.clone(), &keys.barrier).map_err(Error::from)?;

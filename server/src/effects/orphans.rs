@@ -182,7 +182,10 @@ impl OrphanSearch {
         &self,
         read: impl FnOnce(Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let pinned = self.state.pin(true, Instant::now() + STEP_TIMEOUT).await?;
+        let pinned = self
+            .state
+            .pin_confirmed(Instant::now() + STEP_TIMEOUT)
+            .await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();

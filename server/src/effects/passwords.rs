@@ -182,7 +182,7 @@ impl RotationDeps {
         &self,
         read: impl FnOnce(tenure_core::token::Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let pinned = self.state.pin(false, Instant::now() + STEP_TIMEOUT).await?;
+        let pinned = self.state.pin_local(Instant::now() + STEP_TIMEOUT).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();

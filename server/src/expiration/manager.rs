@@ -170,7 +170,7 @@ impl Manager {
         if let Some((earliest, _)) = wakeup {
             self.shared.time_index.rewind(earliest);
         }
-        let pinned = deps.state.pin(false, deadline).await?;
+        let pinned = deps.state.pin_local(deadline).await?;
         deps.wakeup.confirm_pinned(wakeup, pinned.state.revision());
         Ok(pinned)
     }

@@ -100,7 +100,7 @@ pub enum MethodHandler {
     /// Through the pipeline. The function decodes the request.
     Call(fn(Bytes) -> Result<Box<dyn AnyCall>, DecodeError>),
     /// Directly by this node, without a token, even while it is sealed.
-    Open(fn(&Instance, Bytes, Option<SocketAddr>) -> ResponseFuture<'_>),
+    Unauthenticated(fn(&Instance, Bytes, Option<SocketAddr>) -> ResponseFuture<'_>),
 }
 
 /// The pending response of an unauthenticated call.
@@ -145,7 +145,7 @@ macro_rules! open_calls {
     ($($request:ident),*) => {$(
         impl Served for v1::$request {
             fn method() -> MethodHandler {
-                MethodHandler::Open(open::<Self>)
+                MethodHandler::Unauthenticated(open::<Self>)
             }
         }
     )*};

@@ -91,7 +91,7 @@ macro_rules! path_calls {
             }
 
             /// Only reauthorizes, because planning again could repeat an external call.
-            fn still_allowed(&self, scope: &Scope<'_>) -> Result<(), Error> {
+            fn reauthorize(&self, scope: &Scope<'_>) -> Result<(), Error> {
                 Call::authorize(self, scope).map(drop)
             }
 
@@ -190,7 +190,7 @@ impl Call for v1::WriteRequest {
 
     /// The first attempt may have created the entry, so a retry is allowed by the permission for
     /// either state.
-    fn still_allowed(&self, scope: &Scope<'_>) -> Result<(), Error> {
+    fn reauthorize(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let (context, caller) = (scope.context, scope.caller);
         let target = Target::find(context, caller, &self.path, Verb::Write, &self.data)?;
         let context = token::Context {

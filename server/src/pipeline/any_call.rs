@@ -95,11 +95,11 @@ pub trait AnyCall: Send + Sync {
     /// # Errors
     /// The error to return to the caller.
     fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn AuthorizedCall + 'a>, Error>;
-    /// See [`Call::still_allowed`].
+    /// See [`Call::reauthorize`].
     ///
     /// # Errors
     /// The error to return to the caller.
-    fn still_allowed(&self, scope: Scope<'_>) -> Result<(), Error> {
+    fn reauthorize(&self, scope: Scope<'_>) -> Result<(), Error> {
         self.authorize(scope).map(drop)
     }
     /// See [`Call::plan_unauthenticated`].
@@ -215,8 +215,8 @@ impl<C: Call> AnyCall for C {
         }))
     }
 
-    fn still_allowed(&self, scope: Scope<'_>) -> Result<(), Error> {
-        Call::still_allowed(self, &scope)
+    fn reauthorize(&self, scope: Scope<'_>) -> Result<(), Error> {
+        Call::reauthorize(self, &scope)
     }
 
     fn plan_unauthenticated(

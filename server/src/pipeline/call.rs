@@ -107,7 +107,7 @@ pub trait Call: Rpc {
     ///
     /// # Errors
     /// The error to return to the caller.
-    fn still_allowed(&self, scope: &Scope<'_>) -> Result<(), Error> {
+    fn reauthorize(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let permit = self.authorize(scope)?;
         self.plan(&permit, scope).map(drop)
     }

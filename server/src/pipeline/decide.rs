@@ -187,7 +187,7 @@ impl Pipeline {
         };
         if let Some(saved) = saved {
             // A caller that has lost permission must not receive the saved response.
-            let still_allowed = call.still_allowed(scope);
+            let still_allowed = call.reauthorize(scope);
             // The original request has already run the follow-up.
             scope.external_results.take_follow_up();
             return match still_allowed {

@@ -315,7 +315,7 @@ async fn pending_revocations(
     revocation: &RevocationTarget,
     deadline: Instant,
 ) -> Result<(UnixMillis, Option<PendingRevocations>), Error> {
-    let pinned = state.pin(false, deadline).await?;
+    let pinned = state.pin_local(deadline).await?;
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
     let view = View::new(&pinned.state, &keys.barrier);
     let ttl = state.ttl.load_full();

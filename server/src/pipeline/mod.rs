@@ -345,7 +345,7 @@ impl Pipeline {
     /// Returns whether the call's endpoint can be served by a standby, according to this node's
     /// local state.
     async fn runs_on_standby(&self, call: &dyn AnyCall, context: &Context) -> Result<bool, Error> {
-        let pinned = self.state.pin(false, context.deadline).await?;
+        let pinned = self.state.pin_local(context.deadline).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();

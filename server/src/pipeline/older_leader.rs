@@ -46,9 +46,9 @@ impl Pipeline {
 
     async fn plan_and_discard(&self, call: &dyn AnyCall, context: &Context) -> Result<(), Error> {
         let read_deadline = context.deadline.min(Instant::now() + READ_TIMEOUT);
-        let pinned = match self.state.pin(true, read_deadline).await {
+        let pinned = match self.state.pin_confirmed(read_deadline).await {
             Ok(pinned) => pinned,
-            Err(_) => self.state.pin(false, context.deadline).await?,
+            Err(_) => self.state.pin_local(context.deadline).await?,
         };
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);

@@ -1,5 +1,5 @@
 //! Checks that a caller's token is still valid and authorized, for work that outlasts its call,
-//! such as a stream. These checks write nothing and spend no token use.
+//! such as a stream. These checks write nothing, and do not count against a token's use limit.
 //!
 //! Each check gets a `Scope`: the caller and a snapshot of the state.
 
@@ -26,7 +26,7 @@ use crate::{
 
 impl Pipeline {
     /// Runs `check` for the caller of a stream that was opened with `parameters`, on a state that
-    /// has every acknowledged write. It spends no token use.
+    /// has every acknowledged write.
     ///
     /// # Errors
     /// The node is sealed, the token is invalid, or `check` fails.
@@ -37,7 +37,7 @@ impl Pipeline {
         check: impl FnOnce(&Scope<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.state.check_unsealed()?;
-        let pinned = self.state.pin(true, context.deadline).await?;
+        let pinned = self.state.pin_confirmed(context.deadline).await?;
         self.with_scope(&pinned, context, parameters, |scope, _| check(scope))
     }
 
@@ -55,13 +55,13 @@ impl Pipeline {
     ) -> Result<T, Error> {
         self.state.check_unsealed()?;
         let deadline = Instant::now() + Duration::from_millis(STREAM_LEADERLESS_MS_MAX);
-        if let Ok(local) = self.state.pin(false, deadline).await
+        if let Ok(local) = self.state.pin_local(deadline).await
             && let Ok(value) =
                 self.with_scope(&local, context, parameters, |scope, _| check(scope, false))
         {
             return Ok(value);
         }
-        let pinned = self.state.pin(true, deadline).await;
+        let pinned = self.state.pin_confirmed(deadline).await;
         let pinned = pinned.map_err(|_| Error::no_active_node())?;
         self.with_scope(&pinned, context, parameters, |scope, _| check(scope, true))
     }
@@ -71,12 +71,12 @@ impl Pipeline {
     ///
     /// # Errors
     /// The error to return to the caller.
-    pub async fn still_allowed(
+    pub async fn check_still_allowed(
         &self,
         call: &dyn AnyCall,
         context: &Context,
     ) -> Result<ViewReadSet, Error> {
-        let pinned = self.state.pin(true, context.deadline).await?;
+        let pinned = self.state.pin_confirmed(context.deadline).await?;
         let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
         self.with_scope(&pinned, context, &parameters, |scope, view| {
             call.authorize(*scope)?;
@@ -95,7 +95,7 @@ impl Pipeline {
         parameters: &dyn RequestParameters,
         check: impl FnOnce(&Scope<'_>, &View<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        // Fetch the keys after pinning, so that they include every key term in the pinned state.
+        // Get the keyring after the snapshot, so that it has every barrier key that the snapshot uses.
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();

@@ -31,7 +31,7 @@ impl Pipeline {
         if context.wrap.is_some() {
             return Err(wrapping_unsupported());
         }
-        drop(self.state.pin(true, context.deadline).await?);
+        drop(self.state.pin_confirmed(context.deadline).await?);
         context.audit.set_unauthenticated(Operation::Update);
         self.audit_request(call, context, None).await?;
         let result = self.run_effect(

@@ -129,17 +129,32 @@ impl State {
         };
         tokio::select! {
             biased;
-            pinned = self.pin(true, deadline) => return pinned,
+            pinned = self.pin_confirmed(deadline) => return pinned,
             () = quorum_lost => {}
         }
-        let mut pinned = self.pin(false, deadline).await?;
+        let mut pinned = self.pin_local(deadline).await?;
         pinned.is_quorum_confirmed = false;
         Ok(pinned)
     }
 
-    /// Pins a state. With `confirm`, the state includes every acknowledged write. Without it, the
-    /// state is whatever this node has applied and may be stale, so only a successful commit based
-    /// on it proves that it was current.
+    /// Takes a snapshot of the state that includes every acknowledged write.
+    ///
+    /// # Errors
+    /// As [`State::pin`].
+    pub async fn pin_confirmed(&self, deadline: Instant) -> Result<Pinned, Error> {
+        self.pin(true, deadline).await
+    }
+
+    /// Takes a snapshot of the state that this node has applied. It may be stale, so only a
+    /// successful commit based on it proves that it was current.
+    ///
+    /// # Errors
+    /// As [`State::pin`].
+    pub async fn pin_local(&self, deadline: Instant) -> Result<Pinned, Error> {
+        self.pin(false, deadline).await
+    }
+
+    /// Acts as [`State::pin_confirmed`] if `confirm` is set, and otherwise as [`State::pin_local`].
     ///
     /// # Errors
     /// There is no leader, the state is being replaced, or the deadline has passed.

@@ -16,7 +16,7 @@ use self::{
 use crate::{
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
-    refusals::{NO_SUCH_PATH, wrong_credentials},
+    errors::{NO_SUCH_PATH, wrong_credentials},
 };
 
 /// The auth method.

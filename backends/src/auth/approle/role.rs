@@ -14,9 +14,9 @@ use super::secret_id::{SecretId, uuid};
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
     secret_bytes::SecretBytes,
 };

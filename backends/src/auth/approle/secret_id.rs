@@ -14,12 +14,12 @@ use tenure_core::{
 use super::role::{self, Role};
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     expiring::Expiring,
     fields::{Field, FieldKind},
     json::{inner_object, string, time},
     limits::SECRET_ID_BYTES_MAX,
     records::Record,
-    refusals::NOT_FOUND,
     request::Request,
 };
 

@@ -7,8 +7,8 @@ use super::role::{self, BIND_SECRET_ID, BOUND_CIDRS, LOCAL_SECRET_IDS, NUM_USES,
 use crate::{
     auth::token_fields::{self, PERIODS, POLICIES},
     backend::{Endpoint, Reply, Verb},
+    errors::NOT_FOUND,
     fields::{Body, Field},
-    refusals::NOT_FOUND,
     request::Request,
 };
 

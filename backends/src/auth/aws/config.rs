@@ -10,10 +10,10 @@ use tenure_core::{
 use crate::{
     aws::{AwsAccount, AwsEndpoint, AwsKeys},
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     limits::AWS_RETRIES_DEFAULT,
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
     secrets::aws::settings::{
         IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
@@ -47,7 +47,7 @@ const SERVER_ID: Field = Field::new(
 );
 const ALLOWED_HEADERS: Field = Field::new(
     "allowed_sts_header_values",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Additional headers that a login's signed request may contain.",
 );
 
@@ -165,7 +165,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(id) = request.text(&SERVER_ID)? {
         client.server_id = id;
     }
-    if let Some(mut headers) = request.texts(&ALLOWED_HEADERS)? {
+    if let Some(mut headers) = request.string_list(&ALLOWED_HEADERS)? {
         if !is_at_least(request.context.view, ClusterVersion::V3) {
             headers
                 .iter_mut()

@@ -16,10 +16,10 @@ use super::{config::ClientConfig, principal::Principal, role::Role};
 use crate::{
     aws::{self, AwsCall, AwsOperation, AwsOutcome, SignedRequest},
     backend::{Login, Reply},
+    errors::{LOGIN_DENIED, UNREACHABLE},
     external_call::{ExternalCall, ExternalResult},
     fields::{Field, FieldKind},
     json::base64,
-    refusals::{LOGIN_DENIED, UNREACHABLE},
     request::Request,
 };
 

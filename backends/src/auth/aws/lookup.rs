@@ -6,9 +6,9 @@ use tenure_core::request_error::RequestError;
 use super::{config::ClientConfig, principal::Principal, sts_role::StsRole};
 use crate::{
     aws::{AwsAccount, AwsAction, AwsCall, AwsKeys, AwsOperation, AwsOutcome, AwsValues},
+    errors::external_unreachable,
     external_call::{ExternalCall, ExternalResult},
     limits::AWS_STS_TTL_S_MIN,
-    refusals::external_unreachable,
     request::Request,
 };
 

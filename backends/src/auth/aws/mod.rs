@@ -17,7 +17,7 @@ use crate::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
-    refusals::{LOGIN_DENIED, NO_SUCH_PATH},
+    errors::{LOGIN_DENIED, NO_SUCH_PATH},
     unsupported::Unsupported,
 };
 

@@ -13,9 +13,9 @@ use super::{
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,
+    errors::{NOT_FOUND, UNREACHABLE, external_unreachable},
     fields::{Field, FieldKind},
     records::Record,
-    refusals::{NOT_FOUND, UNREACHABLE, external_unreachable},
     request::{Request, Scope},
 };
 
@@ -28,7 +28,7 @@ const AUTH_TYPE: Field = Field::new(
 );
 const PRINCIPALS: Field = Field::new(
     "bound_iam_principal_arn",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.",
 );
 const RESOLVE: Field = Field::new(
@@ -137,7 +137,7 @@ impl Role {
 
     fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let known = self.known_ids();
-        if let Some(principals) = request.texts(&PRINCIPALS)? {
+        if let Some(principals) = request.string_list(&PRINCIPALS)? {
             self.principals = principals;
         }
         if let Some(resolve) = request.boolean(&RESOLVE)? {

@@ -7,9 +7,9 @@ use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVe
 use super::principal::Principal;
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 

@@ -7,10 +7,10 @@ use super::member;
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     https_server,
     records::Record,
-    refusals::NOT_FOUND,
     request::Request,
 };
 

@@ -6,15 +6,15 @@ use tenure_core::{request_error::RequestError, types::PolicySet};
 use crate::{
     auth::token_fields::parse_login_policies,
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 
 pub(super) const VALUE: Field = Field::new(
     "value",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Comma-separated list of policies.",
 )
 .required();
@@ -101,7 +101,7 @@ pub(super) fn read<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply,
 pub(super) fn write<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let policies = Policies {
         key: request.segment("name").to_owned(),
-        names: parse_login_policies(&VALUE, &request.texts(&VALUE)?.unwrap_or_default())?,
+        names: parse_login_policies(&VALUE, &request.string_list(&VALUE)?.unwrap_or_default())?,
     };
     request.put(&name(request), &M::with(policies))?;
     Ok(Reply::default())

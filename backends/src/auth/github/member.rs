@@ -6,9 +6,9 @@ use zeroize::Zeroizing;
 
 use super::config::{Config, is_configured_org};
 use crate::{
+    errors::{LOGIN_DENIED, UNREACHABLE},
     external_call::HttpsRequest,
     limits::{GITHUB_PAGE_ROWS, GITHUB_PAGES_MAX},
-    refusals::{LOGIN_DENIED, UNREACHABLE},
     request::Request,
 };
 

@@ -24,8 +24,8 @@ use self::{
 use crate::{
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
+    errors::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
     fields::{Field, FieldKind},
-    refusals::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
     request::Request,
 };
 

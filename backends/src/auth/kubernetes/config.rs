@@ -8,11 +8,11 @@ use tenure_core::{
 use super::{claims::Claims, signature};
 use crate::{
     backend::Reply,
+    errors::{LOGIN_DENIED, NOT_FOUND},
     fields::{Field, FieldKind},
     https_server,
     limits::KUBERNETES_KEYS_MAX,
     records::Record,
-    refusals::{LOGIN_DENIED, NOT_FOUND},
     request::Request,
 };
 
@@ -37,7 +37,7 @@ const REVIEWER: Field = Field::new(
 .secret();
 const KEYS: Field = Field::new(
     "pem_keys",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "PEM-encoded public keys or certificates. If set, each token must be signed by one of them. \
      An entry may hold several.",
 );
@@ -132,7 +132,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let text = |field| Ok::<_, RequestError>(request.text(field)?.unwrap_or_default());
-    let keys = request.texts(&KEYS)?.unwrap_or_default();
+    let keys = request.string_list(&KEYS)?.unwrap_or_default();
     if signature::pem_blocks(&keys).count() > KUBERNETES_KEYS_MAX {
         let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
         return Err(RequestError::argument(KEYS.name, problem));

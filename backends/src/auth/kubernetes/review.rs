@@ -6,8 +6,8 @@ use zeroize::Zeroizing;
 
 use super::{claims::Claims, config::Config};
 use crate::{
+    errors::{LOGIN_DENIED, UNREACHABLE},
     external_call::HttpsRequest,
-    refusals::{LOGIN_DENIED, UNREACHABLE},
     request::Request,
 };
 

@@ -7,20 +7,20 @@ use super::claims::ServiceAccount;
 use crate::{
     auth::token_fields::{OLD_NUM_USES, TokenFields},
     backend::Reply,
+    errors::{LOGIN_DENIED, NOT_FOUND},
     fields::{Field, FieldKind},
     records::Record,
-    refusals::{LOGIN_DENIED, NOT_FOUND},
     request::{Request, Scope},
 };
 
 const NAMES: Field = Field::new(
     "bound_service_account_names",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Names of the service accounts that may log in. * is a wildcard; a single * allows all names.",
 );
 const NAMESPACES: Field = Field::new(
     "bound_service_account_namespaces",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Namespaces of the service accounts that may log in. * is a wildcard; a single * allows \
      all namespaces.",
 );
@@ -130,7 +130,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         (&NAMES, &mut role.names),
         (&NAMESPACES, &mut role.namespaces),
     ] {
-        if let Some(names) = request.texts(field)? {
+        if let Some(names) = request.string_list(field)? {
             *stored = names;
         }
         let problem = match stored.len() {

@@ -15,9 +15,9 @@ use self::password::PasswordHash;
 use crate::{
     auth::token_fields::{self, TokenFields},
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
+    errors::{NO_SUCH_PATH, NOT_FOUND, wrong_credentials},
     fields::{Field, FieldKind},
     records::Record,
-    refusals::{NO_SUCH_PATH, NOT_FOUND, wrong_credentials},
     request::{Request, Scope},
     unsupported::Unsupported,
 };

@@ -14,10 +14,10 @@ use super::{WatchTarget, join, permit, unless_denied};
 use crate::{
     framework::{
         backend::Verb,
+        errors::NOT_FOUND,
         external_call::ExternalCalls,
         fields::Body,
         pattern::Capture,
-        refusals::NOT_FOUND,
         request::{Page, Request, Scope},
         watch::LatestVersion,
     },

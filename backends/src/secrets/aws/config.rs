@@ -16,10 +16,10 @@ use super::{
 use crate::{
     aws::{AwsCall, AwsOperation},
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     json,
     limits::AWS_RETRIES_MAX,
-    refusals::NOT_FOUND,
     request::Request,
 };
 
@@ -63,12 +63,12 @@ pub(crate) const RETRIES: Field = Field::new(
 );
 const FALLBACK_ENDPOINTS: Field = Field::new(
     "sts_fallback_endpoints",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Stored without effect: only sts_endpoint is called.",
 );
 const FALLBACK_REGIONS: Field = Field::new(
     "sts_fallback_regions",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Stored without effect: only sts_region is used.",
 );
 const TEMPLATE: Field = Field::new(
@@ -146,7 +146,7 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
         (&FALLBACK_ENDPOINTS, &mut root.fallback_endpoints),
         (&FALLBACK_REGIONS, &mut root.fallback_regions),
     ] {
-        let value = request.texts(field)?;
+        let value = request.string_list(field)?;
         warnings.extend(store_without_effect(request, field, value, stored));
     }
     if let Some(retries) = parse_max_retries(request)? {

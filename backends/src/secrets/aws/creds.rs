@@ -18,11 +18,11 @@ use super::{
 use crate::{
     aws::{AwsAction, AwsCall, AwsCredentialSteps, AwsOperation, AwsUserRevocation, AwsValues},
     backend::Reply,
+    errors::external_unreachable,
     fields::{Field, FieldKind},
     hooks::CredentialRevocation,
     limits::{AWS_STS_TTL_S_DEFAULT, AWS_STS_TTL_S_MIN, AWS_USER_CREATION_GRACE_MS},
     name_template,
-    refusals::external_unreachable,
     request::{Request, Scope},
 };
 

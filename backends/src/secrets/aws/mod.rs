@@ -15,8 +15,8 @@ use crate::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
     backend::{Backend, Endpoint, MountKind, Verb},
+    errors::NO_SUCH_PATH,
     hooks::CredentialHooks,
-    refusals::NO_SUCH_PATH,
     unsupported::Unsupported,
 };
 

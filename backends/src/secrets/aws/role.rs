@@ -8,10 +8,10 @@ use tenure_core::{request_error::RequestError, types::Ttl};
 use super::stored_config::optional_ttl;
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     limits::{AWS_POLICY_BYTES_MAX, AWS_STS_TTL_S_MIN},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 
@@ -29,12 +29,12 @@ const KIND: Field = Field::new(
 );
 const ROLE_ARNS: Field = Field::new(
     "role_arns",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "ARNs of the IAM roles that may be assumed. Only for assumed_role.",
 );
 const POLICY_ARNS: Field = Field::new(
     "policy_arns",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "ARNs of managed policies. They are attached to an IAM user, or limit the permissions \
      of temporary credentials.",
 );
@@ -45,7 +45,7 @@ const DOCUMENT: Field = Field::new(
 );
 const GROUPS: Field = Field::new(
     "iam_groups",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "IAM groups to add users to. Only for iam_user.",
 );
 const TAGS: Field = Field::new(
@@ -166,7 +166,7 @@ impl Role {
             (&POLICY_ARNS, &mut self.policy_arns),
             (&GROUPS, &mut self.groups),
         ] {
-            if let Some(texts) = request.texts(field)? {
+            if let Some(texts) = request.string_list(field)? {
                 *stored = texts;
             }
         }

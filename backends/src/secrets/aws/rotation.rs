@@ -14,11 +14,11 @@ use super::stored_config::RootConfig;
 use crate::{
     aws::{AwsAccount, AwsAction, AwsCall, AwsKeys, AwsOperation, AwsOutcome},
     backend::Reply,
+    errors::{UNREACHABLE, external_rejection, external_unreachable},
     external_call::{ExternalCall, ExternalResult},
     follow_up::FollowUp,
     limits::{AWS_CLOCK_SKEW_MS_MAX, AWS_ROTATION_MS_MAX},
     records::Record,
-    refusals::{UNREACHABLE, external_rejection, external_unreachable},
     request::Request,
 };
 

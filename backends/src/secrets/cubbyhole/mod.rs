@@ -25,8 +25,8 @@ use tenure_core::{
 
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    errors::{NOT_FOUND, UNSUPPORTED},
     fields::Field,
-    refusals::{NOT_FOUND, UNSUPPORTED},
     request::{Request, Scope},
 };
 

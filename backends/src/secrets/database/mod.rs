@@ -35,10 +35,10 @@ use crate::{
     database::{
         DatabaseCall, DatabaseOperation, DatabaseServer, DatabaseUserRevocation, Statements,
     },
+    errors::NO_SUCH_PATH,
     external_call::ExternalCalls,
     hooks::{CredentialHooks, CredentialRevocation, RotationHooks, ScanPage},
     records::{self, Record},
-    refusals::NO_SUCH_PATH,
     request::{Request, Scope},
 };
 

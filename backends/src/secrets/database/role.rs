@@ -6,9 +6,9 @@ use tenure_core::{request_error::RequestError, types::Ttl};
 use super::static_role::StaticRole;
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 

@@ -12,12 +12,12 @@ use super::{
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation},
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     follow_up::{FollowUp, Rotation, RotationOutcome, RotationTarget},
     json::time,
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 

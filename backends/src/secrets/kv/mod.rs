@@ -22,7 +22,7 @@ pub(crate) use v2::V2_WATCH;
 
 use crate::{
     backend::Reply,
-    refusals::NOT_FOUND,
+    errors::NOT_FOUND,
     request::{Request, Scope},
 };
 

@@ -10,9 +10,9 @@ use tenure_core::{
 use super::{list, record_change, scan, secret_path};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    errors::{NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
     json,
-    refusals::{NOT_FOUND, UNSUPPORTED},
     request::{Request, Scope},
     watch::{LatestVersion, WatchSupport},
 };

@@ -13,10 +13,10 @@ use zeroize::Zeroizing;
 use super::{qr, url};
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     limits::{TOTP_KEY_BYTES_MAX, TOTP_NAME_BYTES_MAX, TOTP_QR_PIXELS_MAX},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
     secret_bytes::SecretBytes,
 };

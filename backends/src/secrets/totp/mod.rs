@@ -11,7 +11,7 @@ mod tests;
 
 use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
-    refusals::NO_SUCH_PATH,
+    errors::NO_SUCH_PATH,
 };
 
 /// The engine.

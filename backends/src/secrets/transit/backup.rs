@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     external_call::Computation,
     fields::{Field, FieldKind},
     json::base64,
-    refusals::NOT_FOUND,
     request::Request,
 };
 

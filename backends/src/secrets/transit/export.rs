@@ -18,8 +18,8 @@ use super::{
     material::Material,
 };
 use crate::{
-    backend::Reply, external_call::Computation, limits::KEY_VERSIONS_EXPORTED_MAX,
-    refusals::NOT_FOUND, request::Request,
+    backend::Reply, errors::NOT_FOUND, external_call::Computation,
+    limits::KEY_VERSIONS_EXPORTED_MAX, request::Request,
 };
 
 /// The kind of key material to export.

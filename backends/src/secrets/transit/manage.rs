@@ -13,11 +13,11 @@ use super::{
 };
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     json::time,
     limits::{HMAC_KEY_BYTES, KEY_VERSIONS_SHOWN_MAX},
     records::Record,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 

@@ -48,9 +48,9 @@ use self::{
 };
 use crate::{
     backend::{Backend, Endpoint, EndpointHandler, MountKind, Verb},
+    errors::NO_SUCH_PATH,
     fields::Field,
     limits::{TRANSIT_DATA_BYTES_MAX, TRANSIT_ENCRYPT_DATA_BYTES_MAX},
-    refusals::NO_SUCH_PATH,
     unsupported::Unsupported,
 };
 

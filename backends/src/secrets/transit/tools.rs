@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     backend::{Backend, Endpoint, MountKind},
-    refusals::NO_SUCH_PATH,
+    errors::NO_SUCH_PATH,
 };
 
 /// The backend of `sys/tools`.

@@ -140,7 +140,7 @@ impl UnaryService<Bytes> for UnaryHandler {
                     return Ok(attach_wrap_info(reply).map(CallResponse::into_bytes));
                 }
                 UnaryMethod::Direct(MethodHandler::Call(decode)) => decode,
-                UnaryMethod::Direct(MethodHandler::Open(serve)) => {
+                UnaryMethod::Direct(MethodHandler::Unauthenticated(serve)) => {
                     let remote = request.remote_addr();
                     if let Some(audit_path) = unauthenticated_write_path(&path) {
                         let audit = &services.pipeline.audit;

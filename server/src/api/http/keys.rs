@@ -71,7 +71,7 @@ pub fn take_share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
 /// Takes a list of OpenPGP public keys. Each entry is an armored key, or comma-separated keys in
 /// base64.
 pub fn take_pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>, Error> {
-    let entries = fields.texts(name)?;
+    let entries = fields.string_list(name)?;
     let keys = entries.iter().flat_map(|text| {
         let armored = text.trim_start().starts_with(ARMOR);
         text.split(move |c| c == ',' && !armored)

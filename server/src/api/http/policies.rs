@@ -109,7 +109,7 @@ impl HttpCall for v1::GetCapabilitiesRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &mut input.fields;
         // `path` is the legacy name of `paths`, and may also be a list.
-        let (mut paths, path) = (fields.texts("paths")?, fields.texts("path")?);
+        let (mut paths, path) = (fields.string_list("paths")?, fields.string_list("path")?);
         paths.extend(path);
         let target = match input.pattern {
             TOKEN_CAPABILITIES => Some(Target::Token(fields.identifier("token")?)),

@@ -105,7 +105,7 @@ impl HttpCall for v1::WriteQuotaConfigRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &mut input.fields;
         let is_set = fields.has("rate_limit_exempt_paths");
-        let paths = fields.texts("rate_limit_exempt_paths")?;
+        let paths = fields.string_list("rate_limit_exempt_paths")?;
         Ok(Self {
             rate_limit_exempt_paths: is_set.then_some(v1::QuotaPaths { paths }),
             enable_rate_limit_response_headers: fields

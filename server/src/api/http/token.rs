@@ -40,7 +40,7 @@ impl HttpCall for v1::CreateTokenRequest {
         let no_parent = fields.flag("no_parent")?.unwrap_or(false);
         Ok(Self {
             id: (!id.is_empty()).then_some(id),
-            policies: fields.texts("policies")?,
+            policies: fields.string_list("policies")?,
             meta: fields.text_map("meta")?.into_iter().collect(),
             display_name: fields.text("display_name")?,
             // In Vault and OpenBao, 0 means unlimited.
@@ -63,7 +63,7 @@ impl HttpCall for v1::CreateTokenRequest {
                 }
             },
             request_id: std::mem::take(&mut input.request_id),
-            bound_cidrs: fields.texts("bound_cidrs")?,
+            bound_cidrs: fields.string_list("bound_cidrs")?,
         })
     }
 

@@ -115,7 +115,7 @@ impl RevocationWorker {
             let deps = &self.deps;
             let pinned = deps
                 .state
-                .pin(false, Instant::now() + COMMIT_TIMEOUT)
+                .pin_local(Instant::now() + COMMIT_TIMEOUT)
                 .await?;
             let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
@@ -304,7 +304,7 @@ impl RevocationDeps {
     ) -> Result<Option<RevocationBatch>, Error> {
         let pinned = self
             .state
-            .pin(false, Instant::now() + COMMIT_TIMEOUT)
+            .pin_local(Instant::now() + COMMIT_TIMEOUT)
             .await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);

@@ -86,7 +86,7 @@ impl Attempts {
     ) -> Result<(CandidateKey, ShareQuorum, ValidatedRekeyPlan, Vec<Share>), Error> {
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
         let (quorum, has_shares, seal_info) = {
-            let pinned = self.state.pin(true, deadline).await?;
+            let pinned = self.state.pin_confirmed(deadline).await?;
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
             (

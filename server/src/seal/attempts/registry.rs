@@ -61,7 +61,7 @@ impl Attempts {
         &self,
         requester: &Requester<'_>,
     ) -> Result<CurrentShares, Error> {
-        let pinned = self.state.pin(true, requester.deadline).await?;
+        let pinned = self.state.pin_confirmed(requester.deadline).await?;
         let config = read_plain::<SealConfigs>(&pinned.state, &())?;
         Ok(CurrentShares {
             threshold: config.ok_or_else(Error::not_initialized)?.threshold,

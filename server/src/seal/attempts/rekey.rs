@@ -138,7 +138,7 @@ impl Attempts {
         requester: &Requester<'_>,
     ) -> Result<ValidatedRekeyPlan, Error> {
         let (has_shares, now): (bool, UnixMillis) = {
-            let pinned = self.state.pin(true, requester.deadline).await?;
+            let pinned = self.state.pin_confirmed(requester.deadline).await?;
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
             (has_shares(&view, kind)?, pinned.now)

@@ -277,7 +277,7 @@ impl WatchTask<'_> {
     /// Pins a state that has every acknowledged write. It waits through an election.
     async fn pin_confirmed(&self) -> Result<Pinned, Error> {
         let deadline = Instant::now() + Duration::from_millis(KV_WATCH_CONFIRM_MS_MAX);
-        let pinned = self.pipeline.state.pin(true, deadline).await;
+        let pinned = self.pipeline.state.pin_confirmed(deadline).await;
         pinned.map_err(|_| Error::no_active_node())
     }
 

@@ -22,10 +22,10 @@ use super::{
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
+    errors::NOT_FOUND,
     fields::Field,
     limits::DATABASE_CONNECTIONS_MAX,
     password_policy,
-    refusals::NOT_FOUND,
     request::{Request, Scope},
     secrets::database::{change::rotation_pending_error, plugins, settings, unsupported, username},
 };
@@ -268,7 +268,7 @@ impl Connection {
         if let Some(statements) = request.statements(&ROTATION)? {
             self.rotation_statements = statements;
         }
-        if let Some(roles) = request.texts(&ALLOWED_ROLES)? {
+        if let Some(roles) = request.string_list(&ALLOWED_ROLES)? {
             self.allowed_roles = roles;
         }
         if let Some(authentication) = request.text(&AUTHENTICATION)? {

@@ -39,7 +39,7 @@ pub(super) const PASSWORD: Field =
     Field::new("password", FieldKind::Text, "Password of the admin user.").secret();
 pub(super) const ALLOWED_ROLES: Field = Field::new(
     "allowed_roles",
-    FieldKind::Texts,
+    FieldKind::StringList,
     "Roles that may use the connection. * is a wildcard. If empty, no role may use it.",
 );
 pub(super) const VERIFY: Field = Field::new(

@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     backend::Reply,
+    errors::{NOT_FOUND, too_large},
     fields::{Field, FieldKind, is_negative},
     json,
-    refusals::{NOT_FOUND, too_large},
     request::{Request, Scope},
     unsupported,
 };

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{
     backend::Reply,
+    errors::NOT_FOUND,
     json::{go_duration, time},
-    refusals::NOT_FOUND,
     request::Request,
 };
 

@@ -75,13 +75,13 @@ fn field_types_are_coerced() {
     );
     assert_eq!(parsed.flag("b").ok().flatten(), Some(true));
     assert_eq!(parsed.flag("c").ok().flatten(), Some(false));
-    assert_eq!(parsed.texts("one").unwrap_or_default(), ["a,b"]);
-    assert_eq!(parsed.texts("many").unwrap_or_default(), ["a", "1"]);
+    assert_eq!(parsed.string_list("one").unwrap_or_default(), ["a,b"]);
+    assert_eq!(parsed.string_list("many").unwrap_or_default(), ["a", "1"]);
     let map = parsed.text_map("map").unwrap_or_default();
     let (keys, values): (Vec<_>, Vec<_>) = map.into_iter().unzip();
     assert_eq!(keys, ["a", "b", "c", "d"]);
     assert_eq!(values, ["1", "true", "x", "12345678901234567890123"]);
-    assert!(parsed.texts("bad").is_err());
+    assert!(parsed.string_list("bad").is_err());
     assert!(parsed.text("absent").is_ok_and(|text| text.is_empty()));
     for (body, name) in [(r#"{"a":"many"}"#, "a"), (r#"{"a":-1}"#, "a")] {
         assert!(
@@ -106,7 +106,7 @@ fn forms_are_parsed_and_mislabeled_json_is_detected() {
     assert_eq!(parsed.count("a").ok().flatten(), Some(1));
     assert_eq!(parsed.text("b").ok().as_deref(), Some("x y"));
     assert_eq!(parsed.text("c").ok().as_deref(), Some("p q"));
-    assert_eq!(parsed.texts("d").unwrap_or_default(), ["1", "2"]);
+    assert_eq!(parsed.string_list("d").unwrap_or_default(), ["1", "2"]);
     assert_eq!(parsed.text("e").ok().as_deref(), Some(""));
     assert!(parsed.unused().next().is_none());
     let mut json = form(r#" {"a": "1=2&3"}"#).ok().unwrap();

@@ -337,7 +337,7 @@ fn field_schema(field: &FieldDescription) -> Value {
         FieldKind::Number => json!({ "type": "integer" }),
         FieldKind::Bool => json!({ "type": "boolean" }),
         FieldKind::Numbers => list("integer"),
-        FieldKind::Texts | FieldKind::Statements | FieldKind::Networks => list("string"),
+        FieldKind::StringList | FieldKind::Statements | FieldKind::Networks => list("string"),
         FieldKind::Objects => list("object"),
         FieldKind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
         FieldKind::Object | FieldKind::Others => json!({ "type": "object" }),
