@@ -66,7 +66,7 @@ impl Client {
     async fn log_in<R: Rpc>(
         &self,
         request: R,
-        split: fn(R::Answer) -> (Option<v1::Auth>, Vec<String>),
+        split: impl FnOnce(R::Answer) -> (Option<v1::Auth>, Vec<String>),
     ) -> Result<Login, Error> {
         let unauthenticated = self.without_token();
         // The credentials may be single-use.
