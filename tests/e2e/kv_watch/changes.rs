@@ -42,8 +42,7 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome
     };
     try_join_all((0..10).map(write_some)).await?;
 
-    let mut stream = RawWatch::open(cluster, 0, request("large", "", None)).await?;
-    let mut message = stream.next().await?.map_err(text)?;
+    let (mut stream, mut message) = RawWatch::start(cluster, 0, request("large", "", None)).await?;
     ensure(!message.state_complete, || {
         "the state is one message".into()
     })?;
@@ -69,12 +68,9 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome
             event.path.clone()
         })?;
     }
-    let mut changes = Vec::new();
-    while changes.len() < 2 {
-        changes.extend(describe(&stream.next().await?.map_err(text)?.events));
-    }
-    let expected = [r#"Write new 0 {"n":1}"#, "Remove 0/0 0"];
-    ensure(changes == expected, || format!("{changes:?}"))
+    // A node whose disk stalls during the writes closes the stream, so continue with the SDK.
+    let mut watch = root.kv_watch(request("large", "", Some(message.revision + 1)));
+    expect_events(&mut watch, &[r#"Write new 0 {"n":1}"#, "Remove 0/0 0"]).await
 }
 
 async fn deletion_by_time_is_reported(root: &Client) -> Outcome<()> {

@@ -1,5 +1,7 @@
 //! An idle watch closes when it cannot continue, and never resumes across a gap.
 
+use std::time::Duration;
+
 use prost::Message;
 use serde_json::json;
 use tenure_client::proto::{CreateTokenRequest, TokenType};
@@ -30,8 +32,9 @@ fn a_watch_closes_when_it_cannot_continue() {
         let mut future = root.kv_watch(request("kv", "", Some(u64::MAX)));
         expect_failure(&mut future, "COMPACTED").await?;
 
-        let mut stream = RawWatch::open(&cluster, 0, request("kv", "", None)).await?;
-        stream.next().await?.map_err(text)?;
+        expiry_is_noticed_without_cleanup(&root).await?;
+
+        let (stream, _) = RawWatch::start(&cluster, 0, request("kv", "", None)).await?;
         root.seal().await.map_err(text)?;
         stream.read_to_end().await.map(drop)
     });
@@ -42,13 +45,14 @@ fn resume(client: &Client, mount: &str, watch: &KvWatch) -> KvWatch {
     client.kv_watch(request(mount, "", watch.revision().map(|last| last + 1)))
 }
 
+/// Creates a child token, and returns a client that uses it.
+async fn client_of(parent: &Client, request: CreateTokenRequest) -> Outcome<Client> {
+    let (token, _) = create_token(parent, request).await?;
+    parent.with_token(token).map_err(text)
+}
+
 async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
     let watcher = watcher_request(root).await?;
-    let client_of = async |parent: &Client, request: CreateTokenRequest| {
-        let (token, _) = create_token(parent, request).await?;
-        root.with_token(token).map_err(text)
-    };
-
     let parent = client_of(root, watcher.clone()).await?;
     let child = client_of(&parent, watcher.clone()).await?;
     let (mut watch, _) = open(&child, "kv", "app/").await?;
@@ -80,6 +84,20 @@ async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
     .await?;
     let unspent = limited.lookup_self().await;
     ensure(unspent.is_ok(), || "the watch spent a use".into())
+}
+
+/// Expiration is held after a restore, so the expired parent's record does not change.
+async fn expiry_is_noticed_without_cleanup(root: &Client) -> Outcome<()> {
+    let watcher = watcher_request(root).await?;
+    let parent = client_of(root, watcher.clone()).await?;
+    let child = client_of(&parent, watcher).await?;
+    let (mut watch, _) = open(&child, "kv", "app/").await?;
+    let shortened = parent.renew_self(Some(Duration::from_secs(1))).await;
+    shortened.map_err(text)?;
+    // The periodic check would close the watch after 30 seconds.
+    let closed = expect_failure(&mut watch, "INVALID_TOKEN");
+    let closed = tokio::time::timeout(Duration::from_secs(25), closed).await;
+    closed.map_err(|_| "the watch outlived its token's parent")?
 }
 
 /// The SDK never asks to wrap a stream.

@@ -78,8 +78,7 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome
     }
 
     // A node without a quorum closes its streams, instead of reporting that nothing changes.
-    let mut stream = RawWatch::open(&cluster, first, request("kv", "app/late", None)).await?;
-    stream.next().await?.map_err(text)?;
+    let (stream, _) = RawWatch::start(&cluster, first, request("kv", "app/late", None)).await?;
     cluster.node_mut(second)?.kill();
     stream.read_to_end().await.map(drop)
 }

@@ -14,7 +14,7 @@ use tenure_client::proto::{
     WriteRequest,
 };
 use tenure_client::{Client, KvWatch, Secret};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 use tokio::time::timeout;
 use tonic::{Request, Status, Streaming};
 
@@ -144,6 +144,20 @@ impl RawWatch {
         Ok(Self(
             service.watch(request).await.map_err(text)?.into_inner(),
         ))
+    }
+
+    /// Opens a watch and reads its first message, retrying while the node cannot serve.
+    pub async fn start(
+        cluster: &ServerCluster,
+        node: usize,
+        request: KvServiceWatchRequest,
+    ) -> Outcome<(Self, KvServiceWatchResponse)> {
+        wait_until("the watch starts", WAIT_TIMEOUT, async || {
+            let mut stream = Self::open(cluster, node, request.clone()).await?;
+            let first = stream.next().await?.map_err(text)?;
+            Outcome::Ok((stream, first))
+        })
+        .await
     }
 
     pub async fn next(&mut self) -> Outcome<Result<KvServiceWatchResponse, Status>> {

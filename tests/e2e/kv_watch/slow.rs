@@ -21,8 +21,7 @@ fn a_client_that_stops_reading_is_disconnected_and_can_resume() {
         let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         mount_kv(&root, "kv", 1).await?;
-        let mut unread = RawWatch::open(&cluster, 0, request("kv", "", None)).await?;
-        unread.next().await?.map_err(text)?;
+        let (unread, _) = RawWatch::start(&cluster, 0, request("kv", "", None)).await?;
         // Far more than the buffers between the node and the client can hold.
         let value = json!({"value": "x".repeat(256 << 10)});
         for n in 0..WRITES {

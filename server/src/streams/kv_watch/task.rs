@@ -7,7 +7,7 @@ use tenure_backends::{Page, WatchEvent, WatchTarget};
 use tenure_core::{
     event,
     state::{SecretEvent, View},
-    types::{Expiry, MountId, limits::EVENT_ROWS_READ_MAX},
+    types::{MountId, limits::EVENT_ROWS_READ_MAX},
 };
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -260,9 +260,10 @@ impl WatchTask<'_> {
             return Err(compacted(view.revision() + 1));
         }
         triggers.subscription.depend_on(view.reads().keys);
-        let valid_ms = match scope.caller.entry().record().expiry {
-            Expiry::At(at) => at.get().saturating_sub(scope.context.now.get()),
-            Expiry::Never => u64::MAX,
+        // An expiry changes no row until it is cleaned up, which may be much later.
+        let valid_ms = match scope.caller.entry().valid_until() {
+            Some(at) => at.get().saturating_sub(scope.context.now.get()),
+            None => u64::MAX,
         };
         let wait = Duration::from_millis(valid_ms.clamp(WATCH_PACE_MS, KV_WATCH_RECHECK_MS));
         triggers.recheck_at = Instant::now() + wait;
