@@ -127,9 +127,8 @@ async fn locate(args: &WatchArgs, client: &Client) -> Result<(String, String), F
 fn watch_failure(error: &Error) -> Failure {
     let failure = Failure::call("watching secrets", error);
     match error.is_compacted() {
-        true => {
-            failure.with_note("Run the command without -since to start from the current state.")
-        }
+        true => failure
+            .with_note("Run the command again, without -since, to start from the current state."),
         false => failure,
     }
 }
