@@ -190,7 +190,8 @@ impl Statement<'_> {
         let Err(mut error) = session.run(&sql, deadline).await else {
             return Ok(());
         };
-        if self.has_password() {
+        // An earlier statement can put the password in a variable that this one prepares or runs.
+        if self.has_password() || self.is_indirect() || self.starts_with(&["prepare"]) {
             error = redact_password(error, values);
         }
         Err(error.map_message(|problem| format!("statement {}: {problem}", index + 1)))

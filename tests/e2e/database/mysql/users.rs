@@ -54,6 +54,10 @@ async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -
             "ALTER USER '{{name}}'@'10.%' IDENTIFIED {{password}}",
             "near ***",
         ),
+        (
+            "SET @statement = 'ALTER USER a IDENTIFIED \"{{password}}\"'; PREPARE s FROM @statement",
+            "near ***",
+        ),
         ("DROP USER '{{name}}'@'10.%'", "created no account"),
     ] {
         let creation = format!("{create}; {statement}");
