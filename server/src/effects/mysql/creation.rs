@@ -55,17 +55,7 @@ pub(super) async fn create(
     }
     let created = async {
         script::run_all(session, user, deadline).await?;
-        match hosts
-            .find_accounts(session, name, deadline)
-            .await?
-            .is_empty()
-        {
-            // Revocation would not find the user.
-            true => Err(SessionError::from(
-                "the statements created no account with exactly the given name".to_owned(),
-            )),
-            false => Ok(()),
-        }
+        check_revocable(session, name, &hosts, deadline).await
     };
     match created.await {
         Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
@@ -87,6 +77,28 @@ pub(super) async fn create(
     }
 }
 
+/// Fails unless a revocation would find the new user, and recognize all its accounts.
+async fn check_revocable(
+    session: &mut Session,
+    name: &str,
+    hosts: &CreatedHosts,
+    deadline: Instant,
+) -> Result<(), SessionError> {
+    let created = hosts.find_accounts(session, name, deadline).await?;
+    let problem = match created.iter().find(|host| !hosts.contains(host)) {
+        Some(host) => format!(
+            "the statements created an account for the host {host:?}, which a revocation would not \
+             recognize; create it with a plain CREATE USER statement, or in a stored procedure"
+        ),
+        None if created.is_empty() => {
+            "the statements created no account with exactly the given name".to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(problem.into())
+}
+
+/// Drops all accounts with this name, which was free before the statements ran.
 async fn undo(
     session: &mut Session,
     name: &str,
@@ -94,7 +106,6 @@ async fn undo(
     deadline: Instant,
 ) -> Result<(), SessionError> {
     session.run("ROLLBACK", deadline).await?;
-    let mut created = hosts.find_accounts(session, name, deadline).await?;
-    created.retain(|host| hosts.contains(host));
+    let created = hosts.find_accounts(session, name, deadline).await?;
     accounts::remove(session, name, &created, deadline).await
 }

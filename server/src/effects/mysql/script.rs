@@ -118,10 +118,10 @@ impl Statement<'_> {
                 return (creates_user && is_account).then_some("%");
             };
             let host = host.trim_start_matches([' ', '\\']);
-            host.strip_prefix(QUOTES)
-                .unwrap_or(host)
-                .split(is_end)
-                .next()
+            let host = host.strip_prefix(QUOTES).unwrap_or(host);
+            // A backslash within a host escapes a wildcard, and one at its end escapes the quote.
+            let host = host.split(|c| c != '\\' && is_end(c)).next()?;
+            Some(host.trim_end_matches('\\'))
         });
         hosts.map(str::to_owned).collect()
     }
@@ -320,6 +320,7 @@ mod tests {
             ),
             ("/* app */ CREATE\nUSER '{{name}}' IDENTIFIED BY 'x'", "%"),
             ("GRANT app TO {{name}}", "%"),
+            (r"CREATE USER '{{name}}'@'app\_1'", r"app\_1"),
             ("GRANT ALL ON `{{name}}`.* TO '{{name}}'@'h'", "h"),
             ("GRANT ALL ON `{{name}}_db`.* TO '{{name}}'@'h'", "h"),
             (r"SET @sql = 'CREATE USER \'{{name}}\'@\'h\''", "h"),

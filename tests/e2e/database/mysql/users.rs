@@ -14,6 +14,7 @@ fn no_account_or_session_outlives_its_lease() {
             revocation_statements_are_completed(&mut db, connection).await?;
             a_taken_name_is_rejected(&mut db, connection).await?;
         }
+        an_unrecognized_account_fails_the_creation(&mut db).await?;
         other_accounts_are_never_dropped(&mut db).await?;
         sessions_that_remain_fail_the_revocation(&mut db).await?;
         renewal_runs_its_statements(&mut db).await
@@ -110,6 +111,15 @@ async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> Outcome
         .await?
         .must_be(404)?;
     db.expect_login("taken", "mine", true)
+}
+
+/// A revocation would treat the account for `%` as someone else's, and leave it usable.
+async fn an_unrecognized_account_fails_the_creation(db: &mut Fixture) -> Outcome<()> {
+    let creation = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}', '{{name}}'@'11.%';
+        RENAME USER '{{name}}'@'10.%' TO '{{name}}'";
+    db.write_role("failing", "admin", (creation, "")).await?;
+    expect_error(db.get("creds/failing").await?, "would not recognize")?;
+    db.expect_query("SELECT User FROM mysql.user WHERE User LIKE 'v-%'", "")
 }
 
 async fn other_accounts_are_never_dropped(db: &mut Fixture) -> Outcome<()> {
