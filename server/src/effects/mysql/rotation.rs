@@ -84,7 +84,8 @@ async fn run(
     let (mut is_set, mut may_be_set) = (false, false);
     let result = async {
         for (index, statement) in statements.iter().enumerate() {
-            may_be_set |= statement.is_indirect();
+            // If a statement fails for one of several accounts, MariaDB still changes the others.
+            may_be_set |= statement.is_indirect() || statement.password_count() > 1;
             statement.run(index, session, user, deadline).await?;
             let sets_password = statement.starts_with(&["alter user", "set password", "grant"]);
             is_set |= sets_password && statement.has_password();

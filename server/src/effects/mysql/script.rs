@@ -100,7 +100,12 @@ impl Statement<'_> {
     }
 
     pub fn has_password(&self) -> bool {
-        self.tokens.concat().contains(PASSWORD)
+        self.password_count() > 0
+    }
+
+    /// Returns the number of `{{password}}` placeholders.
+    pub fn password_count(&self) -> usize {
+        self.tokens.concat().matches(PASSWORD).count()
     }
 
     /// Returns the host of each account that the statement names for the user, in lower case.
@@ -131,7 +136,7 @@ impl Statement<'_> {
         let text = self.tokens.concat();
         let mut password = Zeroizing::new(PASSWORD.to_owned());
         if let Some(given) = &values.password {
-            password = self.escape(given.expose(), text.matches(PASSWORD).count())?;
+            password = self.escape(given.expose(), self.password_count())?;
         }
         let expiration = values.ttl.map(expiration);
         // The name is filled in last and separately, so that placeholders in it stay text.

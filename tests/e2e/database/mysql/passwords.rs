@@ -5,6 +5,7 @@ use super::*;
 pub(super) async fn check(db: &mut Fixture) -> Outcome<()> {
     static_roles_find_their_account(db).await?;
     a_password_survives_a_later_failed_statement(db).await?;
+    a_password_survives_a_partly_applied_statement(db).await?;
     any_password_stays_text(db).await?;
     root_rotation_changes_the_account_in_use(db).await
 }
@@ -66,6 +67,17 @@ async fn a_password_survives_a_later_failed_statement(db: &mut Fixture) -> Outco
         "has changed the password",
     )?;
     expect_rotated(db, "partly").await.map(drop)
+}
+
+/// MariaDB changes the first account although the second is missing.
+async fn a_password_survives_a_partly_applied_statement(db: &mut Fixture) -> Outcome<()> {
+    db.database.sql("CREATE USER half IDENTIFIED BY 'first'")?;
+    let statement = "ALTER USER '{{name}}' IDENTIFIED BY '{{password}}', \
+        '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
+    let written = write_static_role(db, "half", statement).await?;
+    expect_error(written, "ALTER USER failed")?;
+    // The role keeps the new password for the next attempt.
+    expect_error(db.get("static-creds/half").await?, "in progress")
 }
 
 async fn any_password_stays_text(db: &mut Fixture) -> Outcome<()> {
