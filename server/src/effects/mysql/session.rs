@@ -164,17 +164,18 @@ impl Session {
     }
 
     /// Sets the variables of a new session. The timeouts make the server give up on a blocked
-    /// statement, and on a session whose node is gone.
+    /// statement, and on a session whose node is gone. Without autocommit, a pooled session would keep
+    /// reading an old snapshot of the accounts, and a revocation would miss newer ones.
     pub async fn configure(
         &mut self,
         variables: &[String],
         deadline: Instant,
     ) -> Result<(), SessionError> {
-        let timeouts = format!(
-            "lock_wait_timeout = {LOCK_WAIT_SECONDS}, wait_timeout = {}",
+        let required = format!(
+            "autocommit = 1, lock_wait_timeout = {LOCK_WAIT_SECONDS}, wait_timeout = {}",
             2 * DATABASE_IDLE_MS_MAX / 1_000
         );
-        let sql = format!("SET {}", [variables, &[timeouts]].concat().join(", "));
+        let sql = format!("SET {}", [variables, &[required]].concat().join(", "));
         self.run(&sql, deadline).await.map(drop)
     }
 

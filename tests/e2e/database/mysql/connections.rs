@@ -12,6 +12,7 @@ fn connections_and_passwords_work() {
             let mut db = Fixture::start(scenario).await?;
             connection_strings_are_understood(&mut db).await?;
             variants_have_their_name_lengths(&mut db).await?;
+            sessions_always_use_autocommit(&mut db).await?;
             a_new_admin_must_be_able_to_revoke(&mut db).await?;
             a_read_only_server_is_not_used(&mut db).await?;
             passwords::check(&mut db).await?;
@@ -67,6 +68,14 @@ async fn variants_have_their_name_lengths(db: &mut Fixture) -> Outcome<()> {
         db.expect_login(&user.name, &user.password, true)?;
     }
     Ok(())
+}
+
+async fn sessions_always_use_autocommit(db: &mut Fixture) -> Outcome<()> {
+    let fields = json!({"connection_url": url(&db.database, "tls=false&autocommit=0")});
+    db.connect("manual", fields).await?.must_be(204)?;
+    let creation = format!("{CREATE_USER} INSERT INTO shop.orders VALUES (@@autocommit)");
+    db.issue_with("manual", (&creation, "")).await?;
+    db.expect_query("SELECT id FROM shop.orders", "1")
 }
 
 async fn a_new_admin_must_be_able_to_revoke(db: &mut Fixture) -> Outcome<()> {
