@@ -170,7 +170,11 @@ impl DatabaseDriver for MysqlDriver {
                 Err(_) => break,
             };
             let result = revocation::revoke(&mut pooled.session, server, user, deadline).await;
-            check_in(&pool, pooled, deadline).await;
+            match result {
+                Ok(()) => check_in(&pool, pooled, deadline).await,
+                // Close the session, because only a new one gets privileges that are granted later.
+                Err(_) => drop(pooled),
+            }
             results.push(result.err().map(SessionError::into_message));
             if Instant::now() >= stop_at {
                 break;

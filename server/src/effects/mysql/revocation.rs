@@ -112,8 +112,12 @@ async fn close_sessions(
         Err(error) if error.is_one_of(&code::ACCESS_DENIED) && hosts.is_empty() => return Ok(()),
         Err(error) if error.is_one_of(&code::ACCESS_DENIED) => {}
         Err(error) => return Err(error),
-        Ok(_) => match kill_sessions(session, name, deadline).await {
-            Err(error) if error.code() == Some(code::KILL_DENIED) && !hosts.is_empty() => {}
+        // The session that `kill_sessions_as_user` opened may still be exiting.
+        Ok(_) if hosts.is_empty() => {
+            return kill_sessions(session, name, IfDenied::Wait, deadline).await;
+        }
+        Ok(_) => match kill_sessions(session, name, IfDenied::Fail, deadline).await {
+            Err(error) if error.code() == Some(code::KILL_DENIED) => {}
             result => return result,
         },
     }
@@ -146,13 +150,22 @@ async fn kill_sessions_as_user(
     unlocked.map_err(|error| error.map_message(|_| "failed to unlock the account".to_owned()))?;
     let opened = connect::open_as(admin, (name, &password), deadline).await;
     accounts::lock(admin, name, hosts, deadline).await?;
-    kill_sessions(&mut opened?, name, deadline).await
+    kill_sessions(&mut opened?, name, IfDenied::Fail, deadline).await
+}
+
+/// What to do about a session that may not be killed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfDenied {
+    Fail,
+    /// Wait for it to exit by itself.
+    Wait,
 }
 
 /// Kills the user's sessions that `session` can see, except itself, and waits until they have exited.
 async fn kill_sessions(
     session: &mut Session,
     name: &str,
+    if_denied: IfDenied,
     deadline: Instant,
 ) -> Result<(), SessionError> {
     let query = format!(
@@ -160,6 +173,7 @@ async fn kill_sessions(
          WHERE USER = '{name}' AND ID <> CONNECTION_ID()"
     );
     let give_up_at = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
+    let mut problem = "the user's sessions have not exited yet".to_owned();
     loop {
         let is_last_check = Instant::now() >= give_up_at;
         let rows = session.run(&query, deadline).await?;
@@ -173,10 +187,17 @@ async fn kill_sessions(
             return Ok(());
         }
         if is_last_check {
-            return Err("the user's sessions have not exited yet".to_owned().into());
+            return Err(problem.into());
         }
         for id in ids {
-            session.kill(id, deadline).await?;
+            match session.kill(id, deadline).await {
+                Err(error)
+                    if error.code() == Some(code::KILL_DENIED) && if_denied == IfDenied::Wait =>
+                {
+                    problem = format!("the user still has sessions; {PRIVILEGE_HINT}");
+                }
+                result => result?,
+            }
         }
         sleep(Duration::from_millis(DATABASE_SESSION_EXIT_POLL_MS)).await;
     }

@@ -29,7 +29,7 @@ async fn connection_strings_are_understood(db: &mut Fixture) -> Outcome<()> {
     for url in [
         url(
             &db.database,
-            "tls=false&charset=utf8mb4&parseTime=true&timeout=30s",
+            "tls=false&charset=utf8mb4&parseTime=true",
         ),
         format!("odd:{password}@tcp({address})/information_schema?tls=false"),
         format!("unix({})/", socket.display()),
@@ -96,8 +96,7 @@ async fn a_read_only_server_is_not_used(db: &mut Fixture) -> Outcome<()> {
     expect_error(db.revoke(&user).await?, "read-only")?;
     db.expect_hosts(&user.name, "%")?;
     db.database.sql("SET GLOBAL read_only = OFF")?;
-    let revoke = async || db.revoke_leaving(&user, "").await;
-    wait_until("the user is revoked", DB_TIMEOUT, revoke).await
+    db.revoke_leaving(&user, "").await
 }
 
 async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> Outcome<()> {

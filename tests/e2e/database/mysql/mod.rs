@@ -28,7 +28,8 @@ const CREATE_USER: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}
 
 fn url(database: &Mysql, parameters: &str) -> String {
     let credentials = "{{username}}:{{password}}";
-    format!("{credentials}@tcp({})/?{parameters}", database.address)
+    let address = database.address;
+    format!("{credentials}@tcp({address})/?timeout=30s&{parameters}")
 }
 
 /// One node with the engine at `db`, the connections `admin` and `limited`, and the role `app`.
@@ -116,17 +117,18 @@ impl Fixture {
         self.http.request("POST", "sys/leases/revoke", &lease).await
     }
 
-    /// Revokes a user, and checks that it has no session and only these accounts when the call returns.
+    /// Revokes a user, and checks that it has no session and only these accounts when the call succeeds.
     async fn revoke_leaving(&mut self, user: &User, hosts: &str) -> Outcome<()> {
-        self.revoke(user).await?.must_be(204)?;
-        self.expect_login(&user.name, &user.password, false)?;
+        let revoke = async || self.revoke(user).await?.must_be(204);
+        wait_until("the user is revoked", DB_TIMEOUT, revoke).await?;
         self.expect_query(&count_sessions_sql(&user.name), "0")?;
+        self.expect_login(&user.name, &user.password, false)?;
         self.expect_hosts(&user.name, hosts)
     }
 
     /// Opens a session that stays open in a transaction.
     async fn open_session(&self, name: &str, password: &str) -> Outcome<Process> {
-        let statements = "BEGIN; SELECT * FROM shop.orders; DO SLEEP(600)";
+        let statements = "USE shop; BEGIN; SELECT * FROM orders; DO SLEEP(600)";
         let client = self.database.as_user(name, password, statements);
         let session = Process::spawn(client, &self.logs, name).map_err(text)?;
         let sleeping = format!("{} AND STATE = 'User sleep'", count_sessions_sql(name));
@@ -155,6 +157,11 @@ impl Fixture {
     }
 }
 
+/// Returns a query that counts the sessions that `open_session` opened for a user. Others, such as a
+/// login check's, can stay listed for a moment after their client has left.
 fn count_sessions_sql(name: &str) -> String {
-    format!("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = BINARY '{name}'")
+    format!(
+        "SELECT COUNT(*) FROM information_schema.PROCESSLIST \
+         WHERE USER = BINARY '{name}' AND DB = 'shop'"
+    )
 }

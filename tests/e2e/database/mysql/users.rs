@@ -144,7 +144,6 @@ async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> Outcome<(
     let user = db.issue_with("limited", (creation, "")).await?;
     expect_error(db.revoke(&user).await?, "grant PROCESS")?;
     db.database.sql("GRANT PROCESS ON *.* TO limited")?;
-    db.post("reset/limited", json!({})).await?.must_be(204)?;
     db.revoke_leaving(&user, "").await?;
 
     // With PROCESS it sees the sessions, but may not kill them.
