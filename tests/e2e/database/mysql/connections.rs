@@ -27,10 +27,7 @@ async fn connection_strings_are_understood(db: &mut Fixture) -> Outcome<()> {
         .sql(&format!("CREATE USER odd IDENTIFIED BY '{password}'"))?;
     let (address, socket) = (db.database.address, db.database.socket());
     for url in [
-        url(
-            &db.database,
-            "tls=false&charset=utf8mb4&parseTime=true",
-        ),
+        url(&db.database, "tls=false&charset=utf8mb4&parseTime=true"),
         format!("odd:{password}@tcp({address})/information_schema?tls=false"),
         format!("unix({})/", socket.display()),
     ] {
