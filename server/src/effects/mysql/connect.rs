@@ -169,7 +169,7 @@ async fn open_at(
     };
     let opened = log_in(with_password(server.password.expose()), deadline).await;
     let mut session = match (opened, &server.next_password) {
-        (Err(error), Some(next)) if error.code() == Some(code::WRONG_PASSWORD) => {
+        (Err(error), Some(next)) if error.is_one_of(&code::WRONG_PASSWORD) => {
             log_in(with_password(next.expose()), deadline).await?
         }
         (opened, _) => opened?,
@@ -180,8 +180,8 @@ async fn open_at(
 }
 
 async fn log_in(options: OptsBuilder, deadline: Instant) -> Result<Session, SessionError> {
-    // mysql_async panics if the server asks for an authentication method that it was built without,
-    // so the login runs in its own task.
+    // mysql_async panics on some malformed responses, such as an invalid public key, so the login runs
+    // in its own task.
     let mut task = JoinSet::new();
     task.spawn(Conn::new(options));
     let joined = timeout_at(deadline, task.join_next()).await;
@@ -199,10 +199,7 @@ async fn log_in(options: OptsBuilder, deadline: Instant) -> Result<Session, Sess
              connection_url"
         }
         Some(Ok(Err(error))) => return Err(with_certificate_hint(error.into())),
-        Some(Err(_)) | None => {
-            "the authentication method is not supported; use mysql_native_password or \
-             caching_sha2_password"
-        }
+        Some(Err(_)) | None => "the server sent an invalid response during the login",
     };
     Err(problem.to_owned().into())
 }

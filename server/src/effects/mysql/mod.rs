@@ -209,7 +209,7 @@ impl DatabaseDriver for MysqlDriver {
     async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool> {
         match connect::open(server, &LoginCache::default(), deadline).await {
             Ok(_) => Some(true),
-            Err(error) => (error.code() == Some(code::WRONG_PASSWORD)).then_some(false),
+            Err(error) => error.is_one_of(&code::WRONG_PASSWORD).then_some(false),
         }
     }
 

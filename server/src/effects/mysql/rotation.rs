@@ -51,7 +51,12 @@ async fn prepare(
             return Err(problem.to_owned().into());
         }
         _ if !user.templates.is_empty() => return Ok(user),
-        // MariaDB accepts `ALTER USER CURRENT_USER()`, but may change nothing.
+        // In MariaDB, `ALTER USER` would also reset the account's authentication methods.
+        PasswordUpdate::Admin(_) if is_mariadb(session, deadline).await? => {
+            let statement = "SET PASSWORD = PASSWORD('{{password}}')";
+            user.templates.push(statement.to_owned());
+            return Ok(user);
+        }
         PasswordUpdate::Admin(_) => (admin_name, vec![admin_host.to_owned()]),
         // Vault changes only the account for `%`, so other accounts stay as they are if it exists.
         PasswordUpdate::StaticRole(_) => {
@@ -64,6 +69,11 @@ async fn prepare(
     let accounts = accounts::quote_all(name, &hosts, " IDENTIFIED BY '{{password}}'");
     user.templates.push(format!("ALTER USER {accounts}"));
     Ok(user)
+}
+
+async fn is_mariadb(session: &mut Session, deadline: Instant) -> Result<bool, SessionError> {
+    let version = session.value("SELECT VERSION()", deadline).await?;
+    Ok(version.contains("MariaDB"))
 }
 
 /// Runs the statements. A failure does not undo the earlier ones, so the outcome depends on whether

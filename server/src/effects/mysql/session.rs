@@ -17,7 +17,8 @@ use crate::{
 
 /// The server's error codes.
 pub(super) mod code {
-    pub const WRONG_PASSWORD: u16 = 1045;
+    /// MariaDB returns the second code if the account can also authenticate without a password.
+    pub const WRONG_PASSWORD: [u16; 2] = [1045, 1698];
     pub const NO_SUCH_SESSION: u16 = 1094;
     pub const KILL_DENIED: u16 = 1095;
     /// The account of an account statement is missing, or already exists.

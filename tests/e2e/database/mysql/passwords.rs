@@ -102,11 +102,20 @@ async fn any_password_stays_text(db: &mut Fixture) -> Outcome<()> {
 
 async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> Outcome<()> {
     db.database.sql("RENAME USER limited TO limited@'127.%'")?;
+    if db.database.is_mariadb() {
+        db.database.sql(
+            "ALTER USER limited@'127.%' IDENTIFIED VIA mysql_native_password \
+             USING PASSWORD('limited-pw') OR unix_socket",
+        )?;
+    }
     db.post("reset/limited", json!({})).await?.must_be(204)?;
     let user = db.issue_with("limited", (CREATE_USER, "")).await?;
     db.post("rotate-root/limited", json!({}))
         .await?
         .must_be(204)?;
     db.expect_login("limited", "limited-pw", false)?;
+    let account = db.database.sql("SHOW CREATE USER limited@'127.%'")?;
+    let has_both_methods = account.contains("OR unix_socket");
+    ensure(has_both_methods || !db.database.is_mariadb(), || account)?;
     db.revoke_leaving(&user, "").await
 }
