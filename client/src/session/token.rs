@@ -66,7 +66,17 @@ impl Token {
         // Start the watch before the token has leases, so that it misses no revocation. If that
         // fails, the session's task tries again.
         let mut watch = token.new_watch();
-        let _ = timeout(Duration::from_millis(READ_ATTEMPT_MS), watch.next()).await;
+        let opened = timeout(Duration::from_millis(READ_ATTEMPT_MS), watch.next()).await;
+        // Another login would yield another unusable token, so this one counts as failed.
+        if let Ok(Err(error)) = opened
+            && error.reason() == Some(INVALID_TOKEN)
+            && token.lifetime.is_valid()
+        {
+            return Err(Error::config(
+                "the server rejects the token that it just issued; check that token_bound_cidrs \
+                 includes this client's address",
+            ));
+        }
         Ok((token, watch))
     }
 

@@ -54,8 +54,16 @@ class ServerTest(unittest.TestCase):
         local = f'"{os.environ["PGHOST"]}", "postgres", {os.environ["PGPORT"]}'
         code = code.replace('"db.example.com", "shop", 5432', local)
         self.assertNotIn("example.com", code)
+        # A stall must not exceed the example's time limits either.
+        code = "import support\n" + code.replace(
+            "from_env()", f"from_env().with_timeout({TIMEOUT_S})"
+        )
         done = subprocess.run(
-            [sys.executable, "-c", code], capture_output=True, text=True, timeout=TIMEOUT_S
+            [sys.executable, "-c", code],
+            cwd=PROJECT / "tests",
+            capture_output=True,
+            text=True,
+            timeout=2 * TIMEOUT_S,
         )
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertNotIn("Traceback", done.stderr)
@@ -152,6 +160,12 @@ class ServerTest(unittest.TestCase):
         self.assertRaisesRegex(tenure.ConfigError, "/nonexistent", self.root.session, missing)
         with self.root.session(tenure.Token(os.environ["TENURE_TOKEN"])) as session:
             self.assertIsNone(session.client.lookup_self().ttl)
+
+    def test_an_unusable_token_fails_the_login(self) -> None:
+        role = "auth/approle/role/bound"
+        self.root.write(role, {"role_id": "bound", "token_bound_cidrs": "192.0.2.0/24"})
+        self.root.write(f"{role}/custom-secret-id", {"secret_id": os.environ["SECRET_ID"]})
+        self.assertRaisesRegex(tenure.ConfigError, "token_bound_cidrs", self.session, "bound")
 
     def test_watch(self) -> None:
         self.root.kv.put("watched/a", {"n": 1})

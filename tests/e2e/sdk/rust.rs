@@ -14,6 +14,7 @@ fn calls_sessions_and_handles_work() {
         let fixture = Fixture::start(scenario, 1).await?;
         kv_and_transit_calls(&fixture).await?;
         bad_logins_fail_at_once(&fixture).await?;
+        unusable_token_fails_the_login(&fixture).await?;
         secret_handle_follows_changes(&fixture).await?;
         revocations_cause_replacements(&fixture).await?;
         let _moto = fixture.enable_aws(scenario).await?;
@@ -176,6 +177,18 @@ async fn bad_logins_fail_at_once(fixture: &Fixture) -> Outcome<()> {
         })?;
     }
     Ok(())
+}
+
+async fn unusable_token_fails_the_login(fixture: &Fixture) -> Outcome<()> {
+    fixture.write_approle("bound", 3600, 3600).await?;
+    let cidrs = json!({"token_bound_cidrs": "192.0.2.0/24"});
+    fixture.write("auth/approle/role/bound", cidrs).await?;
+    // The login succeeds if a stall delays the first use of its token.
+    wait_until("the login fails", CALL_TIMEOUT, async || {
+        let error = log_in(fixture, "bound").await.err().unwrap_or_default();
+        ensure(error.contains("token_bound_cidrs"), || error.clone())
+    })
+    .await
 }
 
 async fn secret_handle_follows_changes(fixture: &Fixture) -> Outcome<()> {

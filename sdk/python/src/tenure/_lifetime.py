@@ -31,7 +31,7 @@ class Lifetime:
     def __init__(self, requested_at: float, ttl: float | None, renewable: bool) -> None:
         self._requested_at = requested_at
         self._renewable = renewable
-        self._is_revoked = False
+        self.is_revoked = False
         self._is_final = False
         self._ttl = self._expires_at = self.renew_at = math.inf
         self._backoff = Backoff(0.1)
@@ -41,7 +41,7 @@ class Lifetime:
     @property
     def expires_at(self) -> float:
         """The expiry time without a further renewal."""
-        return self._requested_at if self._is_revoked else self._expires_at
+        return self._requested_at if self.is_revoked else self._expires_at
 
     @property
     def replace_at(self) -> float:
@@ -52,7 +52,7 @@ class Lifetime:
         return time.monotonic() < self.expires_at
 
     def invalidate(self) -> None:
-        self._is_revoked = True
+        self.is_revoked = True
 
     def renew_if_due(self, renew: Callable[[float], float]) -> None:
         """Calls `renew`, which takes a time limit and returns the new TTL."""

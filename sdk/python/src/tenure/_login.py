@@ -51,11 +51,10 @@ class LoginWorker(Worker):
         self._method = method
         self._retry = Retry()
         self.transport = client._caller.transport
-        self.login = Login(client, method)
         self.error: TenureError | None = None
         # The workers of the session's handles.
         self.dependents: set[Worker] = set()
-        self._watch_revocations(self.login)
+        self.login, self._revocations = self._log_in()
         self.transport.on_close.add(self.stop)
         self.is_stopped = self.transport.closed.is_set()
         self.start("session")
@@ -81,7 +80,7 @@ class LoginWorker(Worker):
             self._retry.at = math.inf
             return
         try:
-            login = Login(self._client, self._method)
+            login, revocations = self._log_in()
         except Exception as failure:
             # An application's own auth method can raise anything.
             error = failure if isinstance(failure, TenureError) else _custom_login_error(failure)
@@ -90,15 +89,23 @@ class LoginWorker(Worker):
             return
         log.info("logged in again, with the accessor %s", login.info.accessor)
         self._revocations.stop()
-        self._watch_revocations(login)
+        # If the session was stopped meanwhile, its thread stops this worker as it exits.
+        self._revocations = revocations
         self.login, self.error, self._retry = login, None, Retry()
 
-    def _watch_revocations(self, login: Login) -> None:
-        """Starts the watch before the token has leases, so that it misses no revocation."""
-        # If the session was stopped meanwhile, its thread stops this worker as it exits.
-        self._revocations: RevocationWorker = RevocationWorker(self, login)
-        self._revocations.start("revocations")
-        self._revocations.has_tried.wait(ATTEMPT_TIMEOUT_S)
+    def _log_in(self) -> tuple[Login, RevocationWorker]:
+        login = Login(self._client, self._method)
+        # Start the watch before the token has leases, so that it misses no revocation.
+        revocations = RevocationWorker(self, login)
+        revocations.start("revocations")
+        revocations.has_tried.wait(ATTEMPT_TIMEOUT_S)
+        # Another login would yield another unusable token, so this one counts as failed.
+        if login.lifetime.is_revoked:
+            raise ConfigError(
+                "the server rejects the token that it just issued; check that token_bound_cidrs "
+                "includes this client's address"
+            )
+        return login, revocations
 
     def _report(self, error: TenureError) -> None:
         self.error = error
