@@ -4,6 +4,7 @@ import logging
 import time
 from collections.abc import Callable
 from typing import TypeVar
+from unittest import mock
 
 import tenure
 
@@ -14,6 +15,19 @@ TIMEOUT_S = 60
 
 # The tests cause failures on purpose.
 logging.getLogger("tenure").setLevel(logging.ERROR)
+
+# The SDK must not take a stall for a failed node: it would skip a step of a scripted server, or
+# fail a login that is in flight.
+mock.patch("tenure._transport.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
+mock.patch("tenure._login.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
+mock.patch.dict(
+    "tenure._node._CHANNEL_OPTIONS",
+    {
+        "grpc.keepalive_timeout_ms": TIMEOUT_S * 1_000,
+        "grpc.http2.ping_timeout_ms": TIMEOUT_S * 1_000,
+        "grpc.min_reconnect_backoff_ms": TIMEOUT_S * 1_000,
+    },
+).start()
 
 
 def eventually(attempt: Callable[[], T | None]) -> T:

@@ -77,6 +77,11 @@ impl Fixture {
             ("sys/mounts/transit", json!({"type": "transit"})),
             ("sys/mounts/database", json!({"type": "database"})),
             ("sys/auth/approle", json!({"type": "approle"})),
+            // A lockout would change the error of a session that keeps failing to log in.
+            (
+                "sys/auth/approle/tune",
+                json!({"user_lockout_config": {"lockout_disable": true}}),
+            ),
             ("database/config/pg", connection),
             ("database/static-roles/report", report),
         ] {
