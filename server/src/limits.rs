@@ -52,8 +52,9 @@ pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;
 /// Maximum total message size of the waiting requests.
 pub const WAITING_BYTES_MAX: usize = 32 << 20;
 
-/// Maximum number of Watch and KeepAlive streams per node. Those of leases check their token four
+/// Maximum number of Watch and KeepAlive streams of leases per node. They check their token four
 /// times per second. At the limit, the keep-alive stream that has been idle longest is evicted.
+/// Watches of secrets have the same limits, and are counted separately.
 pub const STREAMS_MAX: usize = 1_024;
 /// Maximum number of streams per token on one node.
 pub const STREAMS_PER_TOKEN_MAX: usize = 64;

@@ -40,7 +40,11 @@ use crate::{
 /// The state shared by all of a node's streams. Clones share it.
 #[derive(Clone, Default)]
 pub struct Streams {
+    /// Limits the Watch and KeepAlive streams of leases.
     slots: StreamLimiter,
+    /// Limits the watches of secrets separately. Agents open many by default, and must not take
+    /// the streams that renew leases and report revocations.
+    kv_slots: StreamLimiter,
     event_cache: Arc<EventCache>,
     watch_index: Arc<WatchIndex>,
     stop: CancellationToken,
@@ -90,7 +94,7 @@ impl Streams {
         ))
     }
 
-    /// Called when a stream closes. Clears the event cache if it was the last one.
+    /// Called when a stream of leases closes. Clears the event cache if it was the last one.
     fn on_stream_closed(&self) {
         if self.slots.is_empty() {
             self.event_cache.clear();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prost::Message;
 use serde_json::json;
-use tenure_client::proto::{CreateTokenRequest, TokenType};
+use tenure_client::proto::{CreateTokenRequest, TokenType, WatchRequest};
 use tenure_client::{Client, KvWatch};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -20,6 +20,7 @@ fn a_watch_closes_when_it_cannot_continue() {
         let root = cluster.client()?;
         mount_kv(&root, "kv", 2).await?;
         tokens_are_enforced(&root).await?;
+        lease_streams_are_counted_separately(&root).await?;
         wrapping_is_rejected(&cluster).await?;
         mount_changes_leave_no_gap(&root).await?;
 
@@ -49,6 +50,17 @@ fn resume(client: &Client, mount: &str, watch: &KvWatch) -> KvWatch {
 async fn client_of(parent: &Client, request: CreateTokenRequest) -> Outcome<Client> {
     let (token, _) = create_token(parent, request).await?;
     parent.with_token(token).map_err(text)
+}
+
+async fn lease_streams_are_counted_separately(root: &Client) -> Outcome<()> {
+    const STREAMS_PER_TOKEN: usize = 64;
+    let client = client_of(root, watcher_request(root).await?).await?;
+    let mut watches = Vec::new();
+    for _ in 0..STREAMS_PER_TOKEN {
+        watches.push(open(&client, "kv", "app/a").await?);
+    }
+    let mut leases = client.watch(WatchRequest::default());
+    leases.next().await.map(drop).map_err(text)
 }
 
 async fn tokens_are_enforced(root: &Client) -> Outcome<()> {

@@ -59,9 +59,7 @@ impl Streams {
         let outcome = opened.as_ref().map(|_| CallResponse::new(()));
         let audited = pipeline.audit_response(&request, &context, outcome.map_err(Status::clone));
         let audited = audited.await;
-        let (topic, slot) = audited
-            .and(opened)
-            .inspect_err(|_| self.on_stream_closed())?;
+        let (topic, slot) = audited.and(opened)?;
 
         let subscription = self.watch_index.subscribe(topic.clone());
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
@@ -78,7 +76,6 @@ impl Streams {
             // Audit the close under the same request ID as the open.
             Box::pin(pipeline.audit_final_response(&request, &context, result.clone())).await;
             drop(slot);
-            streams.on_stream_closed();
             sender.finish(result);
         });
         Ok(stream)
@@ -118,7 +115,7 @@ impl Streams {
                 return Err(compacted(floor + 1));
             }
         }
-        let slot = self.slots.watch(&StreamOwner::new(scope)?, 0);
+        let slot = self.kv_slots.watch(&StreamOwner::new(scope)?, 0);
         let slot =
             slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
         let topic = Topic {
