@@ -15,7 +15,7 @@ pub const TEMPLATE_BYTES_MAX: usize = 8 << 20;
 pub const TEMPLATE_ITERATIONS_MAX: u64 = 1_000_000;
 /// Maximum indentation, in spaces.
 pub const TEMPLATE_INDENT_MAX: usize = 1_000;
-/// Maximum nesting of blocks and template calls during a rendering.
+/// Maximum nesting of blocks, parentheses and template calls during a rendering.
 pub const TEMPLATE_DEPTH_MAX: usize = 200;
 /// Maximum size of a rendered file.
 pub const TEMPLATE_OUTPUT_BYTES_MAX: usize = 64 << 20;
@@ -41,8 +41,8 @@ pub const TEMPLATE_RETRY_MS: u64 = 250;
 pub const TEMPLATE_RETRY_MS_MAX: u64 = 60_000;
 /// Consecutive failures after which `exit_on_retry_failure` stops the agent.
 pub const TEMPLATE_FAILURES_MAX: u32 = 12;
-/// Maximum secrets that are watched; the others are only polled. A node allows 64 streams for a
-/// token and its descendants.
+/// Maximum secrets that are watched; the others are only polled. A node allows 64 watches for a
+/// token, which the proxy's clients may share.
 pub const TEMPLATE_WATCHES_MAX: usize = 32;
 /// Initial backoff after a secret's watch fails. It doubles with each failure.
 pub const TEMPLATE_WATCH_RETRY_MS: u64 = 1_000;

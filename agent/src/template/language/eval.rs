@@ -41,7 +41,8 @@ pub(super) fn execute(pass: &RenderPass<'_>, name: &str, data: &Value) -> Result
 }
 
 impl Evaluator<'_> {
-    fn block(&mut self, list: &ListNode, dot: &Value) -> Result<Flow, String> {
+    /// Enters a block or parentheses, and returns the previous depth. The limit protects the stack.
+    fn descend(&self) -> Result<usize, String> {
         let depth = self.pass.depth.get();
         if depth >= TEMPLATE_DEPTH_MAX {
             return Err(format!(
@@ -49,6 +50,18 @@ impl Evaluator<'_> {
             ));
         }
         self.pass.depth.set(depth + 1);
+        Ok(depth)
+    }
+
+    fn parenthesized(&mut self, pipe: &PipeNode, dot: &Value) -> Result<Value, String> {
+        let depth = self.descend()?;
+        let value = self.pipeline(pipe, dot)?;
+        self.pass.depth.set(depth);
+        Ok(value)
+    }
+
+    fn block(&mut self, list: &ListNode, dot: &Value) -> Result<Flow, String> {
+        let depth = self.descend()?;
         let (scope, mut flow) = (self.variables.len(), Flow::Next);
         for node in &list.nodes {
             flow = self.node(node, dot)?;
@@ -233,7 +246,7 @@ impl Evaluator<'_> {
             Expr::Field(_, fields) => (dot.clone(), fields),
             Expr::Variable(_, name, fields) => (self.variable(name)?.clone(), fields),
             Expr::Chain(_, inner, fields) => (self.expression(inner, dot, &[])?, fields),
-            Expr::Pipe(_, pipe) => (self.pipeline(pipe, dot)?, &[]),
+            Expr::Pipe(_, pipe) => (self.parenthesized(pipe, dot)?, &[]),
             Expr::Dot(_) => (dot.clone(), &[]),
             Expr::String(_, text) => (Value::String(Arc::clone(text)), &[]),
             Expr::Number(_, Number::Int(number)) => (Value::Int(*number), &[]),

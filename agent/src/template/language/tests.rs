@@ -216,6 +216,8 @@ fn runaway_templates_fail() {
     for template in [
         "{{ define \"x\" }}{{ executeTemplate \"x\" }}{{ end }}{{ executeTemplate \"x\" }}",
         "{{ define \"x\" }}{{ template \"x\" }}{{ end }}{{ template \"x\" }}",
+        "{{ define `x` }}{{ print (print (print (print (print (print (executeTemplate `x`)))))) }}{{ end }}{{ template `x` }}",
+        "{{ define `x` }}{{ ((((((executeTemplate `x`).a).a).a).a).a).a }}{{ end }}{{ template `x` }}",
         "{{ range loop 9999999999 }}{{ end }}",
         "{{ range loop 100000 }}{{ range loop 100000 }}{{ end }}{{ end }}",
         "{{ $a := sprig_repeat 8000000 \"a\" }}{{ replaceAll \"a\" \"aa\" $a }}",
