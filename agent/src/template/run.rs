@@ -197,7 +197,7 @@ impl<U: Upstream> Renderer<U> {
                     self.update_tracked_queries();
                 }
                 self.jobs.splice(0..0, files);
-                self.store.settings = config.settings;
+                self.store.set_settings(config.settings, Instant::now());
                 tracing::info!(target: LOG, "reloaded the templates");
             }
             Err(problem) => {

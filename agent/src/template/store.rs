@@ -88,6 +88,22 @@ impl<U: Upstream> Store<U> {
         self.fetched_values.contains_key(query)
     }
 
+    /// Applies reloaded settings.
+    pub fn set_settings(&mut self, settings: Settings, now: Instant) {
+        let toggles_watches = settings.watch_secrets != self.settings.watch_secrets;
+        self.settings = settings;
+        if !toggles_watches {
+            return;
+        }
+        // A watch starts or stops after a read, and the next poll may be far away.
+        for (query, entry) in &mut self.entries {
+            let lease = self.fetched_values.get(query).and_then(lease_or_accessor);
+            if matches!(query, Query::Read(_)) && lease.is_none() {
+                entry.next_fetch_at = entry.next_fetch_at.map(|_| now);
+            }
+        }
+    }
+
     /// Sets the queries to track, and drops all others.
     pub fn set_tracked_queries(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
         self.entries.retain(|query, _| wanted.contains(query));

@@ -251,6 +251,30 @@ async fn change_during_a_fetch_causes_another_fetch() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reloading_watch_secrets_rereads_only_secrets_without_a_lease() {
+    let fake = FakeUpstream::default();
+    fake.set_kv("secret/data/a", "one");
+    fake.set_leased_secret("one", 3_600);
+    for (path, watch_secrets, is_read) in [
+        ("secret/data/a", false, true),
+        ("secret/data/a", true, false),
+        ("database/creds/app", false, false),
+    ] {
+        let now = tokio::time::Instant::now();
+        let mut store = Store::new(fake.clone(), Settings::default());
+        store.set_tracked_queries(&[Query::Read(path.into())].into(), now);
+        store.start_due_fetches(now);
+        store.next_event().await;
+        let settings = Settings {
+            watch_secrets,
+            ..Settings::default()
+        };
+        store.set_settings(settings, now);
+        assert_eq!(store.start_due_fetches(now).is_none(), is_read, "{path}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_write_is_retried() {
     let fake = FakeUpstream::default();
     fake.set_kv("secret/data/a", "one");
@@ -328,8 +352,12 @@ async fn child_process_gets_secrets_as_variables() {
     // On shutdown the child gets SIGTERM, so the exit code is 128 + 15.
     assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Exited(143));
 
-    let agent = Agent::start(&fake, false, &config("exit 9", ""));
-    assert_eq!(agent.task.await.unwrap().unwrap(), RenderExit::Exited(9));
+    let outputs = "child_process_stdout = \"@/out\"\nchild_process_stderr = \"@/err\"";
+    let prints = "echo $DB_User; echo failed >&2; exit 9";
+    let mut agent = Agent::start(&fake, false, &config(prints, outputs));
+    assert_eq!((&mut agent.task).await.unwrap().unwrap(), RenderExit::Exited(9));
+    assert_eq!(agent.file_content("out"), "two\n");
+    assert_eq!(agent.file_content("err"), "failed\n");
 }
 
 #[tokio::test(start_paused = true)]
