@@ -355,7 +355,10 @@ async fn child_process_gets_secrets_as_variables() {
     let outputs = "child_process_stdout = \"@/out\"\nchild_process_stderr = \"@/err\"";
     let prints = "echo $DB_User; echo failed >&2; exit 9";
     let mut agent = Agent::start(&fake, false, &config(prints, outputs));
-    assert_eq!((&mut agent.task).await.unwrap().unwrap(), RenderExit::Exited(9));
+    assert_eq!(
+        (&mut agent.task).await.unwrap().unwrap(),
+        RenderExit::Exited(9)
+    );
     assert_eq!(agent.file_content("out"), "two\n");
     assert_eq!(agent.file_content("err"), "failed\n");
 }
