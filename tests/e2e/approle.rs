@@ -1,4 +1,5 @@
-//! AppRole: secret ID use counts across a cluster, the guide, and the CLI.
+//! Tests of the AppRole auth method: secret ID use counts across a cluster, the examples in
+//! docs/approle.md, and login with the CLI.
 
 use std::time::Duration;
 

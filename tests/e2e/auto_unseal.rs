@@ -1,5 +1,5 @@
 //! Auto-unseal with a static key file and with a fake transit engine. Nodes unseal themselves, and
-//! recovery shares authorize operations that need a quorum.
+//! a quorum of recovery shares authorizes rekeying and root token generation.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use crate::http_client::Http;
 use crate::{ALL_NODES, create_token, ensure, http_stub, run, text, token_request};
 
-/// A node retries an unavailable provider within this time.
+/// A sealed node retries an unavailable auto-unseal provider within this time.
 const UNSEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns options for a cluster with a static seal, whose key file is in `dir`.
@@ -135,8 +135,9 @@ fn default_token_request(name: &str) -> tenure_client::proto::CreateTokenRequest
     }
 }
 
-/// A quorum of recovery shares replaces the root key. The provider protects that key, so no shares
-/// are returned. The caller then checks that nodes auto-unseal with it.
+/// Replaces the root key, using a quorum of recovery shares. The auto-unseal provider encrypts the
+/// new root key, so the rekey returns no shares. The caller then checks that nodes auto-unseal with
+/// the new key.
 async fn rekey_root_key(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     let (client, target) = (cluster.client()?, RekeyTarget::Root);
     for shares in [2, 5] {
@@ -199,8 +200,9 @@ async fn rekey_recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<
     ensure(complete, || "no root token".into())
 }
 
-/// Rotates the provider's key. The node unseals with the old key set as `previous_key`, and
-/// afterwards needs only the new key. Without the stanza, it fails to start and logs why.
+/// Rotates the static seal's key. The node unseals with the old key set as `previous_key`, and
+/// afterwards needs only the new key. Without a `seal` stanza, the node fails to start and logs
+/// why.
 #[test]
 fn static_seal_key_can_be_rotated() {
     run(

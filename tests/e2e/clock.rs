@@ -16,7 +16,7 @@ use crate::{
 const DAY_MS: i64 = 86_400_000;
 /// A TTL that is longer than the test but far shorter than a day.
 const TTL_SECONDS: i64 = 600;
-/// The most of that TTL that a test run may consume.
+/// How much of `TTL_SECONDS` may elapse while a test runs.
 const MAX_ELAPSED_SECONDS: i64 = 120;
 
 /// Fails if cluster time follows the fastest voter's clock, which would expire the ten-minute token

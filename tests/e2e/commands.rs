@@ -1,4 +1,4 @@
-//! Passes extreme values to every option and argument of every command. The cases come from the
+//! Passes extreme values to every option and argument of every CLI command. The cases come from the
 //! clap definition, so new commands are covered automatically. The CLI must exit cleanly, and the
 //! server must be unaffected.
 
@@ -316,7 +316,8 @@ fn command_line(
             true => value.map(OsStr::to_owned),
             false => Some(plausible_value(arg, files)),
         };
-        // A quota without a path would apply to all other commands.
+        // Always pass a quota's path. A quota without one is global, and would limit the other
+        // cases.
         let is_quota_path = name.starts_with("quota") && arg.get_id() == "path";
         match arg.get_long() {
             None => positionals.extend(value),

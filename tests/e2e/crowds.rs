@@ -116,7 +116,7 @@ fn connections_leave_file_descriptors_for_storage() {
     });
 }
 
-/// Opens `crowd` idle connections, and checks that new clients are still served.
+/// Opens `connection_count` idle connections, and checks that new clients are still served.
 async fn check_new_clients_are_served(
     cluster: &ServerCluster,
     connection_count: usize,

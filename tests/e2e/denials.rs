@@ -1,4 +1,5 @@
-//! How a denial is explained: in the response, in the log, and by `explain`.
+//! Tests how a policy denial is explained: in the error response, in the server log, and by the
+//! `explain` option of the capabilities endpoints.
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{CapabilitiesOf, Client};
@@ -27,8 +28,8 @@ async fn client_with_policy(
     Ok((cluster.node(1)?.client_with_token(&token), accessor))
 }
 
-/// The error names the path and the missing capability, and also the deciding rule if the caller
-/// may read the policy. The deciding node logs all of these.
+/// The error names the path and the missing capability. If the caller may read the policy, it also
+/// names the rule that caused the denial. The node that denied the request logs all three.
 #[test]
 fn denial_names_the_missing_capability_and_logs_the_rule() {
     run("denials::denial_names_the_missing", async |scenario| {

@@ -1,4 +1,4 @@
-//! `tenure server -dev-cluster`.
+//! Tests of `tenure server -dev-cluster`, which runs three local nodes as child processes.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;

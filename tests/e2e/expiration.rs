@@ -1,5 +1,5 @@
-//! Expired and revoked records are cleaned up regardless of their size, and one tenant's load does
-//! not affect the others.
+//! Tests that expired and revoked tokens and leases are cleaned up even if they do not fit in one
+//! transaction, and that one tenant's load does not affect the others.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use tenure_tests::server_cluster::{
 use crate::ready::metric_value;
 use crate::{create_token, ensure, run, seconds, start, text, token_request};
 
-/// More tokens than one cleanup step handles.
+/// More tokens than one cleanup transaction removes.
 const TOKENS: usize = 280;
-/// The most leases that are removed in the same step as their token.
+/// Leases per token: the most that cleanup removes in the same transaction as their token.
 const LEASES: usize = 4;
 /// A TTL long enough to create all tokens on a slow machine.
 const TTL_SECONDS: i64 = 25;
@@ -23,7 +23,8 @@ const SMALL_SECRETS: u64 = 50;
 /// Number of concurrent calls.
 const WORKERS: usize = 24;
 
-/// Returns a path of maximum length and depth. Each segment adds a hash to every key.
+/// Returns a lease path of maximum length and depth. Storage keys contain one hash per path
+/// segment, so this path produces the longest keys.
 fn long_path() -> String {
     let segments: Vec<_> = (10..26)
         .map(|n| format!("s{n}{}", "x".repeat(28)))
@@ -111,8 +112,9 @@ async fn wait_for_cleanup(root: &Client) -> Outcome<()> {
     .await
 }
 
-/// One team's many path revocations do not prevent those of others. The initial root token survives
-/// the revocation of all tokens, but a root token that it created does not.
+/// One team's many `revoke-prefix` calls do not prevent other callers from revoking by prefix. The
+/// initial root token survives the revocation of all tokens, but a root token that it created does
+/// not.
 #[test]
 fn path_revocations_are_unlimited() {
     run(

@@ -233,7 +233,8 @@ async fn check_queued_write(
     Ok(())
 }
 
-/// If one other node is unsealed, it takes over. If none is, unsealing one restores service.
+/// When the active node is killed and only one standby is unsealed, that standby takes over. If all
+/// remaining nodes are sealed, unsealing one restores service.
 #[test]
 fn sealed_nodes_follow_and_unsealed_ones_lead() {
     run(

@@ -151,7 +151,7 @@ async fn log_in(http: &mut Http, user: &str) -> Outcome<HttpResponse> {
         .await
 }
 
-/// See "logins at other systems", "github" and "github renewal" in docs/semantics.md.
+/// See "logins through external services", "github" and "github renewal" in docs/semantics.md.
 ///
 /// Fails if a login repeats its GitHub requests when its commit conflicts and is retried.
 #[test]
@@ -233,12 +233,12 @@ fn members_log_in_through_any_node() {
         http.request("POST", RENEW, "{}").await?.must_be(200)?;
         github.remove_member(ann);
         http.request("POST", RENEW, "{}").await?.must_be(400)?;
-        let canary = ("a token of GitHub", format!("ghp_{ann}").into_bytes());
+        let canary = ("a GitHub token", format!("ghp_{ann}").into_bytes());
         secrecy::ensure_not_leaked(&mut cluster, scenario, &[canary])
     });
 }
 
-/// See "break glass" in docs/semantics.md.
+/// See "emergency revocation of logins" in docs/semantics.md.
 #[test]
 fn all_github_tokens_are_revoked_at_once() {
     run("github::all_github_tokens_are_revoked", async |scenario| {

@@ -222,8 +222,9 @@ fn lease_lifecycle_over_http() {
     });
 }
 
-/// Fails if an unknown path is rejected outside the pipeline. A sealed node would then not report
-/// that it is sealed, and an unauthenticated client could discover which paths exist.
+/// This test would fail if an unknown path were rejected before the seal and token checks. A sealed
+/// node would then not report that it is sealed, and an unauthenticated client could discover which
+/// paths exist.
 #[test]
 fn node_reports_its_seal_state_over_http() {
     run("http::node_reports_its_seal_state", async |scenario| {

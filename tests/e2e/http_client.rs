@@ -152,7 +152,8 @@ impl Http {
         }
     }
 
-    /// Replaces the connection. A node closes it a second after it is sealed or loses its quorum.
+    /// Opens a new connection. A node closes its client connections one second after it is sealed
+    /// or loses its quorum.
     pub async fn reconnect(&mut self) -> Outcome<()> {
         let (address, connector) = self.server.clone().ok_or("the client cannot reconnect")?;
         let tcp = TcpStream::connect(address).await.map_err(text)?;

@@ -14,7 +14,7 @@ use crate::{ensure, run, stable_cluster};
 /// The time limit for the cluster to converge.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See "leader", "list-peers, configuration, autopilot" and "metrics" in docs/semantics.md.
+/// See "leader, ha-status, autopilot, metrics" in docs/semantics.md.
 #[test]
 fn every_node_reports_cluster_status() {
     run(
@@ -188,8 +188,8 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> Outcome<
     Ok(())
 }
 
-/// The joining node is given only a client address, and receives its shares over HTTP. See
-/// "step-down" and "join" in docs/semantics.md.
+/// The joining node is given only the API address of the first node, and receives its unseal shares
+/// over HTTP. See "step-down and join" in docs/semantics.md.
 #[test]
 fn single_node_step_down_and_join_over_http() {
     run(

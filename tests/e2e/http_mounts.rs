@@ -7,7 +7,7 @@ use tenure_client::Secret;
 use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run, stable_cluster, text};
 
-/// See "mounts" and "some sys paths answer at both places" in docs/semantics.md.
+/// See "mounts" and "sys responses" in docs/semantics.md.
 #[test]
 fn mounts() {
     run("http_mounts::mounts", async |scenario| {

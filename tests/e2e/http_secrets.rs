@@ -8,7 +8,7 @@ use crate::http_client::Http;
 use crate::http_rows::RoundRobinHttp;
 use crate::{ensure, run, stable_cluster, text};
 
-/// See "kv v1", "envelope", "errors" and "methods" in docs/semantics.md.
+/// See "kv version 1", "envelope", "statuses" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
     run("http_secrets::kv1", async |scenario| {
@@ -122,7 +122,7 @@ async fn check_json_bombs(api: &mut RoundRobinHttp) -> Outcome<()> {
     api.check(("GET", "kv/bomb", "", 404, "")).await.map(drop)
 }
 
-/// See "kv v2" in docs/semantics.md.
+/// See "kv version 2" in docs/semantics.md.
 #[test]
 fn kv2() {
     run("http_secrets::kv2", async |scenario| {
@@ -289,7 +289,7 @@ fn kv2() {
     });
 }
 
-/// See "cubbyhole", "unknown paths" and "default policy" in docs/semantics.md.
+/// See "cubbyhole", "paths" and "default policy" in docs/semantics.md.
 #[test]
 fn cubbyholes_and_unmounted_paths() {
     run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
@@ -380,8 +380,8 @@ fn cubbyholes_and_unmounted_paths() {
     });
 }
 
-/// A list is one call, regardless of its number of pages. It consumes one use of the token and
-/// reads one consistent state.
+/// A LIST request counts as one call, even if the server reads the names in several pages. It
+/// consumes one use of the token, and all pages come from the same revision.
 #[test]
 fn list_consumes_one_use_and_reads_one_state() {
     run(

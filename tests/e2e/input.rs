@@ -179,7 +179,8 @@ async fn check_malformed_messages(
             ("a text that isn't UTF-8", vec![0x0a, 2, 0xc3, 0x28]),
             ("a huge message", vec![0x0a; 5 << 20]),
         ] {
-            // A message without that field skips it as unknown.
+            // These bytes put invalid UTF-8 in field 1, which is only certain to be rejected if the
+            // request declares that field as a string. An unknown field is skipped.
             if label == "a text that isn't UTF-8" && !STRING_FIRST.contains(&name) {
                 continue;
             }

@@ -1,4 +1,5 @@
-//! A joining node replays the log from the start, so it first sees the keyring from before a rekey.
+//! Tests that the current shares unseal a node that joins after a rekey. The node replays the Raft
+//! log from the start, so it first sees the keyring from before the rekey.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ fn the_current_shares_unseal_a_joining_node_at_the_first_attempt() {
     run("join_after_rekey::the_current_shares", async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
-        // Enough data that the two keyrings do not arrive in one batch.
+        // Write enough data that the old and the new keyring are replicated in separate batches.
         write_large_secrets(&root, 32).await?;
         let plan = StartRekeyRequest {
             shares: 2,

@@ -171,8 +171,9 @@ fn only_new_shares_unseal_after_a_restart() {
         for index in ALL_NODES {
             check_old_shares_are_rejected(&cluster, index, &old).await?;
             let mixed = [&old.shares[..1], &new.shares[1..3]].concat();
-            // Without a Raft quorum, a node cannot tell an old share from one that is newer than
-            // its state. It stores such a share separately from the known valid ones.
+            // Without a Raft quorum, a node cannot tell an outdated share from one issued by a
+            // rekey that it has not applied yet. It therefore keeps the unrecognized share, apart
+            // from the verified ones, and may return no error.
             submit_invalid_shares(&cluster, index, &mixed).await?;
         }
         cluster.unseal_all().await?;
@@ -442,8 +443,9 @@ fn root_token_is_generated_through_a_standby() {
     });
 }
 
-/// During verification, unauthenticated clients see neither nonce and cannot restart or cancel it.
-/// An authorized token can cancel without a nonce.
+/// Checks that, while a rekey awaits verification, unauthenticated clients see neither the rekey
+/// nonce nor the verification nonce, and cannot restart the verification or cancel the rekey. An
+/// authorized token can cancel without a nonce.
 async fn check_verification_is_protected(
     anonymous: &Client,
     root: &Client,

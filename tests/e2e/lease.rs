@@ -15,8 +15,8 @@ use crate::{
     create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes, token_request,
 };
 
-/// The TTL of leases that must outlive a failover. The test checks them before they expire, so it
-/// exceeds the failover time on the slowest machine.
+/// The TTL, in seconds, of leases that must still be valid after a failover. It exceeds the
+/// failover time on the slowest machine.
 const FAILOVER_TTL: i64 = 25;
 /// The maximum delay between expiry and cleanup.
 const MAX_CLEANUP_DELAY: Duration = Duration::from_secs(1);
@@ -254,8 +254,8 @@ async fn wait_for_cleanup(cluster: &mut ServerCluster, node: usize, leases: u64)
 
 /// Extracts a numeric field from a log line in any log format.
 fn log_field(line: &str, name: &str) -> Option<u64> {
-    let second_page = line.split_once(name)?.1;
-    let digits: String = second_page
+    let after_name = line.split_once(name)?.1;
+    let digits: String = after_name
         .chars()
         .skip_while(|letter| !letter.is_ascii_digit())
         .take_while(char::is_ascii_digit)
@@ -323,8 +323,8 @@ fn expiry_across_a_killed_leader() {
     });
 }
 
-/// Grants leases that last long enough to stop their node on a busy machine. Returns their IDs, and
-/// the time by which all have expired.
+/// Grants short leases, with a TTL that leaves the caller time to stop the node before they expire,
+/// even on a busy machine. Returns their IDs, and the time by which all have expired.
 async fn grant_short_leases(root: &Client) -> Outcome<(Vec<String>, Instant)> {
     const TTL: i64 = 6;
     let paths: Vec<_> = (0..20).map(|number| format!("short/{number}")).collect();

@@ -97,7 +97,7 @@ fn lockout_survives_failover() {
         enabled.must_be(204)?;
         let (user, ann) = ("auth/people/users/ann", r#"{"password":"right"}"#);
         admin.request("POST", user, ann).await?.must_be(204)?;
-        // The active node counts failures through all nodes.
+        // The active node counts failed logins, whichever node receives them.
         for index in [0, 1, 2, 0, 1] {
             let mut http = Http::connect(&cluster, index, "").await?;
             log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;

@@ -10,7 +10,8 @@ use crate::{ensure, other_nodes_of, run, start, text};
 
 /// How long the follower stays down. The leader retries it about twenty times per second.
 const DOWNTIME: Duration = Duration::from_secs(20);
-/// The most lines allowed in that time, enough for each distinct Raft message about a peer.
+/// The most log lines allowed during `DOWNTIME`: enough for each distinct Raft log message about an
+/// unreachable peer to appear once.
 const LINES_MAX: usize = 60;
 
 /// A dead follower causes only a few log lines on the leader, with no repeats. Without

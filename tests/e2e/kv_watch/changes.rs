@@ -1,5 +1,7 @@
-//! The initial state, changes that no request makes, progress messages and the CLI.
-//! `backends/src/dispatch/watch/tests.rs` covers each kind of write.
+//! Tests what a KV watch reports: the initial state of the watched secrets, automatic deletion by
+//! `delete_version_after`, progress messages while no watched secret changes, and the output of
+//! `tenure kv watch`. The events for each kind of write are tested in
+//! `backends/src/dispatch/watch/tests.rs`.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +31,9 @@ fn a_watch_reports_the_state_and_then_the_changes() {
     });
 }
 
-/// The state spans several pages of names and several messages, and secrets change while it is sent.
+/// A watch starts by sending the initial state: the secrets that already exist. Here there are so
+/// many that the server lists them in several pages and sends several messages. Secrets that are
+/// written or deleted in the meantime must be reported as changes after the initial state.
 async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome<()> {
     const SECRETS: usize = 300;
     mount_kv(root, "large", 1).await?;
@@ -44,14 +48,14 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome
 
     let (mut stream, mut message) = RawWatch::start(cluster, 0, request("large", "", None)).await?;
     ensure(!message.state_complete, || {
-        "the state is one message".into()
+        "expected the initial state to span several messages".into()
     })?;
     write(root, "large/new", json!({"n": 1})).await?;
     root.delete("large/0/0").await.map_err(text)?;
     let mut state = Vec::new();
     while !message.state_complete {
         ensure(message.revision == 0, || {
-            "a partial state has a revision".into()
+            "only the last message of the initial state may have a revision".into()
         })?;
         state.append(&mut message.events);
         message = stream.next().await?.map_err(text)?;
@@ -63,12 +67,14 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome
         format!("{names:?}")
     })?;
     for event in &state {
+        // Values are read when their message is built, so the deleted secret may have none.
         let has_value = event.data.is_some() || event.path == "0/0";
         ensure(has_value && event.revision == message.revision, || {
             event.path.clone()
         })?;
     }
-    // A node whose disk stalls during the writes closes the stream, so continue with the SDK.
+    // The node closes the stream if its disk stalls during the writes. Read the changes with the
+    // SDK's watch, which reconnects, instead of the raw stream.
     let mut watch = root.kv_watch(request("large", "", Some(message.revision + 1)));
     expect_events(&mut watch, &[r#"Write new 0 {"n":1}"#, "Remove 0/0 0"]).await
 }

@@ -1,4 +1,6 @@
-//! An idle watch closes when it cannot continue, and never resumes across a gap.
+//! Tests that a KV watch closes when it cannot continue, even if no watched secret changes: when
+//! its token becomes invalid, its mount is moved or removed, a snapshot is restored, or the node is
+//! sealed. Resuming a watch must fail if it would miss changes.
 
 use std::time::Duration;
 
@@ -71,7 +73,7 @@ async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
     parent.revoke_self().await.map_err(text)?;
     expect_failure(&mut watch, "INVALID_TOKEN").await?;
 
-    // A batch token expires without a change to any record.
+    // A batch token is not stored, so no write tells the watch that the token has expired.
     let batch = CreateTokenRequest {
         r#type: TokenType::Batch.into(),
         ttl: seconds(2),
@@ -95,10 +97,13 @@ async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
     )
     .await?;
     let unspent = limited.lookup_self().await;
-    ensure(unspent.is_ok(), || "the watch spent a use".into())
+    ensure(unspent.is_ok(), || {
+        "the denied watch consumed a token use".into()
+    })
 }
 
-/// Expiration is held after a restore, so the expired parent's record does not change.
+/// Checks that a watch closes when its token's parent expires, even though nothing deletes the
+/// parent's record. Must run after a snapshot restore, which pauses the cleanup of expired tokens.
 async fn expiry_is_noticed_without_cleanup(root: &Client) -> Outcome<()> {
     let watcher = watcher_request(root).await?;
     let parent = client_of(root, watcher.clone()).await?;
@@ -106,13 +111,15 @@ async fn expiry_is_noticed_without_cleanup(root: &Client) -> Outcome<()> {
     let (mut watch, _) = open(&child, "kv", "app/").await?;
     let shortened = parent.renew_self(Some(Duration::from_secs(1))).await;
     shortened.map_err(text)?;
-    // The periodic check would close the watch after 30 seconds.
+    // Time out before the server's periodic authorization check, which would close the watch after
+    // 30 seconds anyway.
     let closed = expect_failure(&mut watch, "INVALID_TOKEN");
     let closed = tokio::time::timeout(Duration::from_secs(25), closed).await;
     closed.map_err(|_| "the watch outlived its token's parent")?
 }
 
-/// The SDK never asks to wrap a stream.
+/// Checks that a watch with response wrapping is rejected. Uses a raw gRPC call, because the SDK
+/// never requests wrapping for a stream.
 async fn wrapping_is_rejected(cluster: &ServerCluster) -> Outcome<()> {
     let mut metadata = MetadataMap::new();
     metadata.insert("x-vault-wrap-ttl", MetadataValue::from_static("60"));

@@ -1,5 +1,5 @@
-//! Watchers see each write once and in order while the active node is killed, and nothing after
-//! their policy is withdrawn.
+//! Tests that KV watches report each write once and in order while the active node is killed, and
+//! report nothing after their token's policy is deleted.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::{ensure, other_nodes_of, run, text, three_nodes};
 const WRITERS: usize = 8;
 /// The number of versions that a writer adds to a secret before it starts the next one.
 const VERSIONS: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn each_write_is_seen_once_across_a_failover() {
@@ -29,15 +29,16 @@ fn each_write_is_seen_once_across_a_failover() {
 
 pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome<()> {
     let mut cluster = three_nodes(scenario).await?;
-    let root = cluster.client()?.with_deadline(PATIENCE);
+    let root = cluster.client()?.with_deadline(TIMEOUT);
     mount_kv(&root, "kv", 2).await?;
     let token = watcher_token(&root).await?;
     let active = cluster.wait_active().await?;
     let [first, second] = other_nodes_of(active);
-    // One watcher loses its node, and the other only the leader.
+    // The first watch connects to the active node, which will be killed. The second connects to a
+    // standby, which stays up and only sees the leader change.
     let mut watches = Vec::new();
     for nodes in [[active, first, second], [first, second, active]] {
-        let client = cluster.client_for_nodes(&nodes)?.with_deadline(PATIENCE);
+        let client = cluster.client_for_nodes(&nodes)?.with_deadline(TIMEOUT);
         let client = client.with_token(token.clone()).map_err(text)?;
         watches.push(open(&client, "kv", "app/").await?.0);
     }
@@ -52,7 +53,7 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome
         Outcome::Ok(())
     };
     let kill = async {
-        wait_until("a quarter is written", PATIENCE, async || {
+        wait_until("a quarter is written", TIMEOUT, async || {
             let count = acknowledged.load(Ordering::Relaxed);
             ensure(count >= writes / 4, || count.to_string())
         })

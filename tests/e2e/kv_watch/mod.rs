@@ -1,4 +1,5 @@
-//! `KvService.Watch` on real nodes (guarantee G46 in GUARANTEES.md).
+//! Tests of `KvService.Watch`, which streams changes to KV secrets, on real nodes (guarantee G46 in
+//! GUARANTEES.md).
 
 mod changes;
 mod closing;
@@ -74,7 +75,7 @@ pub fn request(mount: &str, path: &str, start_revision: Option<u64>) -> KvServic
     }
 }
 
-/// Starts a watch, and returns it with the current state.
+/// Starts a watch, and returns it with its initial state: the events for the existing secrets.
 pub async fn open(client: &Client, mount: &str, path: &str) -> Outcome<(KvWatch, Vec<KvEvent>)> {
     let mut watch = client.kv_watch(request(mount, path, None));
     let state = watch.next().await.map_err(text)?;
@@ -127,7 +128,7 @@ pub fn describe(events: &[KvEvent]) -> Vec<String> {
     events.iter().map(describe).collect()
 }
 
-/// A stream from one node that, unlike the SDK's, is not resumed.
+/// A watch stream from one node. Unlike the SDK's watch, it does not reconnect after an error.
 pub struct RawWatch(Streaming<KvServiceWatchResponse>);
 
 impl RawWatch {

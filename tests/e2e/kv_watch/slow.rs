@@ -1,4 +1,5 @@
-//! The tests of `make test-slow`.
+//! KV watch tests that run only in `make test-slow`: a failover during 10,000 writes, and a client
+//! that stops reading.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ fn a_client_that_stops_reading_is_disconnected_and_can_resume() {
         for n in 0..WRITES {
             write(&root, &format!("kv/{n}"), value.clone()).await?;
         }
-        // Longer than the node waits for buffer space.
+        // Sleep until the node stops waiting for buffer space and closes the stream.
         tokio::time::sleep(Duration::from_secs(13)).await;
         let (messages, status) = unread.read_to_end().await?;
         ensure(raw::details(&status)?.0 == "SLOW_CONSUMER", || {
