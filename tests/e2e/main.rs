@@ -135,7 +135,8 @@ async fn three_nodes(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(3)?).await
 }
 
-/// Like [`three_nodes`], for tests that need no election and that an unplanned one would fail.
+/// Like [`three_nodes`], but configured to keep its leader. Use it for tests that need no failover
+/// and that would fail if an unplanned election happened.
 async fn stable_cluster(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(3)?.with_stable_leader()).await
 }

@@ -127,7 +127,8 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
     for live in [&orphan, &orphaned_child] {
         accepted_by_all(cluster, live).await?;
     }
-    // Revoking an unknown token succeeds. By accessor, it also returns a warning.
+    // Revoking an unknown token succeeds. Revoking an unknown accessor also succeeds, with a
+    // warning.
     root.revoke_token(&token).await.map_err(text)?;
     let warnings = next_root.revoke_accessor(&accessor).await.map_err(text)?;
     ensure(!warnings.is_empty(), || {

@@ -66,7 +66,8 @@ fn a_new_node_joins() {
     });
 }
 
-/// A node joins with a join token. Only root can create one, and it is valid only for joining.
+/// A node joins with a join token. Only root can create a join token, and it is valid only for
+/// joining.
 #[test]
 fn a_node_joins_by_token() {
     run("membership::a_node_joins_by_token", async |scenario| {

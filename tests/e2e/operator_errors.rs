@@ -1,4 +1,6 @@
-//! An operator's mistake is rejected with its cause, and the cluster keeps serving.
+//! Operator mistakes: restoring a node from an old copy, cloning a data directory, and removing a
+//! member that the quorum needs. Each fails with an error that names the cause, and the cluster
+//! keeps serving.
 
 use std::path::Path;
 

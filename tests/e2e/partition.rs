@@ -17,8 +17,9 @@ use tokio::task::JoinSet;
 
 use crate::{ALL_NODES, create_token, ensure, other_nodes_of, run, start, text, token_request};
 
-/// The longest acceptable write gap after the active node is isolated. Lease expiry and an election
-/// take about a second; the rest allows for a busy machine.
+/// The longest acceptable time without an acknowledged write after the active node is isolated.
+/// Expiry of the leader lease and an election take about a second; the rest allows for a busy
+/// machine.
 const MAX_GAP: Duration = Duration::from_secs(8);
 /// The deadline of calls to the isolated node.
 const SHORT_DEADLINE: Duration = Duration::from_secs(1);
@@ -127,9 +128,10 @@ fn leader_with_a_one_way_partition_serves_nothing() {
     );
 }
 
-/// Two clients renew one token through a leader that was just isolated. The first entry waits for a
-/// quorum. The second conflicts with it, and cannot be replanned until it is applied. Both must
-/// fail as soon as the leader detects the lost quorum, instead of waiting for their deadline.
+/// Two clients renew one token through a leader that was just isolated. The first renewal's log
+/// entry waits for a quorum. The second renewal conflicts with that entry, so the server cannot
+/// retry it until the entry is applied. Both calls must fail as soon as the leader detects the lost
+/// quorum, instead of waiting for their deadline.
 #[test]
 fn conflict_on_an_isolated_leader_fails_promptly() {
     run_on_network(
@@ -138,8 +140,9 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
             let mut cluster = start_cluster_on(scenario, network).await?;
             let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
             let isolated = cluster.wait_active().await?;
-            // A node does not hold a request until there is an active node if the client has other
-            // addresses to try. List this node twice to get that behaviour.
+            // A node normally holds a request until there is an active node, but fails it at once
+            // if the client has other addresses to try. List this node twice, so that the client
+            // appears to have another address.
             let minority = cluster.client_for_nodes(&[isolated, isolated])?;
             let minority = minority.with_token(token.clone()).map_err(text)?;
             let minority = minority.with_retry_window(Duration::ZERO);
@@ -170,7 +173,7 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
 }
 
 /// Isolates the active node under load, checks both sides, heals the network and verifies all
-/// writes. Returns the write gap.
+/// writes. Returns the longest time for which the majority acknowledged no write.
 async fn isolate_and_verify(
     cluster: &mut ServerCluster,
     isolated: usize,
@@ -236,8 +239,8 @@ async fn isolate_and_verify(
     Ok(gap)
 }
 
-/// Checks that the isolated node acknowledges no write and neither accepts nor rejects a token. A
-/// rejection would also be a claim about state that it cannot verify.
+/// Checks that the isolated node acknowledges no write and neither accepts nor rejects a token. Its
+/// state may be stale, so it cannot know that a token is invalid either.
 async fn check_serves_nothing(minority: &Client, revoked: &Secret) -> Outcome<()> {
     let minority = minority.with_deadline(SHORT_DEADLINE);
     let mut calls = JoinSet::new();

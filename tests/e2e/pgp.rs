@@ -89,7 +89,8 @@ fn decrypt_shares(holders: &[Holder], messages: &Value) -> Outcome<Vec<Vec<u8>>>
 }
 
 /// Init, rekey and generate-root all encrypt their output to PGP keys, and the decrypted values
-/// work. The backup holds the returned shares until it is deleted.
+/// work. A rekey with `-backup` also stores the encrypted shares on the server until that backup is
+/// deleted.
 #[test]
 fn shares_and_tokens_under_pgp_keys() {
     run("pgp::shares_and_tokens_under_pgp_keys", async |scenario| {

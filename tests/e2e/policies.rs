@@ -189,8 +189,8 @@ fn parameters_of_a_typed_call_are_checked() {
     });
 }
 
-/// Parameter constraints are checked against the HTTP client's original spelling, even when a
-/// standby translates and forwards the request.
+/// Parameter constraints are checked against the field names and values as the HTTP client sent
+/// them, even when a standby translates the request to gRPC and forwards it.
 #[test]
 fn parameter_rules_see_the_original_request_on_every_node() {
     run(

@@ -17,8 +17,8 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Two of three nodes die. The survivor reports the lost quorum over every protocol, lists its last
 /// known members, and serves again once one node returns.
 ///
-/// Fails if health relies on Raft's last known leader, which would keep a dead leader's follower a
-/// standby forever.
+/// Fails if the health check relies on Raft's last known leader. A follower whose leader died would
+/// then report itself as a healthy standby forever.
 #[test]
 fn lost_quorum_is_reported_over_every_protocol() {
     run("quorum::lost_quorum_is_reported_over", async |scenario| {
@@ -144,8 +144,8 @@ async fn check_lists_members(cluster: &ServerCluster, index: usize) -> Outcome<(
 /// A removed node keeps reporting its removal, even if it was down at the time and can only learn
 /// of it from the cluster.
 ///
-/// Fails if the leader rejects the node without giving the reason, so that it reports a lost quorum
-/// instead.
+/// Fails if the leader rejects the removed node's RPCs without giving the reason. The node would
+/// then report a lost quorum instead of its removal.
 #[test]
 fn removed_node_reports_its_removal() {
     run("quorum::removed_node_reports_its", async |scenario| {

@@ -47,8 +47,8 @@ async fn count_until_limited(http: &mut Http) -> Outcome<u32> {
     Err("nothing is limited".into())
 }
 
-/// Each node counts requests separately, by client address and before the token lookup. Changes
-/// apply immediately.
+/// Each node counts requests separately for each client address, before it looks up the token. A
+/// change to a rate limit applies immediately.
 #[test]
 fn a_rate_limit_is_by_node_and_address() {
     run(

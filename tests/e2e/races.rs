@@ -24,7 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Sixteen clients race to use a token with N uses through all nodes. Exactly N calls succeed.
 ///
-/// Fails if the resolver misses conflicts.
+/// Fails if conflicts between concurrent transactions go undetected.
 #[test]
 fn uses_are_counted_over_all_nodes() {
     run("races::uses_are_counted_over_all_nodes", async |scenario| {
@@ -78,8 +78,9 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
     Ok(used)
 }
 
-/// The active node is killed during the race. At most N calls succeed, and every other use is
-/// explained by a call with an unknown outcome. Afterwards, all nodes reject the token.
+/// The active node is killed while clients race to use a token with N uses. At most N calls
+/// succeed. Any use that no successful call accounts for must have been consumed by a call with an
+/// unknown outcome. Afterwards, all nodes reject the token.
 #[test]
 fn uses_are_counted_across_a_killed_leader() {
     run(
@@ -239,7 +240,7 @@ fn renewals_of_one_token_all_succeed() {
 /// Children are created through all nodes while their parent is revoked. In either order, no child
 /// remains valid.
 ///
-/// Fails if the resolver misses conflicts.
+/// Fails if conflicts between concurrent transactions go undetected.
 #[test]
 fn no_child_survives_its_parent() {
     run("races::no_child_survives_its_parent", async |scenario| {
@@ -358,8 +359,8 @@ fn unseal_and_seal_raced() {
     });
 }
 
-/// Two nodes reported being active. A transfer between polls can explain that once, but not
-/// repeatedly.
+/// Polls nodes that all reported being active, until at most one does. A leadership transfer
+/// between two status calls can make two nodes appear active once, but not repeatedly.
 async fn ensure_single_active(cluster: &ServerCluster, actives: &[usize]) -> Outcome<()> {
     for _ in 0..20 {
         let mut still_active = 0;

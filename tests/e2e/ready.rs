@@ -13,8 +13,9 @@ use crate::{ensure, run, seconds, text};
 
 /// Number of valid leases.
 const LEASES: usize = 2_000;
-/// The rows that a node may read during activation, excluding the last minute's events. It reads
-/// those (one per lease) to enforce the event size limit.
+/// The number of rows that a node may read while it becomes active, not counting lease events. The
+/// node also reads the last minute's events to enforce the size limit on stored events. There is
+/// one such event per lease, so the test allows `LEASES` more rows.
 const ROWS_MAX: u64 = 200;
 /// Number of concurrent grants.
 const WORKERS: usize = 32;
@@ -58,7 +59,8 @@ async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
     for node in &cluster.nodes {
         before.push(metric_value(node, ROWS_READ).await?);
     }
-    // The node must die before it can clean this lease up itself.
+    // This lease expires in three seconds. The active node must be killed before then, so that the
+    // next active node is the one that cleans it up.
     let root = cluster.client()?;
     root.grant_lease(lease_request("due", 3))
         .await

@@ -42,7 +42,8 @@ fn survivor_recovers_as_the_only_member() {
             let members = cluster.members().await?.members;
             members.iter().map(|member| member.node_id).collect()
         };
-        // The survivor misses some writes that a watcher has seen.
+        // Write while the survivor is down, so that recovery loses the write. A watch that later
+        // resumes from this revision must fail instead of silently continuing.
         cluster.node_mut(survivor)?.kill();
         let majority = cluster.client_for_nodes(&lost)?;
         grant_lease(&majority, "lost", 3600).await?;

@@ -141,7 +141,8 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
         let role = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/*" });
         let plaintext = json!({ "plaintext": "YQ==" });
         let quota = json!({ "rate": 10_000, "path": "secret/" });
-        // Write path, read path, valid body, field, rejected value, default value.
+        // Each case lists: the path to write, the path to read if it differs, a valid body, the
+        // unsupported field, a value that is rejected, and the default value, which is accepted.
         for (path, read, mut body, field, value, default) in [
             (
                 "sys/policies/acl/a",
@@ -364,7 +365,8 @@ fn ignored_fields_are_named_and_aliases_are_used() {
     });
 }
 
-/// Terraform replaces a resource when one of these reads back differently.
+/// Mount and role settings read back exactly as they were written. Terraform destroys and recreates
+/// a resource if one of these settings differs.
 #[test]
 fn settings_read_back_as_they_were_written() {
     run("request_fields::read_back", async |scenario| {

@@ -20,7 +20,8 @@ const REQUESTS: usize = 40;
 
 /// Twelve clients send the same requests through all nodes at the same time.
 ///
-/// Fails if a missing idempotency record is left out of the read set.
+/// Fails if a transaction that finds no idempotency record does not add the record's key to its
+/// read set. Concurrent duplicates would then not conflict, and each would be applied.
 #[test]
 fn concurrent_duplicates_are_applied_once() {
     run("requests::concurrent_duplicates_are", async |scenario| {
@@ -170,8 +171,9 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
     }
 }
 
-/// A saved response is returned only if the current policies still allow the call. A retry is
-/// authorized as the original operation, so a repeated create is not treated as an update.
+/// A retry with the same request ID gets the saved response only if the current policies still
+/// allow the call. The retry is authorized as the original operation: repeating a write that
+/// created a secret needs `create`, not `update`, although the secret now exists.
 #[test]
 fn saved_response_is_authorized_by_current_policies() {
     run("requests::saved_response_is_authorized", async |scenario| {

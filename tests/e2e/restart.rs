@@ -27,8 +27,8 @@ type ExpectedValidity = (Secret, bool);
 /// Tokens are revoked with and without their children, and all nodes are shut down at once. From
 /// its first response, each node rejects the revoked tokens and accepts the orphans.
 ///
-/// A node must load pending tombstones before it serves, because a revoked token's children may not
-/// be cleaned up yet.
+/// A node must load the tombstones (revocation records) before it serves. A revoked token's
+/// children may still be stored, and only the tombstone marks them as revoked.
 #[test]
 fn revocations_survive_a_restart() {
     run("restart::revocations_survive_a_restart", async |scenario| {
@@ -70,8 +70,8 @@ fn revocations_survive_a_restart() {
     });
 }
 
-/// Revokes one token with its children, and another without them. The revocations are the last
-/// calls.
+/// Revokes one token with its children, and another without them. The revocations come last, to
+/// leave little time for background cleanup before the shutdown.
 async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<ExpectedValidity>> {
     let root = cluster.client()?;
     let (revoked, _) = create_token(&root, token_request("gone")).await?;
@@ -151,7 +151,8 @@ async fn wait_for_clean_exit(node: &mut ServerNode) -> Outcome<()> {
     ensure(exit.success(), || format!("exited with {exit}"))
 }
 
-/// Shares are returned only once, so after that the node must be initialized even if it crashes.
+/// Init returns the key shares only once. After it has responded, the node must stay initialized
+/// and accept those shares, even if it crashes immediately.
 #[test]
 fn a_single_node_killed_after_init_can_be_unsealed() {
     run(
@@ -215,9 +216,9 @@ async fn restart_and_unseal(
     node.ensure_accepts(&token).await
 }
 
-/// The longest acceptable write gap for a failed leadership transfer. It covers waiting for the
-/// target (2 s to catch up and two leader leases to take over), an election, and a margin for a
-/// busy machine.
+/// The longest acceptable time without an acknowledged write when a leadership transfer fails. It
+/// covers waiting for the target (2 s to catch up and two leader lease periods to take over), an
+/// election, and a margin for a busy machine.
 const TRANSFER_GAP_MAX: Duration = Duration::from_secs(10);
 
 /// The active node steps down while its transfer target is paused, and then while the target is
@@ -245,8 +246,9 @@ fn leadership_transfer_survives_a_failed_target() {
     });
 }
 
-/// Pauses a different standby in each round, because the leader picks the lower ID when both are
-/// equally up to date.
+/// Pauses a standby, makes the active node step down, and returns the longest time without an
+/// acknowledged write. The paused standby alternates between rounds, because the leader picks the
+/// standby with the lower ID as its target when both are equally up to date.
 async fn transfer_to_paused_target(cluster: &mut ServerCluster, round: usize) -> Outcome<Duration> {
     let active = cluster.wait_active().await?;
     let paused = other_nodes_of(active)[round % 2];

@@ -49,7 +49,8 @@ fn every_rpc_while_sealed() {
     });
 }
 
-/// Checks that every other method fails with `reason`, with and without a token.
+/// Checks that every method outside `ALLOWED_WHILE_SEALED` fails with `reason`, with and without a
+/// token.
 async fn check_rejects_all_methods(
     cluster: &ServerCluster,
     index: usize,

@@ -17,8 +17,8 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 use crate::http_client::Http;
 use crate::{create_token, ensure, run, start, text, token_request};
 
-/// Catches leaks such as a forwarded token or a request URI in a TRACE line. Each run also tests
-/// the scanner on planted canaries.
+/// Catches leaks such as a forwarded token or a request URI in a TRACE log line. The test also
+/// writes canaries to a file on purpose, to check that the scanner finds them.
 #[test]
 fn no_name_and_no_secret_on_disk_or_in_logs() {
     run(

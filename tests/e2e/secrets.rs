@@ -192,8 +192,9 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
             let listed = pages(&root, "sys/policies/acl", 3).await?;
             let expected: Vec<_> = all.chunks(3).map(<[String]>::to_vec).collect();
             ensure(listed == expected, || format!("{listed:?}"))?;
-            // Each page consumes one use, and no extra request is needed to detect the last page.
-            // The active node serves use-limited tokens.
+            // Each page consumes one of the token's three uses, so this also checks that no extra
+            // request is needed to detect the last page. Requests with a use-limited token are
+            // served by the active node.
             let request = CreateTokenRequest {
                 policies: vec!["p0".to_owned()],
                 num_uses: Some(3),

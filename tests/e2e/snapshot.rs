@@ -39,7 +39,8 @@ async fn start_with_short_log(scenario: &Scenario) -> Outcome<ServerCluster> {
 /// A standby is killed and misses more entries than the log retains. After restarting, it installs
 /// a snapshot and has every creation and revocation that it missed.
 ///
-/// Fails if installing a snapshot does not reload the tombstones.
+/// Fails if installing a snapshot does not reload the in-memory copy of the tombstones (revocation
+/// records).
 #[test]
 fn restarted_node_is_sent_a_snapshot() {
     run("snapshot::restarted_node_is_sent_a", async |scenario| {
@@ -72,7 +73,7 @@ fn restarted_node_is_sent_a_snapshot() {
 /// The lagging node is only paused, so it stays unsealed and clients query it throughout. Once the
 /// snapshot replaces its state, it serves only the new state.
 ///
-/// Also fails if installing a snapshot does not reload the tombstones.
+/// Like the previous test, fails if installing a snapshot does not reload the tombstones.
 #[test]
 fn a_running_node_is_sent_a_snapshot() {
     run(
@@ -204,8 +205,8 @@ async fn leave_behind(
         },
     )
     .await?;
-    // The leader retains entries that it is trying to replicate to the lagging node. A new leader
-    // does not.
+    // The leader does not purge entries that it is trying to replicate to the lagging node. Change
+    // the leader, because a new one does not hold those entries back.
     majority.step_down().await.map_err(text)?;
     cluster.wait_active_except(&[lagging]).await?;
     Ok(traffic)
@@ -258,7 +259,8 @@ impl LookupClients {
     }
 }
 
-/// Returns the name of a node's state generation, which changes with each installed snapshot.
+/// Returns the name of a node's current state database, which changes each time the node installs a
+/// snapshot.
 fn generation(cluster: &ServerCluster, index: usize) -> Outcome<Vec<u8>> {
     fs::read(cluster.node(index)?.data.join("state/CURRENT")).map_err(text)
 }

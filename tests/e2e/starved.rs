@@ -11,8 +11,8 @@ use crate::{ALL_NODES, ensure, run, start, three_nodes};
 /// How long the nodes are starved.
 const STARVATION_TIME: Duration = Duration::from_secs(20);
 
-/// Each node is paused for 100 ms out of every 300 ms, under load. Election timeouts of 30 to 50 ms
-/// make this test fail.
+/// Each node is paused for 100 ms out of every 300 ms, under load. This test would fail if the
+/// election timeout were lowered to between 30 and 50 ms.
 #[test]
 fn no_election_while_nodes_are_paused_repeatedly() {
     run("starved::no_election_while_nodes_are", async |scenario| {
@@ -34,8 +34,8 @@ fn no_election_while_nodes_are_paused_repeatedly() {
     });
 }
 
-/// Each node is limited to a quarter of a core, under load. Election timeouts of 60 to 120 ms make
-/// this test fail.
+/// Each node is limited to a quarter of a core, under load. This test would fail if the election
+/// timeout were lowered to between 60 and 120 ms.
 #[test]
 fn no_election_with_a_quarter_of_a_core() {
     run("starved::no_election_with_a_quarter", async |scenario| {

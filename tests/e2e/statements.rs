@@ -5,8 +5,8 @@ use tenure_tests::server_cluster::ServerOptions;
 
 use crate::{ensure, http_client::Http, run, start};
 
-/// Creates a token for reading a TOTP seed, and checks common questions about its TTL, renewal and
-/// revocation.
+/// Creates a token for reading a TOTP seed, and checks the documented behaviour of its TTL, renewal
+/// and revocation.
 #[test]
 fn token_ttl_renewal_and_revocation_basics() {
     run(

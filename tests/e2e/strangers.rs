@@ -226,9 +226,9 @@ async fn decrypt_join_challenge(
     open_stored(&key, &stored.sealed).map_err(text)
 }
 
-/// With auto-unseal, a non-member that has the provider's key obtains only a random key. It differs
-/// between nodes, so it is not the root key. Such a node can still join, with a warning, unless a
-/// join token is required.
+/// With auto-unseal, a non-member that has the seal provider's key can decrypt a join challenge,
+/// but finds only a random key in it. That key differs between nodes, so it is not the root key.
+/// The non-member can still join, and the cluster logs a warning, unless a join token is required.
 #[test]
 fn join_challenge_does_not_reveal_the_root_key() {
     run(

@@ -124,7 +124,8 @@ fn check_no_server_error(label: &str, result: &Result<Bytes, Status>) -> Outcome
     )
 }
 
-/// Checks that a token without policies is denied, unless the message is invalid regardless of
+/// Checks that a token without policies is denied. It may instead get `InvalidArgument` if root
+/// gets that too, because an error about a malformed message reveals nothing about the stored
 /// state.
 fn check_denied(
     path: &str,

@@ -23,7 +23,8 @@ struct Step<'a> {
     exit: i32,
 }
 
-/// Also fails if the page marks a difference from OpenBao without explaining it.
+/// Checks the output and exit code of every command on the page. Also fails if the page marks a
+/// line with `+`, as differing from OpenBao, without explaining it under "Differences".
 #[test]
 fn token_commands_match_the_documented_output() {
     run(

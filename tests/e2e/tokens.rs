@@ -195,8 +195,9 @@ fn cidr_bound_token_works_only_from_its_network() {
     });
 }
 
-/// Once a source path's revocation is acknowledged, no node accepts its tokens. Later tokens are
-/// valid, and both remain true after a restart.
+/// Revokes by prefix all tokens that were created through one path. Once the revocation is
+/// acknowledged, no node accepts those tokens, but tokens created there later are valid. Both
+/// remain true after a restart.
 #[test]
 fn a_source_path_is_revoked_in_one_commit() {
     run("tokens::a_source_path", async |scenario| {

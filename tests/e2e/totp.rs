@@ -1,4 +1,4 @@
-//! The TOTP engine: its guide, and single use of a code across the cluster.
+//! The TOTP engine: the examples in docs/totp.md, and single use of a code across the cluster.
 
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -19,7 +19,8 @@ fn totp_guide_works() {
     });
 }
 
-/// See "totp" in docs/semantics.md.
+/// Of many concurrent validations of one code, exactly one succeeds, and the code stays used after
+/// failover. See "totp" in docs/semantics.md.
 #[test]
 fn code_is_single_use_across_nodes_and_failover() {
     run("totp::code_is_single_use_across", async |scenario| {

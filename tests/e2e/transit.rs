@@ -16,7 +16,8 @@ const HELLO: &str = "aGVsbG8=";
 
 /// Longer than the interval of the active node's periodic tasks.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(90);
-/// More than the limit on concurrent logins.
+/// Number of concurrent signing requests. It exceeds the limit on concurrent logins, to show that
+/// the limit does not apply to signing.
 const SIGNERS: usize = 120;
 
 /// A client that disables forwarding, so a standby returns 307 for anything it cannot serve itself.

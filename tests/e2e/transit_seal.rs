@@ -223,7 +223,8 @@ fn a_failed_init_leaves_nothing_behind() {
             text(&error)
         })?;
 
-        // Init is repeated on the other node. This waits until both nodes are voters.
+        // Retry init on the first node, now with a valid transit token. `init_auto_unsealed` waits
+        // until both nodes are voters, so the node whose init failed must be able to join.
         transit.issue_token(true).await?;
         init_auto_unsealed(&mut cluster).await?;
         let error = client

@@ -15,7 +15,7 @@ const CLIENTS: usize = 16;
 /// The active node dies, and later another steps down. Reads and writes that start during each
 /// change succeed and are applied once.
 ///
-/// Fails with 503 if a standby without a leader rejects calls immediately.
+/// This test would fail with 503 if a standby without a leader rejected calls immediately.
 #[test]
 fn calls_wait_for_the_next_active_node() {
     run(
@@ -67,7 +67,7 @@ async fn mount(cluster: &ServerCluster) -> Outcome<()> {
     http.request("POST", "sys/mounts/kept", body)
         .await?
         .must_be(204)?;
-    // The mount's upgrade may take a moment.
+    // A new KV v2 mount may not accept writes immediately.
     wait_until("the mount accepts a write", WAIT_TIMEOUT, async || {
         let response = http
             .request("POST", "kept/data/first", r#"{"data": {}}"#)
@@ -135,8 +135,8 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Ou
     Ok(())
 }
 
-/// Without a quorum, a call fails as not applied, before its own deadline and after at most ten
-/// seconds.
+/// Without a quorum, a call fails with an error that says that it was not applied. The node stops
+/// waiting just before the call's deadline, or after ten seconds if that is sooner.
 #[test]
 fn wait_for_an_active_node_is_bounded() {
     run("waiting::wait_for_an_active_node_is", async |scenario| {

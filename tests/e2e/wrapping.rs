@@ -64,8 +64,8 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             ensure(response.text("/data/creation_path")? == "kv/a", || {
                 response.body.clone()
             })?;
-            // A lookup does not consume the token, so wrapping its response would create tokens
-            // without limit.
+            // The response to a lookup cannot be wrapped. A lookup does not consume the wrapping
+            // token, so its holder could otherwise create any number of new wrapping tokens.
             send_wrapped(&cluster, active, ("POST", "sys/wrapping/lookup", &lookup))
                 .await?
                 .must_be(400)?;
@@ -85,8 +85,10 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
             send_wrapped(&cluster, standby, ("GET", "kv/none", ""))
                 .await?
                 .must_be(404)?;
-            // Shares and root tokens cannot be requested again, so they must not depend on a second
-            // commit. The request is rejected before an attempt starts.
+            // Responses that contain key shares or a root token cannot be wrapped. Storing the
+            // wrapped response would be a separate Raft write. If that write failed, the secrets
+            // would be lost, because they cannot be requested again. The request is rejected before
+            // root token generation starts.
             let attempt = "sys/generate-root/attempt";
             send_wrapped(&cluster, active, ("POST", attempt, "{}"))
                 .await?
@@ -97,7 +99,8 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
                 response.body.clone()
             })?;
 
-            // A join token, which a node generates in memory, can be wrapped too.
+            // A join token is also wrapped in a separate write. That is allowed, because the caller
+            // can request another join token if the write fails.
             let join = ("POST", "sys/storage/raft/join-token", "{}");
             let created = send_wrapped(&cluster, standby, join).await?.must_be(200)?;
             ensure(created.json()["data"].is_null(), || created.body.clone())?;
@@ -118,7 +121,7 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
                 unwrapped.body.clone()
             })?;
             check_wrapping_over_grpc(&cluster, standby).await?;
-            check_unwrappable_response(&cluster, standby).await
+            check_mount_response_is_not_wrapped(&cluster, standby).await
         },
     );
 }
@@ -155,9 +158,11 @@ async fn check_wrapping_over_grpc(cluster: &ServerCluster, index: usize) -> Outc
     ensure(actual.contains("12345678901234567890"), || actual.clone())
 }
 
-/// A mount call has no HTTP response body, so it is returned unwrapped, also when it is repeated.
-/// Also checks that clients cannot call internal methods.
-async fn check_unwrappable_response(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+/// Over HTTP, a mount request returns 204 with no body, so its response is never wrapped. Checks
+/// that a gRPC caller that asks for wrapping gets the plain response message, and gets the same
+/// message when it retries with the same `request_id`. Also checks that clients cannot call
+/// internal gRPC methods.
+async fn check_mount_response_is_not_wrapped(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     let request = v1::MountRequest {
@@ -176,7 +181,7 @@ async fn check_unwrappable_response(cluster: &ServerCluster, index: usize) -> Ou
     }
     ensure(
         !responses[0].is_empty() && responses[0] == responses[1],
-        || format!("the responses differ: {responses:?}"),
+        || format!("expected two equal, non-empty responses: {responses:?}"),
     )?;
     let path = "/tenure.internal.v1.Http/Refuse";
     match raw::call(&channel, path, Bytes::new(), Some(root.expose())).await {

@@ -165,6 +165,8 @@ fn errors_are_reported_per_lease() {
                 .renew(renewals(std::slice::from_ref(&id)))
                 .await
                 .map_err(text)?;
+            // This is the token's third and last use, which revokes the token and its lease, so the
+            // renewal itself may fail.
             let _ = keep_alive.renew(renewals(std::slice::from_ref(&id))).await;
             let error = keep_alive
                 .renew(renewals(&[id]))

@@ -1,4 +1,4 @@
-//! Start revisions of a watch: a retained revision, or the revision of a list.
+//! Starting a lease watch from a past revision, or from the revision that a list call returned.
 
 use std::time::Duration;
 
@@ -94,10 +94,11 @@ fn compacted_watch_restarts_from_a_list() {
                         .any(|lease| lease.lease_id == old_lease),
                     || "the list lacks a lease".into(),
                 )?;
-                let missed = grant_lease(&client, &format!("start/{index}"), 3600).await?;
+                let granted_after_list =
+                    grant_lease(&client, &format!("start/{index}"), 3600).await?;
                 let mut resumed_watch = watch(&client, "start", Some(listed.revision + 1));
                 let seen = summaries(&read_events(&mut resumed_watch, 1).await?);
-                ensure(seen == [format!("granted {missed}")], || {
+                ensure(seen == [format!("granted {granted_after_list}")], || {
                     format!("{seen:?}")
                 })?;
             }

@@ -86,9 +86,10 @@ fn every_record_of_every_release_decodes() {
 fn every_table_is_in_a_fixture() {
     let mut covered = BTreeSet::new();
     for fixture in Fixture::all() {
+        // The second byte of every key is its table ID.
         covered.extend(load_records(&fixture).records().keys().map(|key| key[1]));
     }
-    // The list in the module documentation is the registry of table IDs.
+    // The table in the documentation of the `state` module lists every table ID.
     let registry = include_str!("../../../core/src/state/mod.rs").lines();
     let registered: BTreeSet<u8> = registry
         .filter_map(|line| line.strip_prefix("//! | ")?.split(' ').next()?.parse().ok())
