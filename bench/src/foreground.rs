@@ -1,6 +1,6 @@
-//! Token lookups that run alongside a benchmark, at a fixed rate through all nodes. Latency is
-//! measured from each lookup's scheduled time, so a stall counts against every lookup that it
-//! delays.
+//! The foreground load (`LookupLoad`): token lookups that run alongside a benchmark, at a fixed
+//! rate through all nodes. Latency is measured from each lookup's scheduled time, so a stall counts
+//! against every lookup that it delays.
 
 use std::{
     cell::RefCell,

@@ -60,8 +60,9 @@ impl Failure {
         Self { code, message }.with_hint(error)
     }
 
-    /// Like [`Self::call`], and names the request's path. Anything after `=` is omitted: if the
-    /// user forgot the path, the first `key=value` argument is taken for it.
+    /// Like [`Self::call`], and names the request's path. Anything after `=` is omitted because it
+    /// may be a secret: if the user forgot the path, the first `key=value` argument is parsed as
+    /// the path.
     pub(crate) fn call_at(action: &str, path: &str, error: &Error) -> Self {
         match path.split_once('=') {
             Some((start, _)) => Self::call(&format!("{action} {start}=..."), error),

@@ -25,7 +25,7 @@ type Histories = BTreeMap<String, Vec<Operation>>;
 
 struct Client {
     number: u64,
-    controls: Vec<SocketAddr>,
+    control_addresses: Vec<SocketAddr>,
     connections: Vec<Option<Control>>,
     leader: usize,
     read_commands: &'static [&'static str],
@@ -46,7 +46,7 @@ impl Client {
     fn call(&mut self, target: usize, line: &str) -> Option<Result<String, CallError>> {
         let connection = &mut self.connections[target];
         if connection.is_none() {
-            *connection = Control::connect(self.controls[target], CALL_TIMEOUT).ok();
+            *connection = Control::connect(self.control_addresses[target], CALL_TIMEOUT).ok();
         }
         let response = connection.as_mut()?.call(line);
         if response.as_ref().is_err_and(CallError::is_unknown) {
@@ -58,7 +58,7 @@ impl Client {
     fn step(&mut self) {
         let round = self.recorded.load(Ordering::Relaxed) / (REGISTERS * HISTORY_OPERATIONS);
         let key = format!("r/{round}/{}", self.random.below(REGISTERS));
-        let random_node = self.random.below(self.controls.len() as u64) as usize;
+        let random_node = self.random.below(self.control_addresses.len() as u64) as usize;
         self.write_count += 1;
         let new = (self.number << 40) | self.write_count;
         let called = self.now();
@@ -112,12 +112,12 @@ impl Client {
                 self.record(key, action, called, true);
             }
             Some(Err(CallError::Unknown(_))) => {
-                self.leader = (self.leader + 1) % self.controls.len();
+                self.leader = (self.leader + 1) % self.control_addresses.len();
                 self.record(key, action, called, false);
             }
             // Definitely not applied.
             Some(Err(CallError::Conflict(_))) => {}
-            Some(Err(_)) | None => self.leader = (self.leader + 1) % self.controls.len(),
+            Some(Err(_)) | None => self.leader = (self.leader + 1) % self.control_addresses.len(),
         }
     }
 
@@ -159,11 +159,11 @@ fn start_clients(
     let started = Instant::now();
     let threads = (1..=12)
         .map(|number| {
-            let controls = cluster.control_addresses();
+            let control_addresses = cluster.control_addresses();
             let mut client = Client {
                 number,
-                connections: controls.iter().map(|_| None).collect(),
-                controls,
+                connections: control_addresses.iter().map(|_| None).collect(),
+                control_addresses,
                 leader: 0,
                 read_commands,
                 random: random.fork(),
@@ -224,6 +224,7 @@ fn reads_are_linearizable_under_faults() {
     let scenario = Scenario::new("reads_are_linearizable_under_faults");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    // `get` relies on the leader lease, and `getri` uses ReadIndex.
     let clients = start_clients(&cluster, &["get", "getri"], &mut random);
     let deadline = Instant::now() + Duration::from_secs(20 * scale() as u64);
     // A slow machine needs longer to record enough operations.
@@ -372,7 +373,7 @@ fn a_paused_leader_is_never_stale() {
             Err(_) => assert_eq!(found, None, "rejected but applied"),
         }
     }
-    // As a control, a local read on the resumed leader is stale, and the checker detects it.
+    // Sanity check: a local read on the resumed leader is stale, and the checker detects that.
     for round in 0..20 {
         let resumed = call_paused_leader(&mut cluster, "p/local", round, "getlocal p/local");
         let value = resumed

@@ -90,8 +90,8 @@ pub(super) fn normalize_name(
     let mounts = scope.context.cache.mounts.singleton(scope.context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|mount| mount.accessor == accessor);
-    let logins = mount.and_then(LoginSupport::for_mount);
-    Ok(logins.map_or_else(|| name.to_owned(), |logins| logins.normalize_name(name)))
+    let login_support = mount.and_then(LoginSupport::for_mount);
+    Ok(login_support.map_or_else(|| name.to_owned(), |support| support.normalize_name(name)))
 }
 
 pub(super) fn to_json(

@@ -38,8 +38,8 @@ fn join_path(prefix: &str, path: &Path) -> String {
 impl Action for ManageAudit {
     fn required_access(&self) -> RequiredAccess<'_> {
         let (operation, path) = match self {
-            // Does not require `sudo`: access to the path is enough to check whether a guessed
-            // value appears in the audit log.
+            // Does not require `sudo`. Any caller with `update` on this path can hash a guessed
+            // value and check whether it appears in the audit log.
             Self::Hash(path) => {
                 return RequiredAccess::new(Operation::Update, join_path(HASH, path));
             }

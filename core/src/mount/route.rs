@@ -20,11 +20,12 @@ pub struct Route<'p> {
     pub subpath: Vec<&'p str>,
 }
 
-/// Routes a path to a backend. The mount table enters the read set, so a concurrent mount change
-/// makes the request plan again.
+/// Routes a path to a backend. The mount table enters the transaction's read set, so a concurrent
+/// mount change causes a conflict, and the request is retried.
 ///
 /// # Errors
-/// No mount serves the path, or it belongs to the system or token services.
+/// No mount serves the path, its mount is being unmounted, or it belongs to the system or token
+/// services.
 pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, MountError> {
     match resolve_mount(context, path)? {
         None => Err(MountError::NotFound),

@@ -23,8 +23,8 @@ impl Pattern {
             let end = start + segment.len();
             // Checking the segment's start is enough: substituted values are never empty, so
             // `+{{x}}` never equals `+`.
-            let last_of_glob = glob && end == text.len();
-            if segment == "+" && !last_of_glob && !substituted_offsets.contains(&start) {
+            let precedes_trailing_star = glob && end == text.len();
+            if segment == "+" && !precedes_trailing_star && !substituted_offsets.contains(&start) {
                 plus_offsets.push(start);
             }
             start = end + 1;
@@ -110,6 +110,8 @@ impl Tail {
     /// there, with [`SAMPLE_SEGMENT`] in place of wildcards. The result is empty if nothing
     /// matches. `prefix` must end in a slash.
     pub fn samples_under(&self, head: &str, prefix: &str) -> Vec<String> {
+        // A trailing `*` matches at any depth, so sample one shallow path and one deeply nested
+        // path.
         let expand_glob = |start: &str| {
             vec![
                 [start, SAMPLE_SEGMENT].concat(),

@@ -93,6 +93,7 @@ fn millis() -> impl Strategy<Value = UnixMillis> {
     any::<u64>().prop_map(UnixMillis::new)
 }
 
+/// Generates a storage key that consists of hashed path segments.
 fn name_chain() -> impl Strategy<Value = NameChain> {
     let names = prop::collection::vec(any::<[u8; 16]>(), 1..17);
     names.prop_map(|names| NameChain::from_slice(&names.concat()).unwrap())

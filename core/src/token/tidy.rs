@@ -24,7 +24,8 @@ impl Action for TidyAction {
     }
 }
 
-/// Returns the number of revocations that are still being cleaned up.
+/// Returns the number of revocations that are still being cleaned up: tombstones and orphan markers
+/// for tokens, and revoked prefixes for leases.
 pub fn pending_cleanup_count(permit: &Permit<'_, TidyAction>) -> usize {
     let revocations = permit.context.revocations;
     match permit.action {

@@ -41,6 +41,7 @@ pub(super) enum Job {
     /// Make the deletion of the entries up to `upto` durable, and drop their files.
     Purge {
         upto: LogId,
+        /// Whether `upto` is past the last entry, as after a snapshot install.
         beyond_end: bool,
         done: Done,
     },
@@ -175,6 +176,7 @@ impl SyncThread {
             fail::fail_point!("vote::after_sync");
             let mut memory = self.inner.memory();
             memory.vote = Some(vote);
+            // Record when the vote became durable, and how long that took.
             memory.vote_sync = Some((Instant::now(), began.elapsed()));
         }
         Ok(())

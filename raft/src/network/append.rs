@@ -1,8 +1,10 @@
 //! Pipelined replication: a stream of append requests to a follower, and a stream of responses.
 //!
-//! When a session ends, openraft drops the response stream and then waits for a lock that its
-//! request stream may hold. The request stream must therefore be dropped at the same time, not when
-//! HTTP/2 eventually notices. Both ends share it, and dropping the response end removes it.
+//! When openraft stops replicating over a stream, it drops the response stream and then waits for a
+//! lock that its request stream may hold. The request stream must therefore be dropped at the same
+//! time, not when HTTP/2 eventually notices. To allow that, it is stored in an `Option` that the
+//! gRPC request body (`RequestStream`) shares with a guard in the response stream (`SourceGuard`).
+//! Dropping the guard takes the request stream out of the `Option` and drops it.
 
 use std::{
     pin::Pin,
@@ -52,9 +54,10 @@ where
         return Ok(stream::empty().boxed());
     };
     let vote = first.vote;
+    // Heartbeats use the connection for small RPCs, not the one for log entries.
     let is_heartbeat = network.append_class == TrafficClass::Calls;
     if is_heartbeat {
-        // openraft sends the follower's last acknowledged entry as a heartbeat's predecessor.
+        // In a heartbeat, openraft sets `prev_log_id` to the follower's last acknowledged entry.
         let progress = network.peers.progress();
         progress.acknowledge(network.target, vote, first.prev_log_id);
     }
@@ -97,7 +100,7 @@ where
     let responses = stream::unfold(Some(session), |session| async {
         let mut session = session?;
         match session.next().await {
-            // A rejected request ends the session, like an error.
+            // Continue only after a success. A rejection or an error is the stream's last item.
             Some(answer @ Ok(Ok(_))) => Some((answer, Some(session))),
             Some(last) => Some((last, None)),
             None => None,
@@ -118,7 +121,7 @@ fn lock<S>(source: &Shared<S>) -> MutexGuard<'_, Option<Source<S>>> {
     source.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The transport's end of the shared request stream.
+/// The gRPC request body. Reads from the shared request stream until that ends or is dropped.
 struct RequestStream<S>(Shared<S>);
 
 impl<S> Stream for RequestStream<S>
@@ -157,6 +160,7 @@ impl<S> Drop for SourceGuard<S> {
     }
 }
 
+/// The state of one open append stream to a follower.
 struct Session<'s, S> {
     network: &'s Network,
     vote: Vote,
@@ -193,7 +197,8 @@ impl<S> Session<'_, S> {
                 message = self.responses.message() => return self.receive(message),
                 changed = self.sent.changed() => {
                     if changed.is_err() {
-                        // Every request has its response, so the peer now closes the stream.
+                        // The request stream has ended and no response is outstanding, so wait for
+                        // the peer to close the response stream.
                         let message = tokio::time::timeout(self.stall_timeout, self.responses.message());
                         return match message.await {
                             Ok(message) => self.receive(message),
@@ -205,14 +210,17 @@ impl<S> Session<'_, S> {
         }
     }
 
+    /// Returns whether this stream carries log entries and the follower has reported receiving more
+    /// bytes within `stall_timeout`.
     fn is_transferring(&self) -> bool {
         let progress = self.network.peers.progress();
         self.network.append_class == TrafficClass::Log
             && progress.received_within(self.network.target, self.stall_timeout)
     }
 
-    /// Records a response before openraft sees it, and turns it into an error if the follower has
-    /// lost entries or holds back a purge for too long.
+    /// Records the follower's progress before openraft sees the response. Returns an error if the
+    /// follower has lost acknowledged entries, or lags so far that it prevents an overdue purge of
+    /// the leader's log.
     fn process_response(&self, response: &internal::AppendResponse) -> AppendResult {
         let (progress, target) = (self.network.peers.progress(), self.network.target);
         let result =

@@ -1,4 +1,4 @@
-//! The client for one node: picks the connection, applies deadlines and maps errors.
+//! The Raft RPC client for one peer: picks the connection, applies deadlines and maps errors.
 
 use std::{error::Error as _, future::Future, iter::successors, time::Duration};
 
@@ -20,6 +20,7 @@ pub struct Network {
     pub(super) peers: Peers,
     pub(super) target: NodeId,
     pub(super) node: Member,
+    /// The connection for append requests: `Calls` for heartbeats, `Log` for entries.
     pub(super) append_class: TrafficClass,
 }
 
@@ -58,7 +59,7 @@ impl Network {
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        // A vote on a slow disk needs all the time that openraft allows.
+        // Use openraft's hard deadline: a voter must fsync its vote, and its disk may be slow.
         let limit = option.hard_ttl();
         let client = self.client(TrafficClass::Calls)?;
         let mut request = Request::new(message);

@@ -70,7 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
 }
 
 impl NetBackoff<TypeConfig> for Network {
-    /// The backoff is configured in `options.rs`.
+    /// Returns `None`, so that openraft uses the backoff configured in `options.rs`.
     fn backoff(&self) -> Option<Backoff> {
         None
     }

@@ -164,7 +164,7 @@ impl Stream for Chunks {
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner) = Some(error);
                 self.inner = None;
-                // The stream ends without its end marker, so the target discards it.
+                // Without the end marker, the target discards the partial snapshot.
                 Poll::Ready(None)
             }
             Poll::Ready(None) => {

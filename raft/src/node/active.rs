@@ -56,20 +56,22 @@ impl Node {
         }
         self.deactivate();
         if let Some(last) = &*last {
-            // Once the old sequencer has quiesced, all its entries precede the opening entry.
-            // Waiting for the opening entry then covers them too.
+            // Once the old sequencer has quiesced, all its entries precede the opening entry in the
+            // log, so they are applied by the time the opening entry is.
             last.abandon();
             tokio::time::timeout(OPENING_TIMEOUT, last.quiesced())
                 .await
                 .map_err(|_| ActivateError::NotCommitted)?;
         }
-        // After a restart the other clocks may be unknown. Fetch them first, so that tokens and
-        // leases that expired during the downtime are never briefly valid.
+        // Cluster time is corrected from the voters' wall clocks, which may be unknown after a
+        // restart. Fetch them first, so that tokens and leases that expired during the downtime are
+        // never briefly valid.
         if !self.correct_clock(core) {
             self.refresh_peer_samples(core).await;
         }
         if !core.clock.is_known() {
-            // The newest entry records cluster time's offset from the wall clocks.
+            // Apply the whole log first: its newest entry records the offset between cluster time
+            // and the wall clocks.
             let last = core.log.last_index();
             let mut applied = core.state.watch_applied();
             let reached = applied.wait_for(|position| position.index >= last);

@@ -1,7 +1,7 @@
 //! Handles members whose address changes. A member is identified by its key and announces its
 //! address to the peers that it reaches; the leader then writes the address to the membership. If
-//! all members move at once, they find each other through the configured addresses, which needs no
-//! commit.
+//! all addresses change at once, there is no leader to do that, so the members find each other by
+//! probing the configured seed addresses.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 

@@ -27,7 +27,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// State key of the last allocated node ID, under this crate's key tag.
+/// State machine key of the last allocated node ID. The first byte is this crate's key prefix.
 const LAST_NODE_ID: &[u8] = b"\x01n";
 const CONFLICT_RETRIES: usize = 16;
 
@@ -90,7 +90,7 @@ impl Node {
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
         let _guard = self.shared.membership_lock.lock().await;
-        // The version may have been raised while this call waited for the lock.
+        // The cluster version may have been raised while this call waited for the lock.
         check_joining_node(core, &request)?;
         // Store the current addresses: the node may have joined earlier from another address.
         let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));

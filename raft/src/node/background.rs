@@ -28,7 +28,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const TICK: Duration = Duration::from_millis(100);
 /// The voter with the lowest ID campaigns this long after a dead leader's lease has expired.
 const FIRST_CANDIDATE_DELAY: Duration = Duration::from_millis(30);
-/// The other voters follow at this interval, which must exceed the one-way latency.
+/// The other voters campaign in ID order, this far apart. Must exceed the one-way network latency.
 const CANDIDATE_STAGGER: Duration = Duration::from_millis(100);
 /// Timeout for one membership change, after which it is re-evaluated.
 const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -211,7 +211,7 @@ impl Node {
             .filter(|id| **id != own_id)
             .map(|id| async move {
                 let response = self.sample_peer(core, *id).await;
-                // Store it now: a paused peer must not delay the samples of the others.
+                // Store each sample as it arrives, so that a paused peer does not delay the others.
                 if let Ok(sample) = &response {
                     self.shared.samples().insert(*id, sample.clone());
                 }
@@ -264,8 +264,8 @@ impl Node {
         })
     }
 
-    /// Corrects cluster time from the voters' known wall clocks. Returns whether a majority was
-    /// known.
+    /// Corrects cluster time from the voters' wall clocks. Returns whether the clocks of a majority
+    /// of the voters were known.
     pub(super) fn correct_clock(&self, core: &Core) -> bool {
         let own_id = core.identity.node_id;
         let voters = core.voters();
@@ -297,7 +297,8 @@ impl Node {
                 self.snapshot().await;
             }
             self.purge_by_size(core).await;
-            // Record the quorum's status while the leader is still known.
+            // Called for its side effect: it records when the leader last had a quorum, which can
+            // be determined only while the leader is known.
             self.quorum();
             if self.has_live_leader(core) {
                 leaderless_since = Instant::now();

@@ -45,7 +45,8 @@ pub enum RaiseError {
     Submit(#[from] SubmitError),
 }
 
-/// Returns the version in a peer's message. Releases without cluster versions send no field.
+/// Returns the cluster version in a peer's message, or the baseline version if the field is 0, as
+/// it is from releases that predate cluster versions.
 pub(super) fn version_or_baseline(field: u32) -> u32 {
     field.max(BASELINE_CLUSTER_VERSION)
 }

@@ -22,6 +22,7 @@ use crate::{
     types::NodeId,
 };
 
+/// State machine key prefix of the join token records.
 const JOIN_TOKENS: &[u8] = b"\x01j";
 const JOIN_TOKENS_END: &[u8] = b"\x01k";
 const TOKEN_PREFIX: &str = "tenure-join.";

@@ -124,7 +124,8 @@ impl Node {
             last_log_id: Some(LogId::new(term.into(), 0)),
             leadership_transfer: true,
         };
-        // The response waits for an fsync, which may be what hangs.
+        // Limit the wait: the vote needs an fsync, and a stalled disk may be the reason for
+        // stepping down.
         let _ = timeout(self.shared.config.timing.lease(), core.raft.vote(request)).await;
     }
 

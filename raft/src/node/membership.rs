@@ -118,8 +118,8 @@ impl Node {
         Ok(())
     }
 
-    /// Fails unless a majority of the remaining voters responds now. A change that they cannot
-    /// commit would stop the cluster and could not be undone.
+    /// Fails unless a majority of the remaining voters responds to a status poll now. A membership
+    /// change that they cannot commit would stop the cluster and could not be undone.
     async fn check_quorum_without(
         &self,
         core: &Core,
@@ -129,9 +129,9 @@ impl Node {
         let poll_start = core.clock.boottime();
         self.refresh_peer_samples(core).await;
         let is_healthy = |id: &NodeId| {
-            let sample = self.recent_sample(core, *id);
+            let peer_status = self.recent_sample(core, *id);
             *id == core.identity.node_id
-                || sample.is_some_and(|peer| peer.at >= poll_start && !peer.disk_stalled)
+                || peer_status.is_some_and(|peer| peer.at >= poll_start && !peer.disk_stalled)
         };
         let remaining = membership.voter_ids().filter(|id| *id != removed);
         let (healthy, down): (Vec<_>, Vec<_>) = remaining.partition(is_healthy);

@@ -163,8 +163,9 @@ pub(crate) struct Shared {
     /// Serializes activations. Holds the previous sequencer, which may still be proposing after it
     /// was removed from `active`.
     activating: tokio::sync::Mutex<Option<Sequencer>>,
-    /// Serializes membership changes. Each has two steps, and the task that completes a previous
-    /// leader's change must not complete one that is still in progress.
+    /// Serializes membership changes. Joint consensus takes two steps, and the task that completes
+    /// a previous leader's half-finished change must not act on one that this leader is still
+    /// making.
     membership_lock: tokio::sync::Mutex<()>,
     /// When a name conflict was last logged.
     name_conflict_logged: Mutex<Option<Instant>>,

@@ -67,7 +67,7 @@ impl PeerHandler for Node {
             "stopping: the Raft log lacks entries that this node acknowledged, so its data \
              directory is an older copy. Empty the directory and join the cluster as a new node"
         );
-        // Spawn a task, because the leader's request may time out first.
+        // Spawn a task, so that the log is marked even if the leader's request is cancelled.
         let (log, stop) = (core.log.clone(), self.shared.stop.clone());
         tokio::spawn(async move {
             if let Err(error) = log.mark_reverted(acknowledged).await {
@@ -115,7 +115,8 @@ impl PeerHandler for Node {
             format: FORMAT,
             supported_cluster_version: CLUSTER_VERSION,
             cluster_version: self.core().map_or(0, |core| core.state.cluster_version()),
-            // The peer server fills in `membership` and `found`.
+            // The peer server fills in `membership`, and `found` (the addresses at which this node
+            // has reached other members).
             membership: None,
             disk_free_bytes: self.disk().map(|disk| disk.free),
             leads: Some(self.leads_quorum()),
@@ -127,6 +128,7 @@ impl PeerHandler for Node {
         }
     }
 
+    /// Handles a member's request for a leadership transfer (`HandOver` in the peer protocol).
     async fn handle_transfer_request(
         &self,
         from: NodeId,

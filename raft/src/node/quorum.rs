@@ -51,7 +51,8 @@ impl Node {
                 Quorum::Held
             }
             _ => {
-                // The node may fall behind, so only a later read shows that it has caught up.
+                // Without a quorum this node may fall behind. Forget the last confirmed read, so
+                // that a new one must succeed before the node counts as caught up.
                 *lock(&self.shared.read_confirmed_at) = None;
                 Quorum::Lost
             }
@@ -80,8 +81,9 @@ impl Node {
         *confirmed_at = (*confirmed_at).max(Some(began));
     }
 
-    /// Tries reads on an unsealed node while it has not caught up, or its leader is silent. The
-    /// active node needs one too, so that it stays ready when it steps down.
+    /// Issues linearizable reads on an unsealed node while it has not caught up, or has no recent
+    /// evidence of a quorum. The active node also needs one successful read, so that it can still
+    /// serve reads after it steps down.
     pub(super) async fn probe_reads(self) {
         let Some(core) = self.core() else { return };
         let timeout = self.shared.config.timing.stall_limit() * 2;
@@ -110,7 +112,7 @@ impl Node {
             // This node's own requests do not show that the leader can reach it.
             let silence = self.shared.peers.progress().leader_silence(leader)?;
             let sample = self.recent_sample(core, leader);
-            // Older releases do not send this field.
+            // Older releases do not report `leads`; assume that such a leader has a quorum.
             let polled_at = sample
                 .filter(|peer| peer.leads.unwrap_or(true))
                 .map(|peer| peer.at);

@@ -1,5 +1,5 @@
-//! What this node last heard from a peer. The background task polls for it, and status reports and
-//! the quorum check read it.
+//! The latest status response from a peer, called a sample. The background task polls for samples,
+//! and status reports and the quorum check read them.
 
 use std::time::Duration;
 
@@ -28,6 +28,6 @@ pub(crate) struct PeerSample {
     pub leads: Option<bool>,
     /// Whether an fsync of its log is overdue.
     pub disk_stalled: bool,
-    /// Addresses at which it has found this node's key.
+    /// Addresses at which the peer has reached this node.
     pub own_addresses: Vec<String>,
 }

@@ -97,8 +97,8 @@ impl Node {
                 continue;
             };
             if self.is_disk_stalled() {
-                // Transfer only if there is a successor. Otherwise an election would need this
-                // node's disk.
+                // Transfer only if there is a successor. Without one, stepping down would not help:
+                // an election would need this node's vote, which needs an fsync.
                 if !self.transfer_candidates(core, None).is_empty() {
                     tracing::warn!("transferring leadership: an fsync of the log is overdue");
                     let _ = self.transfer_leadership(None).await;
@@ -117,8 +117,9 @@ impl Node {
         Some(self.recent_sample(core, leader)?.applied_index)
     }
 
-    /// Returns whether the entry at `index` exists but too few followers have it or are receiving
-    /// it to commit it, although enough other voters respond to form a quorum without this leader.
+    /// Returns whether this leader is what prevents the entry at `index` from committing: the entry
+    /// exists and enough other voters respond to form a quorum on their own, but too few of them
+    /// have the entry or are receiving log data.
     fn is_replication_blocked(&self, core: &Core, index: u64) -> bool {
         let (voters, progress) = (core.voters(), self.shared.peers.progress());
         let responding = voters

@@ -221,7 +221,7 @@ struct NonMember {
 
 impl Preemptible for NonMember {
     fn priority(&self) -> Option<PreemptionPriority> {
-        // It may have joined since.
+        // Do not evict the connection if its key has joined the cluster since it was accepted.
         match self.peers.member_by_key(&self.key) {
             None => self.signal.priority(),
             Some(_) => None,

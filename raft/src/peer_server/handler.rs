@@ -1,4 +1,4 @@
-//! What the peer port's services work with: the caller's identity, and the node's handler.
+//! The types that the peer port's services use: the caller's identity, and the node's handler.
 
 use std::path::Path;
 

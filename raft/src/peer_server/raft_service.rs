@@ -172,7 +172,8 @@ impl RaftService for Service {
         let caller = self.caller(request.extensions())?;
         if self.handler.disk_stalled() {
             caller.record_leader_contact();
-            // Accepted entries would accumulate in memory, and the leader must not count this node.
+            // Reject the stream: entries would accumulate in memory while the disk is stalled, and
+            // the leader must not count this node towards its quorum.
             return Err(Status::unavailable("an fsync on this node is overdue"));
         }
         let is_heartbeat = request.metadata().contains_key(HEARTBEAT_HEADER);
@@ -275,7 +276,8 @@ impl RaftService for Service {
             self.peers.record_address(caller, peer_address);
         }
         let mut status = self.handler.status().await;
-        // Include the membership for members whose log is behind and may lack the leader.
+        // Include the membership: a caller whose log is behind may not know the current leader's
+        // key.
         status.membership = self.handler.raft().map(|raft| {
             let metrics = raft.server_metrics();
             let stored = metrics.borrow_watched().membership_config.clone();

@@ -1,6 +1,6 @@
-//! The in-memory address book. An address is only a hint: the server there must hold the member's
-//! key, so a wrong address costs one failed attempt. A member that moved can be found again without
-//! a commit.
+//! The in-memory book of peer addresses. An address is only a hint: the server there must hold the
+//! member's key, so a wrong address costs one failed attempt. A member whose address changed can
+//! thus be reached without first committing a membership change.
 
 use std::{
     collections::HashMap,

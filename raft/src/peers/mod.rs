@@ -1,6 +1,6 @@
 //! This node's view of the members: the trusted keys, and the outbound and inbound connections.
 //!
-//! A key must be trusted only because it is in a membership of this cluster.
+//! Being in a membership of this cluster must be the only way for a key to become trusted.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -307,7 +307,7 @@ impl Peers {
         ))
     }
 
-    /// Records an address that a member reported itself or was found at.
+    /// Records an address that a member advertised, or at which a probe found the member's key.
     pub(crate) fn record_address(&self, id: NodeId, address: &str) {
         let Some(member) = self.member(id) else {
             return;

@@ -30,7 +30,7 @@ pub(crate) struct Progress {
 
 #[derive(Default)]
 struct Follower {
-    /// Its last report; `None` before the first one, or if it runs an earlier release.
+    /// The follower's last report; `None` before the first one, or if it runs an earlier release.
     state: Option<FollowerState>,
     /// When its count of received bytes last changed.
     received_at: Option<Instant>,
@@ -56,7 +56,8 @@ impl Progress {
         *lock(&self.leader_contact) = Some((leader, Instant::now()));
     }
 
-    /// Returns how long ago `leader` last reached this node, unless another leader has since.
+    /// Returns the time since the last heartbeat or append from `leader`, or `None` if the last one
+    /// came from another node or there was none.
     pub fn leader_silence(&self, leader: NodeId) -> Option<Duration> {
         let (sender, at) = (*lock(&self.leader_contact))?;
         (sender == leader).then(|| at.elapsed())
@@ -67,7 +68,7 @@ impl Progress {
         lock(&self.followers).retain(|id, _| is_member(*id));
     }
 
-    /// Records the state that came with a response.
+    /// Records the follower state that came with an append response.
     pub fn record_state(&self, id: NodeId, state: Option<FollowerState>) {
         let mut followers = lock(&self.followers);
         let follower = followers.entry(id).or_default();
@@ -137,7 +138,8 @@ impl Progress {
         self.overdue_purge.store(index, Ordering::Relaxed);
     }
 
-    /// Returns whether a follower that has the log up to `matched` holds back an overdue purge.
+    /// Returns whether a follower that has the log up to `matched` still needs entries that are
+    /// overdue for purging.
     pub fn blocks_purge(&self, matched: u64) -> bool {
         matched < self.overdue_purge.load(Ordering::Relaxed)
     }

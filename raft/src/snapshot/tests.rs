@@ -180,9 +180,9 @@ async fn modified_streams_are_rejected() {
         let error = import_error(&good, &chunks[..length]).await;
         assert!(matches!(error, ImportError::Size(_)), "cut at {length}");
     }
-    let mut without_end_of_files = chunks[..1].to_vec();
-    without_end_of_files.push(chunks[chunks.len() - 1].clone());
-    let error = import_error(&good, &without_end_of_files).await;
+    let mut header_and_last_chunk_only = chunks[..1].to_vec();
+    header_and_last_chunk_only.push(chunks[chunks.len() - 1].clone());
+    let error = import_error(&good, &header_and_last_chunk_only).await;
     assert!(matches!(error, ImportError::Size(_)));
     let mut longer = chunks.clone();
     longer.push(chunks[1].clone());

@@ -1,5 +1,6 @@
-//! `AuditService` calls. Audit devices are local to a node, so device calls run on the node that
-//! receives them.
+//! `AuditService` calls. Audit devices are local to a node, so device calls implement `effect`,
+//! which runs on the node that receives them. Audited headers are replicated, so header calls
+//! implement `plan`, which reads storage or builds a transaction.
 
 use std::sync::Arc;
 

@@ -15,8 +15,7 @@ use prometheus_client::{
 /// encoder escapes nothing.
 const RESERVED: &AsciiSet = &CONTROLS.add(b'"').add(b'\\').add(b',').add(b'%');
 
-/// Returns a name that an operator chose as a label value, with reserved characters
-/// percent-encoded.
+/// Percent-encodes the reserved characters in an operator-chosen name, for use as a label value.
 pub fn label_value(name: &str) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }

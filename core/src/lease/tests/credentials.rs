@@ -215,7 +215,7 @@ fn credential_stays_visible_while_revocation_fails() {
     let page = cluster.with_list_permit(&root, &None, |permit| list_irrevocable(permit, None, 10));
     assert_eq!((page.leases.len(), page.next), (1, None));
     assert_eq!(page.leases[0].problem, "it has tables");
-    // A waiting caller moves the credential to the front of the queue.
+    // A synchronous revocation skips the backoff, so the credential is due again immediately.
     cluster.record_all_results(&failed);
     assert!(cluster.due_credentials().is_empty());
     let prefix = cluster.barrier.name_chain(path("db").segments());
@@ -317,7 +317,8 @@ fn pending_reports_only_the_targeted_revocations() {
             && pending(&cluster, Some(&other))
             && !pending(&cluster, Some(&root))
     );
-    // A credential whose creation was interrupted may still appear, so forced revocation skips it.
+    // After an interrupted creation, the database may still create the credential, so forced
+    // revocation skips it.
     let now = cluster.now;
     cluster.record_all_results(&RevocationResult::Revoked(now));
     let id = cluster.issue(&root, &mount);

@@ -209,7 +209,7 @@ fn prefix_revocation_matches_whole_segments_and_spares_later_grants() {
     assert_eq!(cluster.list_lease_ids(&bob, "a", 1), [later.text()]);
     assert_eq!(cluster.lease_rows(), (3, 3));
     assert_eq!(cluster.revocations.prefixes().count(), 0);
-    // Revoking an empty prefix writes no tombstone.
+    // Revoking a prefix that has no leases writes no tombstone.
     cluster.revoke_leases(&root, "nothing/here").unwrap();
     assert_eq!(cluster.revocations.prefixes().count(), 0);
 }
@@ -315,7 +315,7 @@ fn sudo_grants_access_to_all_leases() {
     let policy = |extra: &str| {
         format!(r#"path "sys/leases/*" {{ capabilities = ["update", "list"{extra}] }}"#)
     };
-    // Capabilities on the same path in two of a token's policies are merged.
+    // Without `sudo`, the operator cannot see another token's lease.
     cluster.write_policy("operator", &policy(""));
     assert_eq!(
         reason(cluster.lookup_lease(&operator, &id)),
@@ -406,7 +406,7 @@ fn payload_is_available_only_with_read_permission() {
 }
 
 #[test]
-fn listing_one_level_skips_the_rest_of_each_child() {
+fn listing_children_does_not_scan_whole_subtrees() {
     let (mut cluster, root, ann, _) = cluster_with_two_tokens();
     for _ in 0..40 {
         for path in ["db/a", "db/b/deep"] {

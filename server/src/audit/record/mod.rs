@@ -91,25 +91,26 @@ pub fn format_records(
     if record == RecordKind::Request {
         return lines;
     }
-    let rendered = outcome
+    let parsed_response = outcome
         .response_body
         .map(parse_response)
         .unwrap_or_default();
-    let issued = hasher.zip(rendered.auth.as_ref());
+    let issued = hasher.zip(parsed_response.auth.as_ref());
     let issued = issued.map(|(hasher, issued)| issued.to_audited(hasher));
     let response = ResponsePart {
         auth: issued.as_ref(),
         mount: request.mount.map(MountPart::new),
-        secret: rendered
+        secret: parsed_response
             .lease_id
             .as_deref()
             .filter(|id| !id.is_empty())
             .map(|lease_id| Lease { lease_id }),
-        data: hasher.zip(rendered.data).and_then(|(hasher, data)| {
+        data: hasher.zip(parsed_response.data).and_then(|(hasher, data)| {
             let non_hmac_keys = request.mount.map_or(&[][..], |mount| &mount.audit.response);
+            // `true` marks the data as a response body.
             hasher.hash_data((data.get(), true), request.fields, non_hmac_keys)
         }),
-        warnings: rendered.warnings.clone().unwrap_or_default(),
+        warnings: parsed_response.warnings.clone().unwrap_or_default(),
         wrap_info: hasher
             .zip(outcome.wrap_info)
             .map(|(hasher, info)| WrapPart::new(hasher, info)),

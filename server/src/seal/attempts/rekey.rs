@@ -1,5 +1,5 @@
-//! Starts a rekey and collects the current key shares for it. `activation` and `verification`
-//! complete it.
+//! Starts a rekey and collects the current key shares for it. The `activation` and `verification`
+//! modules complete the rekey.
 
 use std::sync::Arc;
 
@@ -44,8 +44,8 @@ impl RekeyPlan {
         Ok(())
     }
 
-    /// Validates a rekey of a root key that a provider protects. It has no shares, which some
-    /// clients express as 1 of 1.
+    /// Validates a rekey of a root key that an auto-unseal provider protects. Such a key has no
+    /// shares, which some clients express as 1 share with a threshold of 1.
     fn validate_for_provider(&self) -> Result<(), Error> {
         let is_unsplit = matches!((self.shares, self.threshold), (0, 0) | (1, 1));
         if is_unsplit && !self.verify && !self.backup && self.pgp_keys.is_empty() {
@@ -149,6 +149,7 @@ impl Attempts {
             plan.validate_for_provider()?;
         }
         pgp::check_count("pgp_keys", &plan.pgp_keys, plan.shares)?;
+        // Each PGP key counts against the caller's rate limit.
         for _ in &plan.pgp_keys {
             self.share_rate
                 .spend(requester.remote, requester.is_authorized)?;
@@ -239,7 +240,8 @@ impl Attempts {
             ..status
         };
         // Run in a separate task. If the caller disconnects before the commit is submitted, the
-        // rekey is aborted. After that, it runs to completion.
+        // rekey is aborted. After that, it runs to completion. A disconnect drops this `Arc`, which
+        // the task detects through its weak reference.
         let caller = Arc::new(());
         let (attempts, weak_caller) = (self.clone(), Arc::downgrade(&caller));
         let attempt = nonce.to_owned();

@@ -6,7 +6,7 @@ use crate::state::Wakeup;
 pub(super) struct Cursor {
     /// All events up to this revision have been delivered.
     pub(super) delivered_to: u64,
-    /// The last revision that may have an event for the watch.
+    /// The revision up to which the watch must read: the last one that may have an event for it.
     pub(super) read_to: u64,
 }
 
@@ -43,13 +43,13 @@ mod tests {
     fn only_revisions_without_events_are_skipped() {
         let mut cursor = Cursor::after(3);
         for (delivered, revision, events, expected) in [
-            // The first wakeup covers the past.
+            // The first wakeup reports that any earlier revision may have events.
             (3, 10, Some(0..=10), (3, 10)),
             (5, 20, None, (5, 10)),
             (5, 30, Some(25..=26), (5, 26)),
             (26, 40, None, (40, 26)),
             (40, 50, Some(45..=47), (44, 47)),
-            // A node can be behind the state that the watch started from.
+            // This node may not have applied the revision at which the watch started yet.
             (70, 60, Some(55..=56), (70, 56)),
         ] {
             cursor.delivered_to = delivered;

@@ -65,7 +65,7 @@ fn client_share_and_reserve_are_enforced() {
         AdmissionError::Exhausted
     );
     held.push(limiter.acquire(3, SlotClass::Reserved).unwrap());
-    // Unrestricted clients are not limited to a share.
+    // The per-client limit does not apply to the unrestricted class.
     held.push(limiter.acquire(1, SlotClass::Unrestricted).unwrap());
     assert_eq!(
         limiter.acquire(4, SlotClass::Unrestricted).unwrap_err(),
@@ -90,8 +90,8 @@ fn lowest_priority_holder_is_preempted_own_client_first() {
                 .unwrap()
         })
         .collect();
-    // The client's share is full, so its own oldest unpinned holder at the lowest level is
-    // preempted.
+    // The client is at the per-client limit, so its own oldest unpinned holder at the lowest level
+    // is preempted.
     let fifth = limiter.acquire(1, SlotClass::Common).unwrap();
     let preempted: Vec<_> = holders
         .iter()
@@ -108,7 +108,8 @@ fn lowest_priority_holder_is_preempted_own_client_first() {
                 .unwrap()
         })
         .collect();
-    // All slots are in use, so the oldest lowest-level holder of any client is preempted.
+    // All unreserved slots are in use, so the oldest lowest-level holder of any client is
+    // preempted.
     let third = limiter.acquire(3, SlotClass::Common).unwrap();
     assert!(is_preempted(&holders[3]) && !is_preempted(&others[0]));
     assert_eq!(limiter.in_use(), 6);

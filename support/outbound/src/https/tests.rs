@@ -147,7 +147,8 @@ async fn redirects_are_not_followed_and_responses_are_bounded() {
     );
 }
 
-/// If each address had the whole connection timeout, two silent ones would use up the request's.
+/// If each address had the whole connection timeout, two unresponsive addresses would exhaust the
+/// request's timeout.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn silent_addresses_do_not_hide_a_working_one() {

@@ -142,7 +142,7 @@ impl CredentialChain {
             time_limit,
         )
         .await;
-        let (status, body) = result.map_err(|unanswered| unanswered.problem)?;
+        let (status, body) = result.map_err(|error| error.problem)?;
         let values = parse_response(status, &body).map_err(AwsError::into_message)?;
         let required_value = |name| {
             values
