@@ -93,6 +93,9 @@ impl Fixture {
     }
 
     async fn write(&self, path: &str, data: Value) -> Outcome<()> {
+        // The first call on an idle connection sends a ping, and fails if a stall delays the reply
+        // by three seconds. A lookup is retried then, but the write would not be.
+        self.root.lookup_self().await.map_err(text)?;
         let request = proto::WriteRequest {
             path: path.to_owned(),
             data: data.to_string().into_bytes(),
