@@ -289,7 +289,7 @@ fn kv2() {
     });
 }
 
-/// See "cubbyhole", "paths" and "default policy" in docs/semantics.md.
+/// See "cubbyhole" and "default policy" in docs/semantics.md.
 #[test]
 fn cubbyholes_and_unmounted_paths() {
     run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
