@@ -109,11 +109,13 @@ fn deletion_change(
     }))
 }
 
-/// The position of a backfill: a mount, and the last name visited in it.
+/// The position of a backfill, the scan that adds existing versions' deletion times to the index: a
+/// mount, and the last secret name visited in it.
 pub type BackfillCursor = (MountId, NameChain);
 
-/// Indexes the deletion times of the next `rows` names, if versions from before the index existed
-/// are still missing from it. Returns `None` if none are. The response is the next cursor.
+/// Plans one backfill step, which indexes the deletion times of the next `rows` secret names. The
+/// backfill covers versions that were written before the index existed. Returns `None` if no
+/// backfill is pending. The response is the next cursor.
 ///
 /// # Errors
 /// Fails if the state cannot be read.

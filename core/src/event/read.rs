@@ -12,7 +12,8 @@ pub fn page(view: &View<'_>, after: u64, rows: usize) -> Result<Vec<(u64, Vec<Ev
 
 /// Returns the revision up to which events are unavailable, because they were deleted or precede a
 /// restore. A restore's revision exceeds every revision that a client saw before it, in this
-/// cluster or in the one that saved the snapshot.
+/// cluster or in the one that saved the snapshot, so a watch can never resume from a position
+/// before the restore.
 pub fn floor(view: &View<'_>) -> Result<u64, ReadError> {
     let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
     let restored = view.mod_revision::<RestoreMarks>(&())?.unwrap_or(0);

@@ -10,8 +10,10 @@ use crate::{
 /// The first cluster version that records secret events.
 pub const SECRET_EVENTS_VERSION: ClusterVersion = ClusterVersion::V3;
 
-/// A key that never has a row, because no transaction has revision 0. Transactions that record no
-/// event depend on it, and the start of recording deletes it, so that they are planned again.
+/// A key that never has a row, because no transaction has revision 0. A transaction that skips its
+/// event, because recording has not started, adds this key to its read set. Starting to record
+/// deletes the key, so any such transaction still in flight conflicts and is planned again, this
+/// time with its event.
 const RECORDING_FENCE: u64 = 0;
 
 /// Adds an event to the transaction, if the cluster version allows that. It reads nothing, so it
@@ -35,8 +37,9 @@ pub fn start_recording(view: &View<'_>) -> Txn {
     txn
 }
 
-/// Adds the writes that must commit together with the restore of a snapshot of this cluster
-/// version.
+/// Adds the writes that must commit together with the restore of a snapshot saved at cluster
+/// version `snapshot_version`. A snapshot from before secret events has no index of kv deletion
+/// times, so a backfill of that index is scheduled.
 pub fn resume_recording(view: &View<'_>, txn: &mut Txn, snapshot_version: u32) {
     if snapshot_version < SECRET_EVENTS_VERSION.get() && is_at_least(view, SECRET_EVENTS_VERSION) {
         txn.insert_key::<KvDeletions>(&KvDeletionKey::Backfill);

@@ -83,7 +83,8 @@ impl EventTidy {
         if self.exceeds_limits(now)
             && let Some((to, _)) = self.closed_segments.front().copied()
         {
-            // Start at the previous floor: RocksDB's cost is quadratic in overlapping deletions.
+            // Start at the previous floor: overlapping range deletions cost RocksDB time quadratic
+            // in their number.
             let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
             txn.delete_range(Events::range_between(deleted, to));
             let secret_events = SecretEvents::range_between(deleted, to);
@@ -149,7 +150,8 @@ impl EventTidy {
         let leases = view.peek_sizes::<Events>(after, EVENT_ROWS_COUNTED_MAX)?;
         let after = SecretEvents::range_between(self.counted_revision, u64::MAX);
         let secrets = view.peek_sizes::<SecretEvents>(after, EVENT_ROWS_COUNTED_MAX)?;
-        // Either page may be incomplete, so count only as far as both reach.
+        // Either table may have more rows than were read, so count only up to the lower of the two
+        // pages' last revisions.
         let ends = [leases.last(), secrets.last()].into_iter().flatten();
         let Some(end) = ends.map(|(revision, _)| *revision).min() else {
             return Ok(());

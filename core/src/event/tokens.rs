@@ -103,9 +103,9 @@ impl WatchedTokens {
         Ok(watched)
     }
 
-    /// Starts to read a new state. A state that no quorum has confirmed may be stale. On such a
-    /// state, a token that seems invalid or denied causes an error instead of a notice, and the
-    /// caller must retry on a confirmed state.
+    /// Prepares to check tokens against a new view of the state. A state that no quorum has
+    /// confirmed may be stale. On such a state, a token that seems invalid or denied causes an
+    /// error instead of a notice, and the caller must retry on a confirmed state.
     pub fn begin(&mut self, is_confirmed: bool) {
         self.checked.clear();
         self.is_unconfirmed = !is_confirmed;
@@ -206,7 +206,7 @@ impl WatchedTokens {
                 self.notices.push((position, TokenNotice::Ended));
             }
             Some(entry) => {
-                // A denial is not final, because the token's policies may change again.
+                // A denied token stays watched, because its policies may change again.
                 let is_allowed = is_allowed(context, &entry, &self.action)?;
                 if token.delivers_leases && !is_allowed {
                     if self.is_unconfirmed {

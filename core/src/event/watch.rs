@@ -147,7 +147,7 @@ impl WatchFilter {
         let prefix_satisfies =
             |predicate: &dyn Fn(&Path) -> bool| self.prefix.as_ref().is_none_or(predicate);
         match (&event.subject, &self.token) {
-            // Each affected lease gets its own event.
+            // Skip prefix and token events: each lease that they affect gets its own event.
             (EventSubject::Prefix(_) | EventSubject::Token(_), _) if self.readable_by.is_some() => {
                 false
             }
@@ -159,7 +159,7 @@ impl WatchFilter {
             (EventSubject::Prefix(revoked), None) => prefix_satisfies(&|prefix| {
                 is_under_prefix(revoked, prefix) || is_under_prefix(prefix, revoked)
             }),
-            // Each of the token's affected leases gets its own event.
+            // Skip prefix events: each of the token's affected leases gets its own event.
             (EventSubject::Prefix(_), Some(_)) => false,
             (EventSubject::Token(_), None) => all_paths,
             (EventSubject::Token(_), Some(token)) => event.token.is_some_and(|terminated| {
@@ -185,7 +185,8 @@ impl WatchFilter {
             return Ok(lease::is_readable(&acl, id));
         }
         match (&event.subject, &self.token) {
-            // The token may have been orphaned since the watch was opened, and still be valid.
+            // The event is about an ancestor. Deliver it only if the watched token is now invalid:
+            // the token may have been orphaned since the watch was opened.
             (EventSubject::Token(_), Some(token)) if event.token != Some(token.hash) => {
                 Ok(token::find_by_hash(context, &token.hash)?.is_none())
             }

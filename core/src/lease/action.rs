@@ -16,8 +16,8 @@ pub struct LookupLease(pub LeaseId);
 pub struct ReadPayload(pub LeaseId);
 /// Renew a lease by this increment.
 pub struct RenewLease(pub LeaseId, pub TtlRequest);
-/// Renew a malformed lease ID. It is authorized first, so that an unauthorized caller gets only the
-/// denial.
+/// Renew a malformed lease ID. The request is authorized before the ID is rejected, so that an
+/// unauthorized caller gets only the denial.
 pub struct RenewMalformedLease;
 /// Revoke a lease.
 pub struct RevokeLease(pub LeaseId);

@@ -51,8 +51,9 @@ pub fn clean_up_prefix(
             response: PrefixProgress::Done,
         });
     };
-    // Conflict with a newer tombstone: it revokes leases that this pass skipped, so this pass must
-    // not delete it.
+    // Add the tombstone to the read set, so that this step conflicts if the prefix is revoked
+    // again. The newer tombstone revokes leases that this pass skipped, so this pass must not
+    // delete it.
     context.view.depend_on::<PrefixTombstones>(prefix);
     if cursor.revision != tombstone {
         cursor = PrefixCursor {

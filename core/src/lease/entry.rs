@@ -127,7 +127,8 @@ pub(super) fn validate_including_issuing(
         }))
 }
 
-/// Adds every tombstone key that could revoke this lease to the read set.
+/// Adds to the read set the key of every prefix tombstone (the record of a prefix revocation) that
+/// could revoke this lease.
 pub(super) fn depend_on_prefix_tombstones(context: Context<'_>, key: &NameChain) {
     for prefix in key.prefixes() {
         context.view.depend_on::<PrefixTombstones>(&prefix);

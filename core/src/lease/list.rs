@@ -188,8 +188,8 @@ fn walk(
 ) -> Result<Option<NameChain>, LeaseError> {
     let prefix = key_prefix(permit, after)?;
     if permit.has_sudo() {
-        // Include the leases that represent tokens only if tokens are issued under the prefix.
-        // Otherwise a million of them could hide a few ordinary leases in the listing.
+        // Include the leases that represent tokens only if the prefix is `auth` or under it. In a
+        // listing of all leases, a million tokens could bury a few ordinary leases.
         let extra = match permit.action.prefix().is_some_and(issues_tokens) {
             true => ExtraEntries::Tokens,
             false => ExtraEntries::PendingRevocation,

@@ -2,9 +2,10 @@
 //! authorized request (a permit) and returns the transaction to commit and the response (a plan).
 //! Nothing here commits, blocks or holds state.
 //!
-//! A lease is valid if its record exists, it has not expired, no prefix tombstone revokes it, and
-//! its token is valid. This is checked on every use. An external credential is revoked
-//! asynchronously after its lease terminates (see [`credential`]).
+//! A lease is valid if its record exists, it has not expired, no prefix tombstone (the record of a
+//! prefix revocation) covers it, and its token is valid. This is checked on every use. An external
+//! credential is revoked asynchronously after its lease terminates, that is, expires or is revoked
+//! (see [`credential`]).
 
 mod action;
 mod cleanup;

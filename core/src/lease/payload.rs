@@ -1,5 +1,5 @@
-//! A token with `read` on `sys/leases/payload/<id>` can read the payload of a lease that it does not
-//! own, and can include that lease in list and watch results.
+//! Access to lease payloads. A token with `read` on `sys/leases/payload/<id>` can read the payload
+//! of a lease that it does not own, and can include that lease in list and watch results.
 
 use super::{LeaseError, LeaseInfo, ReadPayload, action::payload_path, entry::find};
 use crate::{

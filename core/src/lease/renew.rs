@@ -36,8 +36,8 @@ pub fn renew(
     let mut lease = resolve(permit, id)?;
     let caller_hash = *permit.caller.entry().hash();
     if permit.caller.is_last_use() && lease.row.value.owners().any(|token| token == caller_hash) {
-        // This same transaction revokes the lease, along with its token or its batch token's
-        // parent.
+        // The last use revokes the caller's token in this same transaction. That also revokes the
+        // lease, which belongs to the caller or to one of the caller's batch tokens.
         return Err(LeasePrecondition::LastUse.into());
     }
     let record = &mut lease.row.value;

@@ -60,9 +60,10 @@ fn revoke_token(
 
 /// Revokes the leases under a prefix that the caller may manage.
 ///
-/// With `sudo`, one tombstone revokes any number of leases, and tokens issued under the prefix are
-/// revoked too. Without it, the caller's own leases are deleted immediately, up to a limit: letting
-/// every token write tombstones could exhaust the memory of every node.
+/// With `sudo`, one tombstone (a revocation record that every node holds in memory) revokes any
+/// number of leases, and tokens issued under the prefix are revoked too. Without it, the caller's
+/// own leases are deleted immediately, up to a limit: letting every token write tombstones could
+/// exhaust the memory of every node.
 pub fn revoke_prefix(
     permit: &Permit<'_, RevokePrefix>,
     random: &mut dyn Random,

@@ -1,5 +1,5 @@
 //! Batch tokens. The token is its own encrypted record, and nothing is stored. It is valid until it
-//! expires or its parent terminates. Any unsealed node can validate it.
+//! expires, or its parent expires or is revoked. Any unsealed node can validate it.
 
 use prost::Message;
 use tenure_proto::state as proto;

@@ -49,8 +49,8 @@ pub fn clean_up(
     plan_step(context, tree_root, cursor, &mut { limit })
 }
 
-/// Plans one cleanup step for each tombstone until `limit` records are used up. Thousands of small
-/// trees are thus cleaned up as fast as one large tree.
+/// Plans one cleanup step for each tombstone, visiting at most `limit` records in total. Thousands
+/// of small trees are thus cleaned up as fast as one large tree.
 pub fn clean_up_some(
     context: Context<'_>,
     trees: impl IntoIterator<Item = (TokenHash, TreeCursor)>,

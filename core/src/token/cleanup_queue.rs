@@ -1,5 +1,6 @@
-//! The on-disk queue of cleanup tasks, for rows that could not be found otherwise. A revocation
-//! writes just one queue row, however much there is to delete.
+//! The on-disk queue of cleanup tasks: cubbyholes of deleted tokens, and tokens revoked by the path
+//! that issued them. Without the queue, cleanup could not find these rows. A revocation writes just
+//! one queue row, however much there is to delete.
 
 use super::{Context, Plan, TokenError};
 use crate::{

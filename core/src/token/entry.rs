@@ -14,7 +14,8 @@ use crate::{
     types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
 };
 
-/// The source path of root tokens from init and generate-root. No request can use this path.
+/// The source path (the path recorded as having issued a token) of root tokens from init and
+/// generate-root. No request can use this path.
 pub(super) const ROOT_PATH: &str = "auth/token/root";
 
 /// The type of a token.
@@ -34,7 +35,8 @@ pub struct TokenEntry {
     pub(super) record: TokenRecord,
     /// Revision that created the record.
     pub(super) created: u64,
-    /// The ancestors that the token still depends on, oldest first.
+    /// The ancestors that the token still depends on, oldest first. An ancestor revoked with
+    /// `revoke-orphan` is omitted, as are all those above it.
     pub(super) ancestors: Vec<TokenHash>,
     /// Accessor of the last of those ancestors.
     pub(super) parent: Option<Accessor>,
@@ -195,7 +197,8 @@ impl ValidatedAt {
 
 impl CallerToken {
     /// Returns the caller, validated against this view and time. Validation is skipped if it was
-    /// already done there, since its dependencies are then in the view's read set.
+    /// already done with the same view and time, since the rows that it depends on are then in the
+    /// view's read set.
     pub(super) fn validate_in(&self, context: Context<'_>) -> Result<Self, TokenError> {
         if self.is_current_in(context) {
             return Ok(self.clone());
@@ -306,8 +309,8 @@ pub(crate) fn find_by_hash(
         return Ok(None);
     };
     view.depend_on::<Tombstones>(hash);
-    // Orphan markers need not be in the read set: writing one also deletes the ancestor's record,
-    // which is read below.
+    // Orphan markers (the records of `revoke-orphan`) need not be in the read set: writing one also
+    // deletes the ancestor's record, which is read below.
     for ancestor in &row.value.ancestors {
         view.depend_on::<Tombstones>(ancestor);
     }
@@ -361,9 +364,9 @@ fn validate_ancestors(
     Ok(Some(ValidAncestry { parent, expires }))
 }
 
-/// Returns whether a path tombstone revokes a token issued at `path` at revision `created`. The
-/// tombstone keys enter the read set. Root tokens from init and generate-root are exempt, so that
-/// operators keep access after revoking everyone else.
+/// Returns whether a path tombstone (the record of a revocation by path) revokes a token issued at
+/// `path` at revision `created`. The tombstone keys enter the read set. Root tokens from init and
+/// generate-root are exempt, so that operators keep access after revoking everyone else.
 pub(super) fn is_revoked_by_path(
     context: Context<'_>,
     path: &str,

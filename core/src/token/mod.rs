@@ -88,7 +88,7 @@ use crate::{
 pub struct Context<'a> {
     /// The stored state.
     pub view: &'a View<'a>,
-    /// Pending tombstones and orphan markers, at least as new as the view.
+    /// The in-memory index of revocations that await cleanup. It is at least as new as the view.
     pub revocations: &'a Revocations,
     /// The system's default and max TTLs.
     pub ttl: &'a TtlConfig,

@@ -45,7 +45,7 @@ pub(crate) fn revoke_path(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     let (view, barrier) = (context.view, context.view.barrier());
-    // This tombstone supersedes those on longer paths. Delete them only if any exist, because a
+    // This tombstone supersedes those on paths under it. Delete them only if any exist, because a
     // range deletion slows every later read.
     let (_, end) = range_of::<TokenPathTombstones>(path.as_bytes());
     let longer_paths = (successor(&key_of::<TokenPathTombstones>(path)), end);
@@ -227,7 +227,8 @@ impl CleanupStep<'_> {
             let Some(token) = token.filter(|token| token.value.path != ROOT_PATH) else {
                 continue;
             };
-            // Conflict with a concurrent revocation, which emits the token's event itself.
+            // Add the token's own tombstone key to the read set, so that this step conflicts with a
+            // concurrent revocation of the token and its event is emitted only once.
             view.depend_on::<Tombstones>(&hash);
             let created = token.create_revision;
             let already_revoked = context.revocations.revokes_token(&hash, &[], created);

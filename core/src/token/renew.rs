@@ -1,4 +1,5 @@
-//! Token renewal. The new expiry time is measured from now. A terminated token is never revived.
+//! Token renewal. The new expiry time is measured from now. An expired or revoked token is never
+//! revived.
 
 use super::{
     Context, Permit, Plan, Renew, TokenError, TokenInfo, TokenPrecondition,

@@ -231,7 +231,8 @@ pub(super) fn emit_termination(
 }
 
 /// Revokes a token created at revision `created`, with its descendants and their leases. A leaf
-/// with few leases is deleted directly. Any other token gets a tombstone.
+/// with few leases is deleted directly. Any other token gets a tombstone: a record that invalidates
+/// its whole tree until cleanup has deleted the tree.
 pub(super) fn revoke_tree(
     context: Context<'_>,
     txn: &mut Txn,

@@ -98,7 +98,8 @@ pub(super) fn load(view: &View<'_>, name: &RoleName) -> Result<Option<Row<TokenR
 }
 
 /// Returns whether the role exists, which determines whether a write needs `create` or `update`.
-/// Returns `true` without reading if the caller has neither.
+/// Returns `true` without reading if the caller has neither capability, so that timing does not
+/// reveal whether the role exists.
 pub fn role_exists(
     context: Context<'_>,
     caller: &CallerToken,

@@ -226,7 +226,8 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(20_000))]
 
-        /// In particular, ignoring the end of a pattern would fail open.
+        /// Glob matching agrees with the reference implementation. In particular, a matcher that
+        /// ignored the end of a pattern would allow too many policies.
         #[test]
         fn patterns_mean_what_the_naive_rule_says(glob in "[ab*]{1,8}", name in "[ab]{1,8}") {
             let parse = |text: &str| PolicyName::parse(text).unwrap();

@@ -24,8 +24,9 @@ impl Action for TidyAction {
     }
 }
 
-/// Returns the number of revocations that are still being cleaned up: tombstones and orphan markers
-/// for tokens, and revoked prefixes for leases.
+/// Returns the number of revocations that are still being cleaned up: for tokens, revoked trees
+/// (tombstones) and tokens revoked with `revoke-orphan` (orphan markers); for leases, revoked
+/// prefixes.
 pub fn pending_cleanup_count(permit: &Permit<'_, TidyAction>) -> usize {
     let revocations = permit.context.revocations;
     match permit.action {

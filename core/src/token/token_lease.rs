@@ -1,6 +1,7 @@
-//! Lease IDs for tokens. A token's lease ID lies under its source path, so the token can be listed,
-//! looked up and revoked like a lease. The last segment is a keyed hash of the token's hash.
-//! Clients cannot compute it, and it reveals neither the token nor its accessor.
+//! Lease IDs for tokens. A token's lease ID starts with its source path (the request path that
+//! issued it), so the token can be listed, looked up and revoked like a lease. The last segment is
+//! a keyed hash of the token's hash. Clients cannot compute it, and it reveals neither the token
+//! nor its accessor.
 
 use super::{
     Context, TokenEntry, TokenError,

@@ -194,7 +194,8 @@ pub fn confirm(
 /// What is known about the external call that creates a credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CreationOutcome {
-    /// The credential was not created, although an unrelated one may have the same name.
+    /// The credential was not created. It must not be revoked, because an unrelated credential may
+    /// have the same name.
     NotCreated,
     /// The call was interrupted and may still take effect.
     Interrupted,

@@ -4,8 +4,8 @@
 //! everything needed to revoke the credential. The second extends the lease to its full TTL if the
 //! owner is still valid. An interrupted request therefore just leaves a lease that expires.
 //!
-//! When a lease terminates, its credential is queued until the external system confirms the
-//! revocation. Nothing here calls that system.
+//! When a lease terminates (expires or is revoked), its credential is queued until the external
+//! system confirms the revocation. Nothing here calls that system.
 
 mod issuance;
 mod revocation_queue;

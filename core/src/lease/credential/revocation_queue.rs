@@ -70,8 +70,8 @@ pub(super) fn requeue(
     row.value.queued = Some((stage, at));
 }
 
-/// Returns the next connection after `after` that has credentials to revoke. There is no limit on
-/// the number of connections.
+/// Returns the next connection after `after` that has credentials to revoke. Connections are
+/// returned one at a time, because their number is unlimited.
 ///
 /// # Errors
 /// Fails if the state cannot be read.

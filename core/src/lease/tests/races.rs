@@ -67,7 +67,7 @@ fn grant_conflicts_with_revocation_of_its_token_or_an_ancestor() {
             assert!(conflict(&revoke_reads, grant));
         }
     }
-    // A token with a lease gets a tombstone, whose key is also in the grant's read set.
+    // A grant also conflicts with the revocation of a token that already has a lease.
     cluster.grant_default(&owner, "a");
     let (grant_reads, _) = plan_grant(&mut cluster, &owner, "a");
     let (_, revoke) = plan_revoke_token(&mut cluster, &root, &owner);
@@ -78,7 +78,8 @@ fn grant_conflicts_with_revocation_of_its_token_or_an_ancestor() {
 fn grant_and_renewal_conflict_with_prefix_revocation() {
     let (mut cluster, root) = TestCluster::with_root(2);
     let owner = cluster.child(&root, "app");
-    // The revocation depends on the prefix being empty.
+    // Revoking a prefix without leases writes no tombstone (revocation record), so it must conflict
+    // with a concurrent grant.
     let (_, grant) = plan_grant(&mut cluster, &owner, "a/b");
     let (prefix_reads, _) = plan_revoke_prefix(&mut cluster, &root, "a");
     assert!(conflict(&prefix_reads, grant));

@@ -29,7 +29,8 @@ pub(super) fn load_role(
     Ok(Some(row.ok_or(TokenPrecondition::NoRole)?.value))
 }
 
-/// Returns the token's source path: the request path plus the role's suffix.
+/// Returns the token's source path, under which it can be revoked: the request path plus the role's
+/// suffix.
 pub(super) fn source_path(path: &CreatePath, role: Option<&TokenRoleRecord>) -> String {
     let path = path.policy_path();
     match role.and_then(|role| role.path_suffix.as_ref()) {

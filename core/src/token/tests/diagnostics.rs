@@ -20,7 +20,7 @@ fn renewal_denial(cluster: &TestCluster, caller: &TokenId, increment: TtlRequest
     });
     let error = rejected.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
-    // The denial can be recovered from a wrapping error.
+    // The denial can be recovered from another error that contains it.
     let wrapped = crate::mount::MountError::from(error);
     Denial::from_error(&wrapped).unwrap().clone()
 }

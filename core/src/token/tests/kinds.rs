@@ -891,7 +891,7 @@ fn path_revocation_revokes_tokens_issued_under_it() {
     cluster.revoke_path(&root, "auth/token/create/ci").unwrap();
     assert!(!cluster.is_valid(&role_token) && cluster.is_valid(&plain));
     cluster.revoke_path(&root, "auth/token/create").unwrap();
-    // The longer path is covered by the shorter one.
+    // The revocation of `auth/token/create` replaces the record of the path under it.
     assert_eq!(cluster.revoked_paths().len(), 1);
     assert!(
         !cluster.is_valid(&plain)
@@ -916,7 +916,8 @@ fn path_revocation_revokes_tokens_issued_under_it() {
     }
     assert_eq!(cluster.counts()[0], 1);
     assert!(!cluster.is_valid(&batch_token));
-    // Tombstones are retained one hour longer than the max TTL of a batch token.
+    // Tombstones (the records of revoked paths) are retained one hour longer than the max TTL of a
+    // batch token.
     cluster.wait("768h");
     cluster.run_all_cleanup();
     assert_eq!(cluster.revoked_paths().len(), 3);
@@ -946,7 +947,8 @@ fn revoked_tokens_are_cleaned_up_before_their_path_tombstone_is_deleted() {
     assert_eq!(cluster.revoked_paths().len(), 0);
 }
 
-/// A token and its descendants count as one client. Children of root and orphans count separately.
+/// For per-client limits, a token and its descendants count as one client. Each child of a root
+/// token, and each orphan, counts as a separate client.
 #[test]
 fn tokens_in_a_tree_share_one_top_ancestor() {
     let (mut cluster, root) = TestCluster::with_root(32);

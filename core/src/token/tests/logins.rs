@@ -317,7 +317,7 @@ fn policy_templates_are_rendered_per_entity() {
     ];
     let readable =
         |cluster: &TestCluster, token: &TokenId| paths.map(|path| cluster.can_read(token, path));
-    // Alternate, so that each lookup runs with the other's ACL in the cache.
+    // Alternate, so that each lookup runs with another token's ACL in the cache.
     for _ in 0..2 {
         assert_eq!(
             readable(&cluster, &ann.id),

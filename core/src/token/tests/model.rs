@@ -429,7 +429,7 @@ impl Model {
                 assert_eq!(expected, "OK");
                 let parent = Some(node).filter(|_| !no_parent);
                 let child = self.push(created.id, parent, created.info.expiry);
-                // A parent with `sudo` does not pass its own binding on.
+                // A parent with `sudo` does not pass its bound CIDRs on to the child.
                 (child.default_only, child.cidr_bound) =
                     (default_only, cidr_bound || (default_only && inherited));
             }

@@ -18,7 +18,7 @@ pub(crate) fn conflict(reads: &ViewReadSet, txn: Txn) -> bool {
     };
     txn.into_ops().iter().any(|op| match op {
         Op::Put { key, .. } | Op::Delete(key) => is_in_read_set(key),
-        // No plan reads events.
+        // This operation writes only events, which are never in a read set.
         Op::PutAtRevision { .. } => false,
         Op::DeleteRange(..) => true,
     })
@@ -82,12 +82,14 @@ fn child_creation_conflicts_with_revocation_of_an_ancestor() {
         .create(&middle, CreateRequest::default())
         .unwrap()
         .id;
-    // Creation conflicts with a tombstone on any ancestor, and with direct deletion of the parent.
+    // Creation conflicts with a tombstone (the record that revokes a tree) on any ancestor, and
+    // with direct deletion of the parent.
     for revoked in [&tree_root, &middle, &leaf] {
         let (create_reads, create) = plan_create(&mut cluster, &leaf);
         let (revoke_reads, revoke) = plan_revoke(&mut cluster, &root, revoked);
         assert!(conflict(&create_reads, revoke));
-        // In the other order, a tombstone needs no conflict, because it also revokes the new child.
+        // If the creation commits first, only the direct deletion must conflict. A tombstone need
+        // not, because it also revokes the new child.
         if revoked == &leaf {
             assert!(conflict(&revoke_reads, create));
         }

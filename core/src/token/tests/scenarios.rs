@@ -1,4 +1,6 @@
-//! Token scenarios, each testing one behaviour.
+//! Token scenarios, each testing one behaviour. `cluster.counts()` returns the numbers of rows as
+//! `[tokens, accessors, parent-child links, expiry times]`, so `[1, 1, 0, 0]` means that only the
+//! root token is left.
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 
@@ -460,7 +462,7 @@ fn use_limit_is_enforced_and_the_last_use_is_served() {
         )
     });
     assert_eq!(reason(child), "USE_LIMITED_PARENT");
-    // The last use is served, and shows -1.
+    // The last use is served, and a lookup during it reports `num_uses` as -1.
     let caller = cluster.spend(&id).unwrap();
     assert!(caller.is_last_use());
     assert_eq!(uses_left(&cluster, &caller), -1);
@@ -560,7 +562,8 @@ fn revoke_orphan_keeps_the_children_valid() {
     cluster.revoke(&root, TokenTarget::Id(tree_root)).unwrap();
     cluster.run_all_cleanup();
     assert!(cluster.is_valid(&child) && cluster.is_valid(&grandchild));
-    // The orphaned subtree is still revoked as a tree. The marker is then deleted.
+    // The orphaned subtree is still revoked as a tree. Cleanup then deletes the orphan marker,
+    // which records that `middle` was revoked without its children.
     let later_child = cluster.child(&child, "a");
     cluster.revoke(&root, TokenTarget::Id(child)).unwrap();
     assert!(!cluster.is_valid(&grandchild) && !cluster.is_valid(&later_child));
@@ -706,7 +709,8 @@ fn many_small_trees_are_cleaned_up_together() {
         steps += 1;
         assert!(steps < 10);
     }
-    // One step each for the children, the top tokens and the tombstones.
+    // One step each for the children, the top tokens and the tombstones (the records of revoked
+    // trees that await cleanup).
     assert_eq!(steps, 3);
     assert_eq!(cluster.counts(), [1, 1, 0, 0]);
 }
