@@ -1,6 +1,7 @@
 //! The active node's sequencer. It orders transactions, rejects those whose reads are stale, and
 //! puts the queued ones into one log entry (group commit, without waiting for a batch to fill).
-//! Entries are fenced to one leadership, so a deposed leader cannot write what it planned earlier.
+//! Raft accepts an entry only in the term that the sequencer was started for, so a deposed leader
+//! cannot commit transactions that it prepared earlier.
 //!
 //! **Invariant:** a transaction is proposed at most once. If the outcome of its entry is unknown,
 //! the submitter gets [`SubmitError::MaybeApplied`] and nothing here retries.
@@ -39,7 +40,8 @@ pub const QUEUED_MAX: usize = 8_192;
 /// An error from submitting a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// A record in the read set has changed. Nothing was applied; plan again and retry.
+    /// A record in the read set has changed. Nothing was applied; rebuild the transaction from a
+    /// fresh read and retry.
     #[error("transaction conflict: a record that it read was modified concurrently")]
     Conflict,
     /// This node is not active. Nothing was applied.
@@ -64,8 +66,9 @@ pub enum SubmitError {
     Overloaded,
 }
 
-/// The final step of a restore: staged backup chunks replace all application records, before the
-/// transaction's own writes are applied.
+/// The final step of a restore: the records of the staged backup (uploaded earlier and stored in
+/// the state in chunks) replace all application records, before the transaction's own writes are
+/// applied.
 pub(crate) struct ActivateRestore {
     pub message: wire::SwapIn,
     /// Revision of the backed-up state. The transaction's revision will exceed it.
@@ -79,8 +82,8 @@ pub(crate) struct ActivateRestore {
 #[derive(Debug)]
 pub(crate) enum Rejection {
     /// The read set is stale. `changed` is the revision of the newest conflicting write, which may
-    /// not be applied yet; a plan on an older state would conflict again. `staged` means that a
-    /// restore's staged chunks changed, so planning again does not help.
+    /// not be applied yet; a retry that reads a state older than that would conflict again.
+    /// `staged` means that a restore's staged chunks changed, so a retry does not help.
     Conflict { changed: Revision, staged: bool },
     /// Any other error.
     Other(SubmitError),
@@ -127,8 +130,8 @@ type Reply = oneshot::Sender<Result<Revision, Rejection>>;
 
 struct Proposal {
     txn: Txn,
-    /// If set, the proposal gets its own entry and stops the sequencer, because transactions
-    /// planned on the old state must not be applied to the restored one.
+    /// If set, the proposal gets its own entry and stops the sequencer, because transactions that
+    /// read the old state must not be applied to the restored one.
     restore: Option<ActivateRestore>,
     deadline: Instant,
     reply: Reply,
@@ -144,8 +147,8 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    /// Starts a sequencer for one leadership. `applied` is the state's revision after this
-    /// leadership's first entry, so all earlier entries have been applied.
+    /// Starts a sequencer for the term in `leader`. `applied` is the state's revision after that
+    /// term's first entry, so all earlier entries have been applied.
     pub(crate) fn start(
         raft: Raft<TypeConfig, StateMachine>,
         leader: LeaderId,

@@ -14,8 +14,8 @@
 //!   records the offset between cluster time and the median, and the first leader after an outage
 //!   resumes at the median plus that offset. A positive offset is dropped if the wall clocks have
 //!   since passed cluster time, because they may have been corrected: extending a TTL by at most
-//!   the downtime is safer than expiring it early. A boot clock would not help, because it cannot
-//!   distinguish a clock adjustment from a paused machine.
+//!   the downtime is safer than expiring it early. Comparing with the time since boot would not
+//!   help, because that cannot distinguish a clock adjustment from a paused machine.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -85,7 +85,8 @@ pub struct ClusterClock {
     state: Mutex<ClockState>,
 }
 
-/// Cluster time was `base_ms` at boot time `base_boot`, and advances from there at `rate`.
+/// Cluster time was `base_ms` when `CLOCK_BOOTTIME` read `base_boot`, and advances from there at
+/// `rate`.
 struct ClockState {
     base_ms: u64,
     base_boot: Duration,
@@ -95,7 +96,8 @@ struct ClockState {
     ahead_ms: i64,
     /// Last observed local wall clock minus the median.
     skew_ms: i64,
-    /// Boot time since which the median has been more than [`SLEW_MAX_MS`] ahead of cluster time.
+    /// The `CLOCK_BOOTTIME` reading since which the median has been more than [`SLEW_MAX_MS`] ahead
+    /// of cluster time.
     far_ahead_since: Option<Duration>,
     continuity: Continuity,
 }
@@ -398,8 +400,9 @@ mod tests {
         assert_eq!(clock.now_ms(), START_MS + 5);
     }
 
-    /// Each case lists, in minutes: cluster time's offset from the wall clocks, the forward
-    /// adjustment during the outage, the outage's length, and the expected advance of cluster time.
+    /// Each case lists, in minutes: cluster time's offset from the wall clocks, how far the wall
+    /// clocks were set forward during the outage, the outage's length, and the expected advance of
+    /// cluster time.
     #[test]
     fn clock_adjustments_during_full_outage() {
         const MINUTE: i64 = 60_000;

@@ -78,7 +78,7 @@ pub fn check_format(what: &'static str, found: u32) -> Result<(), CodecError> {
     }
 }
 
-/// Checks a `format` field that holds a cluster version; 0 is a missing version.
+/// Checks a `format` field that holds a cluster version; 0 means that the version is missing.
 pub fn check_cluster_version(what: &'static str, found: u32) -> Result<(), CodecError> {
     match found {
         0 => Err(CodecError::Missing { what }),

@@ -156,8 +156,8 @@ pub fn names_in(path: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Hard-links a file, or copies it if the file system cannot link. A copy is made durable; a linked
-/// file already was.
+/// Hard-links a file, or copies it if the file system cannot link. A copy is fsynced. A link needs
+/// no fsync of its content, because the source file is already durable.
 pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),

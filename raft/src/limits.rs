@@ -5,7 +5,8 @@
 pub const FORMAT: u32 = 1;
 /// The cluster version of every release from before cluster versions were introduced.
 pub const BASELINE_CLUSTER_VERSION: u32 = 1;
-/// The highest cluster version that this build supports.
+/// The highest cluster version that this build supports. The cluster version is a replicated number
+/// that only increases; a build that does not support it refuses to use the data.
 pub const CLUSTER_VERSION: u32 = 3;
 /// How long raising the cluster version waits for the members' status, before and after the commit.
 pub const RAISE_MEMBER_WAIT_MS: u64 = 3_000;
@@ -40,7 +41,8 @@ pub const LOG_SYNC_JOBS_MAX: usize = 1024;
 pub const PEER_CONNECT_TIMEOUT_MS: u64 = 1_000;
 /// Delay before a member's next candidate address is tried in parallel with the earlier ones.
 pub const PEER_NEXT_ADDRESS_MS: u64 = 100;
-/// Addresses kept per member. Applies separately to verified addresses and to hints from others.
+/// Addresses kept per member. Applies separately to verified addresses and to unverified ones that
+/// other nodes reported.
 pub const PEER_ADDRESSES_MAX: usize = 3;
 /// Maximum length of a node's name or address.
 pub const NODE_ADDRESS_BYTES_MAX: usize = 255;
@@ -109,7 +111,8 @@ pub const BACKUP_FRAME_BYTES_MAX: usize = TRANSACTION_BYTES_MAX + BACKUP_FRAME_B
 pub const RESTORE_REVISION_GAP: u64 = 1 << 40;
 /// Backup frames read ahead of the stream.
 pub const BACKUP_FRAMES_QUEUED: usize = 2;
-/// Idle timeout of a backup stream. A stalled backup pins old record versions.
+/// Idle timeout of a backup stream. A stalled backup holds a RocksDB snapshot, which keeps old
+/// record versions from being compacted away.
 pub const BACKUP_IDLE_MS: u64 = 60_000;
 /// Read-ahead per SST file during a backup.
 pub const BACKUP_READ_AHEAD_BYTES: usize = 32 << 10;

@@ -5,8 +5,8 @@
 //! written after each log fsync and before any acknowledgement. On open, a log that is behind the
 //! marker is rejected. **Invariant:** the marker is never ahead of the log.
 //!
-//! The file has two slots in separate sectors, written alternately. A torn write leaves the other
-//! slot, which is older but still valid.
+//! The file holds two copies of its content (slots) in separate sectors, written alternately. A
+//! torn write leaves the other slot, which is older but still valid.
 
 use std::{
     fs::{File, OpenOptions},

@@ -36,9 +36,10 @@ impl Default for Timing {
     }
 }
 
-/// Upper bound of the read lease, even if the voters grant longer leases. After a restart, a voter
-/// abstains from voting only for the lease period of its new configuration, which is 500 ms after a
-/// rollback to an earlier release.
+/// Upper bound of the read lease, even if the voters grant longer leases. A restarted voter has
+/// forgotten the lease that it granted, and abstains from voting only for the lease period of its
+/// new configuration. That period is 500 ms after a rollback to an earlier release, so the leader
+/// must not rely on more than that, less the margin for clock drift.
 const READ_LEASE_MAX: Duration = Duration::from_millis(300);
 
 /// Shortens a lease to allow for clocks that run at different rates.
@@ -75,8 +76,9 @@ impl Timing {
         self.lease().max(Self::default().lease()) * 5 / 2
     }
 
-    /// Returns the longest heartbeat timeout that openraft's validation accepts: with one tick
-    /// (13/64 of it) and one heartbeat interval, it must fit into the shortest election timeout.
+    /// Returns the longest heartbeat timeout that openraft's validation accepts: the sum of the
+    /// timeout, one openraft timer tick (13/64 of the timeout) and one heartbeat interval must fit
+    /// into the shortest election timeout.
     fn heartbeat_timeout_ms(&self) -> u64 {
         let available = self.election_min_ms.saturating_sub(self.heartbeat_ms + 2);
         (available * 64 / 77).max(self.heartbeat_ms)
@@ -111,7 +113,8 @@ pub fn raft_config(
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: trailing_entries,
         purge_batch_size: 256,
-        // Only used to wait for a new learner. `LOG_BYTES_MAX` bounds the lag of a follower.
+        // openraft uses this only to decide when a new learner has caught up. `LOG_BYTES_MAX`
+        // bounds the lag of a follower.
         replication_lag_threshold: 50_000,
         max_payload_entries: 512,
         max_append_entries: Some(1024),
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_read_lease_fits_the_shortest_promise() {
+    fn the_read_lease_fits_within_the_shortest_voter_lease() {
         let lease = |ms| Timing::default().read_lease(Duration::from_millis(ms));
         assert_eq!(lease(100), Duration::from_millis(60));
         assert_eq!(lease(500), Duration::from_millis(300));

@@ -1,8 +1,8 @@
 //! Linearizable reads. The leader confirms a read with its lease or a quorum round. Other nodes
 //! request a ReadIndex from the leader and wait until they have applied it.
 //!
-//! Concurrent reads share one round. A read only joins a round that starts after it, so its
-//! confirmation is never stale.
+//! Concurrent reads share one round of confirmation. A read only joins a round that starts after
+//! it, so its confirmation is never stale.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -2,8 +2,9 @@
 //! that the others acknowledged but this node never received are lost, so only an operator may
 //! start a recovery.
 //!
-//! Recovery appends two entries in a new term: one that skips the lost revisions, and a membership
-//! with only this node. The other members must rejoin as new nodes.
+//! Recovery appends two entries in a new term: one that advances the revision past any that the
+//! lost writes may have used, and a membership with only this node. The other members must rejoin
+//! as new nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

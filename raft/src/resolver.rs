@@ -1,6 +1,6 @@
 //! Conflict detection: optimistic concurrency control over a window of recent writes, like a small
 //! version of FoundationDB's resolver. The window is in the active node's memory, and starts empty
-//! with each leadership.
+//! each time a node becomes active.
 //!
 //! **Invariant:** a transaction whose reads have changed is never accepted. One whose reads are
 //! older than the window may be rejected unnecessarily.

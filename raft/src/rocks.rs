@@ -6,7 +6,8 @@ use rocksdb::{
 };
 
 const MIB: usize = 1 << 20;
-/// Size of the state's cache of blocks, indexes and filters, shared by all generations.
+/// Size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
+/// databases; each snapshot install or restore creates a new one).
 pub const STATE_CACHE_BYTES: usize = 128 * MIB;
 /// Size of the log's block cache. It is small because most reads hit the entry cache.
 const LOG_CACHE_BYTES: usize = 8 * MIB;
@@ -20,8 +21,9 @@ const STATE_MEMTABLE_BYTES: usize = 32 * MIB;
 /// quadratic in the number of overlapping ones, and a quiet node would not flush for weeks. Earlier
 /// releases wrote overlapping ranges, which still arrive through log replay and from an old leader.
 const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
-/// A scan that skips this many deleted rows in the memtable has it flushed, and a table file with
-/// a run of them is compacted. Otherwise a prefix would stay slow after many keys passed through it.
+/// RocksDB flushes the memtable when a scan skips this many deleted rows in it, and compacts a
+/// table file that has a dense run of deleted rows. Otherwise scans of a prefix would stay slow
+/// after many keys under it were written and deleted.
 const TOMBSTONES_MAX: usize = 2_048;
 
 /// Returns the options for the log database.
@@ -69,7 +71,7 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     options.set_max_bytes_for_level_base(256 * MIB as u64);
     let mut table = table_options(cache);
     table.set_block_size(8 << 10);
-    // Most reads are point lookups, often of absent keys (tombstones, idempotency records).
+    // Most reads are point lookups, often of absent keys (revocation and idempotency records).
     table.set_bloom_filter(10.0, false);
     // Partition indexes and filters so that the cache can evict them and memory does not grow with
     // the state. Only the small top level is pinned.
@@ -134,8 +136,8 @@ pub fn flush_in_background() -> FlushOptions {
 }
 
 fn common_options() -> Result<Options, rocksdb::Error> {
-    // The crate has no setters for these options. Parse them first: the copy that parsing returns would
-    // not keep a logger or cache alive.
+    // The crate has no setters for these options. Parse them before setting any other: parsing
+    // returns a copy of the options, which would not keep an already set logger or cache alive.
     let mut options = Options::default().get_options_from_string(format!(
         "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX};\
          memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"

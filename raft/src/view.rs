@@ -1,5 +1,5 @@
-//! Immutable views of the state, each pinned at one applied index. A view belongs to one
-//! generation, and all its reads fail after a snapshot install replaces that generation.
+//! Immutable views of the state, each pinned at one applied index. A view belongs to one generation
+//! (state database), and all its reads fail after a snapshot install replaces that generation.
 
 use std::sync::Arc;
 
@@ -38,11 +38,11 @@ impl View {
     #[allow(unsafe_code)]
     pub(crate) fn pin(generation: Arc<Generation>) -> Result<Self, ViewError> {
         let db: *const DB = generation.db()?;
-        // SAFETY: the database lives inside the allocation of `generation`, which doesn't
-        // move while an `Arc` to it exists, and is taken out of it only by the drop of the
-        // last `Arc`. `Pinned` holds such an `Arc` and, by its field order, drops the
-        // snapshot (which borrows the database) before it. The 'static reference is not
-        // visible outside of `Pinned`: what reads hand out is copied.
+        // SAFETY: the database lives inside the allocation of `generation`, which doesn't move
+        // while an `Arc` to it exists, and is taken out of it only by the drop of the last `Arc`.
+        // `Pinned` holds such an `Arc` and, by its field order, drops the snapshot (which borrows
+        // the database) before it. The 'static reference is not visible outside of `Pinned`: reads
+        // return copies of the data.
         let db: &'static DB = unsafe { &*db };
         let snapshot = db.snapshot();
         let applied = read_applied(|key| snapshot.get(key))?;

@@ -23,7 +23,10 @@ const STATE_BYTES: usize = 128 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
 const RESTORE: [u8; 16] = [9; 16];
 
-/// Fills the state and stages its backup. The measuring process applies the final entry.
+/// Runs in the child process. Fills the state, backs it up, and writes the backup into the state in
+/// chunks, as the upload for a restore does. The last step of the restore is left to the parent
+/// process, which measures it: the `SwapIn` message that activates the restore, and its log index,
+/// are passed in the files `swap` and `index`.
 async fn fill(dir: &Path) {
     let (state, mut machine) = open(dir);
     let (mut rng_state, mut index) = (0x9e37_79b9_7f4a_7c15, 0);
@@ -50,6 +53,7 @@ async fn fill(dir: &Path) {
         }
         while unstaged.len() >= CHUNK_BYTES || (ended && !unstaged.is_empty()) {
             let chunk: Vec<u8> = unstaged.drain(..unstaged.len().min(CHUNK_BYTES)).collect();
+            // Keys of uploaded chunks: the tag 3, the restore's ID and the chunk's number.
             let key = [&[3][..], &RESTORE, &chunks.to_be_bytes()].concat();
             (index, chunks) = (index + 1, chunks + 1);
             apply(&mut machine, entry(index, vec![(key, chunk)], None)).await;

@@ -107,7 +107,8 @@ async fn large_entries_are_purged_by_size() {
         value: Bytes::from(vec![7; 1 << 20]),
         create_revision: None,
     };
-    // Far fewer entries than the log would keep by count.
+    // Write twice the log's size limit, in far fewer than `TRAILING_ENTRIES` entries, so that only
+    // the size limit can cause a purge.
     for _ in 0..2 * LOG_BYTES_MAX / (1 << 20) {
         let txn = Txn {
             ops: vec![put.clone()],

@@ -1,5 +1,6 @@
-//! Pins the exact bytes that this crate writes to disk. Logs, states and snapshots from released
-//! versions contain them, so any change here is a format change.
+//! Golden tests of the on-disk format: the exact bytes of the Raft log, the `marker` file (which
+//! records the vote and the last fsynced log ID) and the state database. Logs, states and snapshots
+//! from released versions contain these bytes, so any change here is a format change.
 
 #![allow(clippy::expect_used)]
 
@@ -124,8 +125,8 @@ async fn log_and_marker_bytes_are_stable() {
 
     let marker = fs::read(dir.path().join("marker")).expect("marker");
     assert_eq!(marker.len(), 8192);
-    assert_eq!(hex(&marker[..64]), MARKER_SLOTS[0]);
-    assert_eq!(hex(&marker[4096..4160]), MARKER_SLOTS[1]);
+    assert_eq!(hex(&marker[..64]), MARKER_COPIES[0]);
+    assert_eq!(hex(&marker[4096..4160]), MARKER_COPIES[1]);
     let mut log = LogStore::open(dir.path()).expect("open");
     log.purge(LogId::new(5.into(), 1)).await.expect("purge");
     log.close();
@@ -145,6 +146,7 @@ async fn state_bytes_are_stable() {
     assert_eq!(current, "gen-1");
 }
 
+/// The rows of the log database.
 const LOG: &[&str] = &[
     // committed: term 5, index 1
     "00636f6d6d6974746564 = 08051001",
@@ -159,13 +161,17 @@ const LOG: &[&str] = &[
     // entry 2: a command
     "010000000000000002 = 0801120408051002224108011080d095ffbc311801220f0a0d0a0b0a020261120576616c756522230a0f0a0d0a0202611205616761696e18010a04120202620a0a1a080a02026312020264",
 ];
-/// The marker's slots. The first holds the vote; the second is written at creation and again for
-/// the entries.
-const MARKER_SLOTS: [&str; 2] = [
+/// The `marker` file records the vote and the last fsynced log ID, so that a log that lost data is
+/// detected. It holds two copies, at offsets 0 and 4096, which are overwritten alternately. Copy 0
+/// was last written by `save_vote`, so it has only the vote. Copy 1 was written at creation and
+/// again by the append, so it has the vote and the log ID.
+const MARKER_COPIES: [&str; 2] = [
     "544e4d4b000000010000000000000002000000000000000000000000000000000000000000000005000000000000000206000000000000000000000020d8f0db",
     "544e4d4b0000000100000000000000030000000000000002000000000000000500000000000000050000000000000002070000000000000000000000f6130772",
 ];
+/// The row that records the last purged entry: term 5, index 1.
 const PURGED: &str = "00707572676564 = 08051001";
+/// The rows of the state database after all entries are applied.
 const STATE: &[&str] = &[
     // applied: format, log id, revision 2, time
     "006170706c696564 = 080112040805100218022080d095ffbc31",
@@ -173,6 +179,6 @@ const STATE: &[&str] = &[
     "00636c7573746572 = 07070707070707070707070707070707",
     // membership
     "006d656d62657273686970 = 0a02080512570a030a01010a040a0201021224080112200a01611206613a383230311a0e68747470733a2f2f613a3832303022036b65791224080212200a01621206623a383230311a0e68747470733a2f2f623a3832303022036b6579",
-    // a record: format 1, created at 1, written at 2, "again"
+    // a record: format 1, created at revision 1, modified at revision 2, "again"
     "0261 = 0100000000000000010000000000000002616761696e",
 ];

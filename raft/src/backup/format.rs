@@ -21,7 +21,7 @@ const MAGIC: &[u8; 8] = b"TENUREBK";
 const PREAMBLE_BYTES: usize = MAGIC.len() + 4;
 /// Kind, length, checksum.
 const FRAME_HEADER_BYTES: usize = 1 + 4 + 4;
-/// The key tag of application records, the only ones in a backup.
+/// The tag (first key byte) of application records, the only ones in a backup.
 pub const RECORDS_TAG: u8 = 2;
 
 const KIND_HEADER: u8 = 1;
@@ -261,7 +261,8 @@ impl Decoder {
             return Err(FormatError::Malformed("duplicate header"));
         }
         let header: BackupHeader = decode("backup header", payload)?;
-        // Revisions continue from this value, so a forged one must not cause an overflow later.
+        // After a restore, revisions continue above this value, so a forged value must not cause an
+        // overflow later.
         if header.revision > u64::MAX >> 1 {
             return Err(FormatError::Malformed("the revision is out of range"));
         }

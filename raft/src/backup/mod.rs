@@ -1,6 +1,6 @@
 //! Backups: the application layer's encrypted records as one file. A backup never contains this
-//! crate's own keys, because members, node IDs and join tokens belong to a cluster and not to its
-//! data.
+//! crate's own records, because members, node IDs and join tokens belong to a cluster and not to
+//! its data.
 //!
 //! - [`mod@format`]: the file format, with an incremental encoder and decoder.
 //! - [`save()`]: streams a view as frames.

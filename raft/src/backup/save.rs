@@ -1,5 +1,5 @@
-//! Streams a view as backup frames. A blocking thread reads the records and waits for a slow
-//! receiver, so only a few frames are in memory at a time.
+//! Streams a view (the state at one log index) as backup frames. A blocking thread reads the
+//! records and waits for a slow receiver, so only a few frames are in memory at a time.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Stores the chunks of an uploaded backup until the restore is activated, which replaces the state
-//! with the backup's records. Chunks have their own key tag and are replicated through the log, so
-//! a node that was down receives them too. Activation does not copy them to the new state database.
+//! with the backup's records. Chunks have their own tag (first key byte) and are replicated through
+//! the log, so a node that was down receives them too. Activation does not copy them to the new
+//! state database.
 
 use bytes::Bytes;
 

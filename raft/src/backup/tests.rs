@@ -169,10 +169,12 @@ fn invalid_records_are_rejected() {
     for records in [
         vec![record(2), record(1)],
         vec![record(1), record(1)],
+        // The key of a backed-up record must start with 0x02.
         vec![with_key(b"\x00applied")],
         vec![with_key(b"\x01n")],
         vec![with_key(b"\x03")],
         vec![with_key(b"")],
+        // Modified after the backup's revision (900), and modified before it was created.
         vec![with_revisions(901, 1)],
         vec![with_revisions(5, 6)],
     ] {

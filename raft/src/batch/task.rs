@@ -73,8 +73,9 @@ impl SequencerTask {
         while self.in_flight.next().await.is_some() {}
     }
 
-    /// Proposes one entry with `first` and the proposals queued behind it. Returns `false` if
-    /// nothing may follow, because Raft has stopped or the entry is a restore.
+    /// Proposes one entry with `first` and the proposals queued behind it. Returns `false` if this
+    /// sequencer must propose no further entries, because Raft has stopped or the entry is a
+    /// restore.
     async fn propose(
         &mut self,
         first: Proposal,
@@ -212,8 +213,8 @@ async fn next_proposal(
     }
 }
 
-/// Proposes an entry that is fenced to one leadership. The returned future yields whether it was
-/// applied. Returns `None` if Raft has stopped.
+/// Proposes an entry that Raft accepts only while this node leads in the term of `leader`. The
+/// returned future yields whether it was applied. Returns `None` if Raft has stopped.
 pub async fn propose(
     raft: &Raft<TypeConfig, StateMachine>,
     leader: &LeaderId,

@@ -21,8 +21,8 @@ pub(super) struct Inner {
 }
 
 impl Inner {
-    /// Deletes the entries up to `upto`, without an fsync. Returns whether that moved the end of the
-    /// log, or `None` if they were purged before.
+    /// Deletes the entries up to `upto`, without an fsync. Returns whether `upto` is past the last
+    /// entry and so becomes the log's last log ID, or `None` if the entries were already purged.
     pub(super) fn delete_prefix(&self, upto: LogId) -> io::Result<Option<bool>> {
         fail::fail_point!("purge::before");
         let mut batch = WriteBatch::default();

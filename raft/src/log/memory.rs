@@ -51,7 +51,8 @@ impl LogCache {
             committed,
             purged,
             last: newest.or(purged),
-            // Entries that are missing after the purge point are a hole, which reads report.
+            // Start right after the purge point even if that entry is missing on disk, so that
+            // reading it fails instead of skipping it.
             first: match purged {
                 Some(_) => after_purge,
                 None => first.unwrap_or(0),

@@ -1,5 +1,6 @@
-//! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. One
-//! thread does all fsyncs. An append or vote is never acknowledged before its fsync.
+//! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. The
+//! marker records the last fsynced log ID and vote, so that lost data is detected. One thread does
+//! all fsyncs. An append or vote is never acknowledged before its fsync.
 //!
 //! - [`inner`]: the state that the handles and the sync thread share.
 //! - [`keys`]: the keys of the database.
@@ -129,8 +130,8 @@ impl LogStore {
         self.inner.memory().vote_sync
     }
 
-    /// Records that `acknowledged` was once durable here although the log lacks it. The log accepts
-    /// no further writes and fails to open from then on.
+    /// Records in the marker that this node once acknowledged the entry `acknowledged`, which its
+    /// log has since lost. The log accepts no further writes and fails to open from then on.
     pub async fn mark_reverted(&self, acknowledged: LogId) -> io::Result<()> {
         self.run_job(|done| Job::MarkReverted { acknowledged, done })
             .await
@@ -263,8 +264,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if beyond_end {
             return self.run_job(job).await;
         }
-        // Waiting would hold up heartbeats for several fsyncs. A purge that a crash loses is done
-        // again, and a failure is reported by the next append.
+        // Do not wait for the job, because that would hold up heartbeats for several fsyncs. A
+        // purge that a crash loses is done again, and a failure is reported by the next append.
         let (done, _) = oneshot::channel();
         self.sync.jobs.send(job(done)).map_err(|_| closed_error())
     }

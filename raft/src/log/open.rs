@@ -1,5 +1,5 @@
-//! Opens the log, loads its in-memory state and checks it against the marker. A log that lost
-//! durable data must never open.
+//! Opens the log, loads its in-memory state and checks it against the marker (a separate file that
+//! records the last fsynced log ID and vote). A log that lost durable data must never open.
 
 use std::{
     io,

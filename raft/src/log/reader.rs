@@ -122,8 +122,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             ))),
         };
         let first = stream::iter(check_leader().err().map(Err));
-        // Nothing is truncated under one leader, so a chunk is valid if the leader is unchanged
-        // after reading it.
+        // The log is truncated only after a leader change, so a chunk is valid if the leader is
+        // unchanged after reading it.
         let chunks = self
             .chunks(to_range(&range))
             .map_err(LeaderBoundedStreamError::from)

@@ -265,7 +265,8 @@ impl SyncThread {
             .db
             .delete_file_in_range(keys::entry(0), keys::entry(upto.index()))
             .map_err(io::Error::other)?;
-        // Release the write-ahead log as well, which a quiet node would keep for months.
+        // Release the write-ahead log as well, which RocksDB keeps until the memtable is flushed.
+        // On a node with few writes that would take months.
         let flushed = self.inner.db.flush_opt(&rocks::flush_in_background());
         flushed.map_err(io::Error::other)?;
         fail::fail_point!("purge::after");

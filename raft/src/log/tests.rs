@@ -1,4 +1,5 @@
-//! Tests of the log store: persistence across reopens, and detection of lost data.
+//! Tests of the log store: persistence across reopens, and detection of lost data through the
+//! marker (a separate file that records the last fsynced log ID and vote).
 
 use std::{
     fs::{self, OpenOptions},

@@ -53,7 +53,8 @@ pub enum ImportError {
 
 /// A snapshot that is being received.
 pub struct SnapshotImport {
-    /// Moved to a blocking thread during a push. Stays `None` if that push fails or is cancelled.
+    /// The partly written directory. Moved to a blocking thread during a push. Stays `None` if that
+    /// push fails or is cancelled.
     staging: Option<Staging>,
 }
 

@@ -121,8 +121,9 @@ impl fmt::Debug for SnapshotDir {
     }
 }
 
-/// Builds a snapshot of a generation without pausing writes. Blocks. The metadata is read from the
-/// checkpoint, because entries may be applied between the flush and the checkpoint.
+/// Builds a snapshot of a generation (a state database) without pausing writes. Blocks. The
+/// metadata is read from the checkpoint, because entries may be applied between the flush and the
+/// checkpoint.
 pub(crate) fn build(
     generation: &Generation,
     snapshots_dir: &Path,

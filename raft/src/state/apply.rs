@@ -55,7 +55,8 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
     Ok(())
 }
 
-/// Replaces the state with a staged backup and applies the entry's own writes on top.
+/// Replaces the state with a staged backup (one uploaded into the state in chunks) and applies the
+/// entry's own writes on top.
 async fn apply_restore_entry(
     inner: &Arc<Inner>,
     group: WritePlan,
@@ -132,7 +133,8 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
     Ok(())
 }
 
-/// Plans the entries up to the next restore. A leading restore entry is planned on its own.
+/// Builds one write from the entries before the next restore entry. If the first entry is a
+/// restore, builds the write from only that entry and also returns its restore message.
 fn plan(
     before: &AppliedRecord,
     entries: &[Entry],

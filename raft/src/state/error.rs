@@ -26,7 +26,7 @@ pub enum StateError {
     /// The state has another cluster's ID, or none.
     #[error("the state belongs to another cluster")]
     OtherCluster,
-    /// Generations exist, but the file that names the current one does not.
+    /// Generations (state databases) exist, but the file that names the current one does not.
     #[error(
         "state/CURRENT is missing or unreadable; empty the data directory and join the \
          cluster as a new node"

@@ -1,5 +1,5 @@
-//! Installs a snapshot by replacing the current generation with a new one. After a crash, the node
-//! has one or the other, never a mix.
+//! Installs a snapshot by replacing the current generation (state database) with a new one. After a
+//! crash, the node has one or the other, never a mix.
 
 use std::{path::Path, sync::Arc};
 

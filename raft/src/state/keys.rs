@@ -1,5 +1,5 @@
-//! Metadata keys. Records use the tags 1 (this crate), 2 (the application layer) and 3 (staged
-//! restore chunks).
+//! Metadata keys of the state database. The first byte of every key is a tag. Records use the tags
+//! 1 (this crate), 2 (the application layer) and 3 (staged restore chunks).
 
 /// Tag of the metadata keys.
 pub const TAG: u8 = 0;

@@ -1,4 +1,5 @@
-//! Opens the state: finds the current generation and removes what a crash left unfinished.
+//! Opens the state: finds the current generation (state database) and removes what a crash left
+//! unfinished.
 
 use std::{
     path::Path,
@@ -55,7 +56,8 @@ impl State {
             closer.clone(),
         )?;
         let generation = Arc::new(generation);
-        // Only now is it verified that the directory belongs to this cluster.
+        // This deletes snapshots with another cluster ID, so it must run after opening the
+        // generation has verified that the data directory belongs to this cluster.
         let newest_snapshot = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
         let membership = generation::read_membership(generation.db()?)?;
         let view = View::pin(generation)?;
@@ -113,7 +115,8 @@ pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
     }
     let name = std::fs::read_to_string(file)?;
     let number = generation_number(&name).ok_or(StateError::CurrentLost)?;
-    // Only the first generation can be missing: an install creates its directory before naming it.
+    // Only the first generation can be missing: an install creates the new directory before it
+    // writes that name to `CURRENT`.
     if number != FIRST_GENERATION && !state_dir.join(&name).is_dir() {
         return Err(StateError::GenerationLost(name));
     }

@@ -266,8 +266,8 @@ async fn revision_gap_is_allowed() {
     );
 }
 
-/// Flushed entries are not replayed. Without the reset, revoked tokens would be valid again after a
-/// restart.
+/// Flushed entries are not replayed, so on open the observer must reload its derived data from the
+/// state. Without that reset, revoked tokens would be valid again after a restart.
 #[tokio::test]
 async fn open_resets_the_observer() {
     let dir = TempDir::new().unwrap();
@@ -383,7 +383,7 @@ async fn install_replaces_generation_and_invalidates_views() {
     let current = machine.get_current_snapshot().await.unwrap().unwrap();
     assert_eq!(current.meta, meta);
 
-    assert!(old_dir.exists(), "a view still holds it");
+    assert!(old_dir.exists(), "an open view must keep the old database");
     drop(old_view);
     wait_until("the old generation is deleted with its last view", || {
         !old_dir.exists()
@@ -514,7 +514,8 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
         in_memory.iter().sum::<u64>() + files.iter().map(|file| file.num_entries).sum::<u64>()
     };
     let deadline = Instant::now() + Duration::from_secs(30);
-    // RocksDB starts the flush at a later write, and the last compaction when a later view ends.
+    // RocksDB starts the flush at a later write, and the last compaction when a later view is
+    // dropped.
     for index in 3.. {
         apply(&mut machine, vec![one_put(index)]).await.unwrap();
         drop(state.view().unwrap());

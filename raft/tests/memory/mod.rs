@@ -29,7 +29,7 @@ const ROWS_PER_ENTRY: usize = 1024;
 /// Size of the values that one call of [`rows`] returns.
 pub const ENTRY_BYTES: usize = ROW_BYTES * ROWS_PER_ENTRY;
 pub const CLUSTER: [u8; 16] = [7; 16];
-/// Set in the process that fills the state.
+/// Environment variable with the directory to fill. It is set only in the child process.
 const FILL_DIR: &str = "TENURE_TEST_FILL_DIR";
 
 struct CountingAllocator;

@@ -152,7 +152,8 @@ async fn non_member_can_call_only_the_join_service() {
     let seen = b.handler.joins.lock().unwrap().clone();
     assert_eq!(seen, [(non_member.key.public_key(), None)]);
 
-    // A non-member cannot act for another key, and a newer protocol version is rejected.
+    // A non-member cannot forward a join request on behalf of another key, and a newer protocol
+    // version is rejected.
     let forwarded = JoinRequest {
         forwarded_public_key: vec![1].into(),
         ..request.clone()
@@ -296,7 +297,7 @@ async fn client_rejects_a_peer_with_the_wrong_key() {
         TestNode::start(3).await,
     );
     trust_each_other(&[&a, &b]);
-    // Expect c's key at b's address.
+    // Make `a` expect `c`'s key at `b`'s address.
     let mut wrong = members(&[&a, &b]);
     wrong.insert(
         2,
@@ -317,6 +318,8 @@ async fn client_rejects_a_peer_with_the_wrong_key() {
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
 
+    // A joining node has no membership yet. It accepts either the keys with the given fingerprints
+    // or, if it is given none, any key.
     let address = b.address.to_string();
     let pins = |key: &[u8]| JoinPin::Fingerprints(vec![[0; 32], fingerprint(key)]);
     let (_, seen) = a
@@ -364,6 +367,7 @@ async fn votes_are_rejected_after_restart_and_for_other_nodes() {
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
+    // Act as a node that has just restarted, which does not vote for one leader lease period.
     b.handler.votes_allowed.store(false, Ordering::SeqCst);
     for result in [
         client.vote(vote_for(1)).await,
@@ -372,6 +376,7 @@ async fn votes_are_rejected_after_restart_and_for_other_nodes() {
         assert_eq!(result.unwrap_err().code(), Code::Unavailable);
     }
     b.handler.votes_allowed.store(true, Ordering::SeqCst);
+    // The caller is node 1, so it may not request votes for node 3.
     for result in [
         client.vote(vote_for(3)).await,
         client.pre_vote(vote_for(3)).await,
@@ -425,7 +430,8 @@ async fn undelivered_pre_vote_is_an_error() {
 async fn old_membership_does_not_lock_out_the_leader() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     trust_each_other(&[&a, &b]);
-    // A joining node replays memberships that do not include it yet.
+    // A joining node replays memberships that do not include it yet. It must ignore them and keep
+    // trusting the current members.
     b.peers.set_initial_members(&BTreeMap::new());
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
@@ -474,7 +480,7 @@ async fn member_disconnect_is_reported() {
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
     drop(client);
-    // Removing b closes the connection to it.
+    // Removing `b` from `a`'s membership makes `a` close its connection to `b`.
     a.peers.set_initial_members(&members(&[&a]));
     let gone = tokio::time::timeout(TIMEOUT, disconnects.recv()).await;
     assert_eq!(gone.unwrap().unwrap(), 1);

@@ -34,9 +34,9 @@ fn option() -> RPCOption {
 }
 
 /// A stream whose drop is observable through the `Arc`'s count.
-struct Watched<S>(S, #[allow(dead_code)] Arc<()>);
+struct DropTracked<S>(S, #[allow(dead_code)] Arc<()>);
 
-impl<S: Stream + Unpin> Stream for Watched<S> {
+impl<S: Stream + Unpin> Stream for DropTracked<S> {
     type Item = S::Item;
 
     fn poll_next(
@@ -87,7 +87,7 @@ async fn idle_append_stream_stays_open_and_drops_its_input() {
     let mut factory = NetworkFactory::new(a.peers.clone());
     let mut network = factory.new_heartbeat_client(2, &b.member()).await;
     let alive = Arc::new(());
-    let requests = Watched(
+    let requests = DropTracked(
         stream::iter([heartbeat()]).chain(stream::pending()),
         alive.clone(),
     );
@@ -272,8 +272,8 @@ async fn configured_ca_is_required_in_addition_to_the_pinned_key() {
 
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
-    // Their keys are in the membership, but their certificates are not from the CA. Both directions
-    // fail.
+    // The keys of these two nodes are in the membership, but their certificates are not from the
+    // CA. Calls from them and calls to them both fail.
     for outsider in [&impostor, &self_signed] {
         let mut client = outsider.peers.raft_client(2).unwrap();
         client

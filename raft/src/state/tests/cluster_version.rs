@@ -63,7 +63,8 @@ async fn the_version_changes_only_with_a_raise_and_survives_a_restart() {
     assert_eq!(versions(&state, dir.path()), raised);
 }
 
-/// A crash must never leave a raised state next to an identity file that an older binary accepts.
+/// A crash must never leave a state with a raised cluster version next to an identity file that an
+/// older binary accepts.
 #[tokio::test]
 async fn the_identity_file_is_written_before_the_state_in_apply_and_in_a_snapshot_install() {
     let (leader_dir, dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());

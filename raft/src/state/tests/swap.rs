@@ -161,7 +161,8 @@ async fn swap_restores_records_and_keeps_cluster_data() {
         (2, 2)
     );
 
-    // A Raft snapshot includes the restore epoch and the restored records.
+    // A Raft snapshot includes the restore epoch (the number of restores so far) and the restored
+    // records.
     let mut builder = machine.get_snapshot_builder().await;
     let Snapshot { meta, snapshot } = builder.build_snapshot().await.unwrap();
     let other_dir = TempDir::new().unwrap();
@@ -172,7 +173,7 @@ async fn swap_restores_records_and_keeps_cluster_data() {
         (before.clone(), 1)
     );
 
-    // Both survive a restart.
+    // The membership and the restore epoch survive a restart.
     observer.other_handle.lock().unwrap().take();
     drop((old_view, view, state, machine, builder, observer));
     let old_dir = dir.path().join("state/gen-1");
