@@ -15,6 +15,10 @@ use tenure_client::{
 
 mod fake;
 
+/// The values by which an error reports whether the failed request took effect.
+const NOT_APPLIED: Option<&str> = Some("no");
+const MAYBE_APPLIED: Option<&str> = Some("maybe");
+
 fn client(servers: &[&RunningFake]) -> Client {
     let addresses = servers.iter().map(|server| server.url());
     Client::builder().addresses(addresses).build().unwrap()
@@ -53,7 +57,7 @@ fn grpc_code(response: &Relayed) -> Code {
 #[tokio::test]
 async fn relayed_request_fails_over() {
     let (sealed, healthy) = (Fake::new().serve().await, Fake::new().serve().await);
-    let status = error_status(Code::Unavailable, "SEALED", Some("no"));
+    let status = error_status(Code::Unavailable, "SEALED", NOT_APPLIED);
     sealed.fake.push(Step::Fail(status));
     let client = client(&[&sealed, &healthy]);
     let create = call(&proto::CreateTokenRequest::default());
@@ -68,7 +72,7 @@ async fn relayed_request_fails_over() {
 async fn possibly_applied_request_is_retried_only_if_repeatable() {
     for (repeatable, expected) in [(false, Code::Unavailable), (true, Code::Ok)] {
         let (broken, healthy) = (Fake::new().serve().await, Fake::new().serve().await);
-        let status = error_status(Code::Unavailable, "LOST", Some("maybe"));
+        let status = error_status(Code::Unavailable, "LOST", MAYBE_APPLIED);
         broken.fake.push(Step::Fail(status));
         let client = client(&[&broken, &healthy]);
         let create = call(&proto::CreateTokenRequest::default());

@@ -68,7 +68,7 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
         },
     )
     .await?;
-    let (sibling, sibling_accessor) = create_token(&token_client, token_request("lone")).await?;
+    let (sibling, sibling_accessor) = create_token(&token_client, token_request("sibling")).await?;
 
     // Use each kind of renewal. All nodes must report the new TTL immediately.
     let next_root = cluster.root_at(next)?;

@@ -20,6 +20,7 @@ pub(super) async fn find(
     sinks: &[SinkConfig],
 ) -> Option<(Client, TokenInfo)> {
     let login_prefix = format!("auth/{mount}/");
+    // Only sinks that are neither wrapped nor encrypted can be read back.
     for sink in sinks.iter().filter(|sink| sink.is_plain()) {
         let path = sink.file.path.clone();
         let read = tokio::task::spawn_blocking(move || read(&path));

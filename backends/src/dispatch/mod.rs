@@ -1,5 +1,6 @@
-//! The server's entry points. Each looks up a mount's backend in the registry, and runs its
-//! endpoints or hooks or reads its declarations. Backends do not import this module.
+//! The functions through which the server calls backends. Each looks up a mount's backend in the
+//! registry, and runs its endpoints or hooks or reads its declarations. Backends do not import this
+//! module.
 
 pub(crate) mod audit;
 pub(crate) mod credentials;

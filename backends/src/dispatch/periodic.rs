@@ -31,8 +31,8 @@ fn periodic_handler(mount: &MountRecord) -> Option<EndpointHandler> {
     Backend::for_mount(mount)?.periodic
 }
 
-/// Plans one page of a mount's periodic task. The reply holds the next page's token. Does nothing
-/// if the mount no longer exists.
+/// Computes the writes for one page of a mount's periodic task. The reply holds the next page's
+/// token. Does nothing if the mount no longer exists.
 ///
 /// # Errors
 /// Returns the backend's error. If `calls` has a pending external call, the error only means that

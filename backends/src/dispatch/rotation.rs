@@ -74,7 +74,7 @@ pub fn begin_rotation(
 }
 
 /// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
-/// is stale; a later attempt then resolves any pending rotation.
+/// has timed out or been superseded. A later attempt then resolves any pending rotation.
 ///
 /// # Errors
 /// Fails if the state cannot be read or a record cannot be encrypted.

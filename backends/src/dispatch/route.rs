@@ -44,7 +44,7 @@ pub struct Planned {
     pub reply: Reply,
 }
 
-/// The permit was issued for a different request.
+/// The error for a permit (the proof of a passed policy check) that was issued for another request.
 const NOT_PERMITTED: RequestError = RequestError::new(
     ErrorKind::PermissionDenied,
     "PERMISSION_DENIED",
@@ -150,8 +150,8 @@ impl<'a> Target<'a> {
         self.resolved.as_ref().ok().map(|resolved| &resolved.mount)
     }
 
-    /// Returns the target of a permit. A write keeps the operation, create or update, that the
-    /// permit was issued for.
+    /// Resolves a request that `permit` has already authorized. A write keeps the operation, create
+    /// or update, that the permit was issued for.
     ///
     /// # Errors
     /// Fails if the permit is for a different request.
@@ -189,7 +189,8 @@ impl<'a> Target<'a> {
         operations.into_iter().map(action).collect()
     }
 
-    /// Plans an authorized request. Pure except for randomness, and safe to call again.
+    /// Plans an authorized request: computes its writes and response without committing them. Pure
+    /// except for randomness, and safe to call again.
     ///
     /// # Errors
     /// Returns the error for the caller. If `calls` has a pending external call, the error only

@@ -123,9 +123,10 @@ pub struct Endpoint {
     pub verb: Verb,
     /// The authentication that the endpoint requires.
     pub caller: EndpointAuth,
-    /// The fields that it implements. Unknown fields are ignored with a warning that names them.
+    /// The fields that the endpoint implements. Unknown fields are ignored with a warning that
+    /// names them.
     pub fields: &'static [Field],
-    /// The fields that Vault or OpenBao accept here and that it does not implement.
+    /// The fields that Vault or OpenBao accept here and that Tenure does not implement.
     pub unsupported: &'static [Unsupported],
     /// Checks whether the resource exists, to distinguish the `update` capability from `create`. If
     /// `None`, a write is an action and requires `update`.
@@ -165,7 +166,8 @@ impl Endpoint {
         }
     }
 
-    /// Returns the names of the request fields, given as name and JSON text, that the endpoint ignores.
+    /// Returns the names of the request fields, given as name and JSON text, that the endpoint
+    /// ignores.
     ///
     /// # Errors
     /// As for [`check_unused_fields`].

@@ -56,8 +56,8 @@ pub enum DatabaseOperation {
     LogIn,
     /// Like `LogIn`, for a connection that is not in use yet. The session is not pooled.
     TestConnection,
-    /// Like `TestConnection`, and also checks that the user can revoke the users that the
-    /// connection has created.
+    /// Like `TestConnection`, and also checks that the connection's admin user can revoke the users
+    /// that the connection has created.
     CheckAdmin,
     /// Like `LogIn`, and also checks that no user has the name that a new user will get.
     CheckNameIsFree {
@@ -113,8 +113,8 @@ pub struct DatabaseUserRevocation {
 }
 
 impl DatabaseCall {
-    /// Returns whether this call makes `other` unnecessary. A call that granted a longer TTL covers
-    /// one with a shorter TTL.
+    /// Returns whether executing this call makes `other` unnecessary: the calls are equal, or
+    /// differ only in that this one grants a longer TTL.
     pub fn covers(&self, other: &Self) -> bool {
         match (&self.operation, &other.operation) {
             (DatabaseOperation::Run(done), DatabaseOperation::Run(wanted)) => {

@@ -47,7 +47,8 @@ pub enum ExternalCall {
     ServiceAccount,
     /// An AWS call. Runs only on the active node.
     Aws(Box<AwsCall>),
-    /// Commits an intent record before the request continues.
+    /// Commits an intent record before the request continues. The record holds the information
+    /// needed to clean up if the request is interrupted.
     WriteIntent(IntentRecord),
 }
 
@@ -198,7 +199,7 @@ impl ExternalCalls {
         *self.follow_up.borrow_mut() = Some(follow_up);
     }
 
-    /// Returns whether the last plan scheduled a follow-up.
+    /// Returns whether the last plan scheduled a follow-up: external work for after its commit.
     pub fn has_follow_up(&self) -> bool {
         self.follow_up.borrow().is_some()
     }
@@ -214,7 +215,8 @@ impl ExternalCalls {
         matches!(&*self.follow_up.borrow(), Some(FollowUp::Issue(issue)) if issue.create.generates_secret_externally())
     }
 
-    /// Returns the credential that the last plan issues, as an attempt in this Raft term.
+    /// Identifies the last plan's attempt to create an external user, by Raft term, lease and user
+    /// name. Returns `None` if the plan creates no user.
     pub fn issue_attempt(&self, term: u64) -> Option<IssueAttempt> {
         let follow_up = self.follow_up.borrow();
         let Some(FollowUp::Issue(issue)) = &*follow_up else {

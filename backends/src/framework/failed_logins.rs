@@ -1,5 +1,5 @@
-//! Counts consecutive failed logins by name, in a fixed-size table in the active node's memory.
-//! `lockout` decides what is counted, and commits the locks.
+//! Counts consecutive failed logins by name, in a fixed-size table in the active node's memory. The
+//! `lockout` module decides what is counted, and commits the locks.
 
 #![expect(
     clippy::disallowed_types,
@@ -50,8 +50,8 @@ impl LockoutRules {
     }
 }
 
-/// The count of consecutive failed logins for a name. It is stored under the user's name once it
-/// locks the user.
+/// The count of consecutive failed logins for a name. Once the count locks an existing user, it is
+/// committed to storage under that user's name.
 #[derive(Clone, Copy, prost::Message)]
 pub(crate) struct Failures {
     // Tag 1 is reserved: it held the lock's expiry time.

@@ -97,8 +97,8 @@ pub struct Rotation {
     pub target: RotationTarget,
     /// When the new password was stored.
     pub started_at: UnixMillis,
-    /// The call that sets the new password. A call that only logs in determines the outcome of an
-    /// earlier attempt.
+    /// The call that sets the new password. If the rotation only has to learn the outcome of an
+    /// earlier attempt, the call just logs in.
     pub call: DatabaseCall,
     /// Logins with the old and the new password, if only a login can show which is in effect.
     pub probes: Option<PasswordProbes>,

@@ -29,13 +29,15 @@ pub struct CredentialHooks {
 
 /// The hooks of a backend that stores database connections and rotates their passwords.
 pub struct RotationHooks {
-    /// Lists the connections, which are searched for users without a lease after a restore.
+    /// Lists the connections. After a snapshot restore, their databases are searched for users that
+    /// have no lease.
     pub connections: ScanHook<DatabaseServer>,
     /// Lists the passwords that are due for rotation.
     pub find_due: ScanHook<DuePasswords>,
     /// Starts a password's rotation, if it is still due.
     pub begin: BeginRotationHook,
-    /// Records the outcome of the attempt that started at the given time, unless it is stale.
+    /// Records the outcome of the attempt that started at the given time, unless that attempt has
+    /// timed out or been superseded.
     pub finish: FinishRotationHook,
 }
 

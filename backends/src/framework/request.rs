@@ -39,7 +39,7 @@ const NOT_COMPUTED: RequestError = RequestError::new(
 /// A request's resolved path, and the state against which the request is evaluated.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
-    /// The view, revocations, TTL limits and current time.
+    /// The view of the stored state, the token revocations, the TTL limits and the current time.
     pub context: Context<'a>,
     /// The authenticated caller, or `None` for a login.
     pub caller: Option<&'a CallerToken>,

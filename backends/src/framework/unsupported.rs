@@ -16,7 +16,7 @@ use crate::{
 pub struct Unsupported {
     /// The field names. A field of a nested object is written `object.field`.
     pub names: &'static [&'static str],
-    /// The value that requests no change in behaviour, in addition to an empty value.
+    /// The default value. Like an empty value, it is accepted without a warning.
     pub default: Option<&'static str>,
     /// Why any other value is rejected. `None`: the field is ignored with a warning.
     pub rejection: Option<&'static str>,
@@ -72,7 +72,8 @@ impl Unsupported {
 /// that the caller must be warned about.
 ///
 /// # Errors
-/// A rejected field has a value other than its default. The message names the field, never the value.
+/// A rejected field has a value other than its default. The message names the field, never the
+/// value.
 pub fn check_unused_fields<'a>(
     declared: &[Unsupported],
     unused: impl IntoIterator<Item = (&'a str, &'a str)>,

@@ -13,9 +13,9 @@ use super::{backend::EndpointHandler, request::Scope};
 /// Describes a backend's watchable secrets. Its functions find the name of the secret or directory
 /// in the path variable `path`.
 pub(crate) struct WatchSupport {
-    /// The path between the mount and the name at which a secret is read. May be empty.
+    /// The prefix in a secret's read path, `<mount>/<prefix>/<name>`. May be empty.
     pub read_prefix: &'static str,
-    /// The path between the mount and the name at which a directory is listed. May be empty.
+    /// The prefix in a directory's list path, `<mount>/<prefix>/<name>`. May be empty.
     pub list_prefix: &'static str,
     /// Whether names can have several segments.
     pub has_directories: bool,

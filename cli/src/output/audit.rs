@@ -33,9 +33,9 @@ pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Ma
         row
     });
     let header = ["Path", "Type", "Description", "Options"];
-    let entry = if detailed { &header[..] } else { &header[..3] };
+    let headings = if detailed { &header[..] } else { &header[..3] };
     Report {
-        table: columns(entry, &rows.collect::<Vec<_>>()),
+        table: columns(headings, &rows.collect::<Vec<_>>()),
         fields: document.clone(),
         document,
         warnings: Vec::new(),

@@ -1,6 +1,6 @@
 //! The accept loop of a listener: connection limit, handshake timeout and draining. A connection
 //! flood cannot use more than the limit allows, and legitimate clients still get in, because the
-//! lowest-priority connection is preempted.
+//! lowest-priority connection is preempted: closed to make room for the new one.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -85,8 +85,8 @@ where
             metrics,
         } = self;
         let limiter = FairLimiter::new(SlotLimits {
-            // Nothing is reserved, because operators cannot be recognized before their first
-            // request.
+            // No connections are reserved for operators, because they cannot be recognized before
+            // their first request.
             reserved: 0,
             ..SlotLimits::with_total(limits.connections_max)
         });
@@ -195,7 +195,7 @@ where
         + 'static,
     S::Future: Send + 'static,
 {
-    /// Acquires a connection slot for `remote`.
+    /// Counts a connection from `remote` against the limits, until the returned slot is dropped.
     fn acquire_slot(
         &self,
         remote: Option<SocketAddr>,

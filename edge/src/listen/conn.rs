@@ -56,14 +56,15 @@ impl ConnInfo {
         self.activity.is_authenticated()
     }
 
-    /// Records that a request presented a valid token. The connection is then preempted only after
-    /// unauthenticated ones, and never while it has an open call, so call this before starting any
-    /// work.
+    /// Records that a request presented a valid token. The connection is then preempted (closed to
+    /// make room for other clients) only after unauthenticated ones, and never while it has an open
+    /// call. Call this before starting any work.
     pub fn mark_authenticated(&self) {
         self.activity.authenticated.store(true, Ordering::Relaxed);
     }
 
-    /// Takes one of the connection's own health watch slots, or returns `None` if all are taken.
+    /// Counts a gRPC health `Watch` stream against this connection's limit on such streams. Returns
+    /// `None` if the limit is reached.
     pub fn try_acquire_health_watch(&self) -> Option<HealthWatchSlot> {
         let slots = Arc::clone(&self.activity.health_watches);
         let _permit = slots.try_acquire_owned().ok()?;
@@ -77,7 +78,7 @@ impl ConnInfo {
     }
 }
 
-/// One of a connection's health watch slots, released on drop.
+/// Counts one health `Watch` stream against its connection's limit, until it is dropped.
 #[derive(Debug)]
 pub struct HealthWatchSlot {
     _permit: OwnedSemaphorePermit,

@@ -147,8 +147,8 @@ pub fn parse_header(bytes: &[u8]) -> ParsedHeader {
 }
 
 impl ForwardedFor {
-    /// Returns the client's address for a request received from `remote`. The port is always the
-    /// connection's.
+    /// Returns the client's address for a request received from `remote`. The port is always that
+    /// of `remote`.
     ///
     /// # Errors
     /// The configuration rejects the request, or a trusted proxy's header is invalid.

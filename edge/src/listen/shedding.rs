@@ -1,5 +1,6 @@
-//! Sheds clients while the service cannot serve them. A load balancer redirects only new
-//! connections, so existing ones must be closed. Shedding never interrupts a call.
+//! Sheds clients (closes their connections) while this node cannot serve them. A load balancer
+//! redirects only new connections, so existing ones must be closed. Shedding never interrupts a
+//! call.
 //!
 //! Connections that make only status, health and unseal calls stay open. Those calls still work,
 //! and closing them would only make their clients reconnect in a loop.
@@ -12,7 +13,8 @@ use http::{HeaderValue, Request, Response, Version, header::CONNECTION};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The paths, by prefix, of the calls that are meant for one node, whether or not it can serve.
+/// The paths, by prefix, of the calls that address this particular node, and that work even while
+/// it cannot serve other requests.
 const NODE_PATHS: [&str; 11] = [
     "/grpc.",
     "/tenure.v1.SealService/",
@@ -56,8 +58,8 @@ impl Shedding {
         }
     }
 
-    /// Evaluates the condition for the connections that are waiting for no response. Call this
-    /// periodically.
+    /// Evaluates the condition and notifies all connections, so that idle ones are shed too. Call
+    /// this periodically.
     pub fn refresh(&self) {
         let now = (self.condition)();
         self.published
@@ -102,9 +104,10 @@ impl ConnectionShedder {
         }
     }
 
-    /// Resolves when the connection must be shut down gracefully. Without a response to announce
-    /// that, it waits for `delay`: closing an idle HTTP/1.1 connection can race with its next
-    /// request, so a busy client should see `Connection: close` first.
+    /// Resolves when the connection must be shut down gracefully. That is immediately after an
+    /// HTTP/2 response during shedding, and otherwise `delay` after shedding starts. The delay is
+    /// needed because closing an idle HTTP/1.1 connection can race with its next request, so a busy
+    /// client should see `Connection: close` first.
     pub(super) async fn due(&self, delay: Duration) {
         let mut published = self.shedding.published.subscribe();
         let without_response = async {

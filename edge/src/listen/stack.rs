@@ -45,11 +45,12 @@ pub(super) fn client_stack(
         // Enforces the message size limit, before buffering where possible, and the shared memory
         // budget.
         .layer(MiddlewareLayer(LimitMessages::new(limits, edge)))
-        // Waits for the body, so that a slow sender does not hold an in-flight slot.
+        // Waits for the body, so that a slow sender does not count as an in-flight request.
         .layer(MiddlewareLayer(ReceiveBody::new(edge)))
         // Sheds excess load before any work is done.
         .layer(MiddlewareLayer(Admit::new(limits, edge)))
-        // Decompresses gRPC messages and delimits those of streams; after admission, because it costs CPU.
+        // Decompresses gRPC messages and splits client streams into messages. This follows
+        // admission, because it costs CPU.
         .layer(MiddlewareLayer(AssembleMessages::new(limits, edge)))
         // Confines a panic to its call. It is innermost, so that the layers above record and format
         // the error.

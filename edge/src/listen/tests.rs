@@ -495,7 +495,7 @@ fn partial_request(announced: u32, sent: usize) -> Request<Body> {
         .unwrap()
 }
 
-/// Guards against not charging partial bodies to the budget.
+/// Bodies that have only partly arrived must count against the memory budget.
 #[tokio::test]
 async fn partial_bodies_share_a_budget_and_small_calls_succeed() {
     const SENT: usize = 512 << 10;

@@ -22,6 +22,7 @@ impl Call for v1::WriteTokenRoleRequest {
     type Action = ManageRoles;
 
     fn action(&self) -> Result<ManageRoles, Error> {
+        // `true` assumes that the role exists. `authorize` checks whether it does.
         role_name("name", &self.name).map(|name| ManageRoles::Write(name, true))
     }
 
@@ -128,7 +129,7 @@ fn role_change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
             .as_ref()
             .map(|time| ttl(field, Some(time)))
             .transpose()?;
-        Ok::<_, Error>(requested.map(|requested| requested.requested()))
+        Ok::<_, Error>(requested.map(|ttl_request| ttl_request.requested()))
     };
     let suffix = match call.path_suffix.as_deref() {
         None => None,

@@ -1,8 +1,9 @@
 //! Fair admission control for a bounded resource such as connections, requests or bytes.
 //!
-//! Capacity is measured in slots. No client may hold more than its share, and some slots are
-//! reserved for cluster members and operators. When the resource is full, the lowest-priority
-//! holder is preempted. Acquiring a slot never waits.
+//! Capacity is measured in slots: one slot is one connection, request or byte. No client may hold
+//! more than its share, and some slots are reserved for cluster members and operators. When the
+//! resource is full, the lowest-priority holder of a slot is preempted: it loses the slot and is
+//! told to stop. Acquiring a slot never waits.
 
 mod limiter;
 mod limits;

@@ -1,4 +1,5 @@
-//! Acquires, preempts and releases slots.
+//! The fair limiter, which grants slots (units of a resource's capacity) to clients and preempts
+//! low-priority holders when no slot is free.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,10 +1,10 @@
-//! How a resource's slots are divided, and which of them a client may use.
+//! How a resource's slots (units of capacity) are divided, and which of them a client may use.
 
 /// One client may hold at most a quarter of the capacity.
 const CLIENT_SHARE_DIVISOR: usize = 4;
 /// A client's minimum share, if the total capacity allows it.
 const CLIENT_SHARE_MIN: usize = 16;
-/// One sixteenth of the capacity is reserved for members and operators.
+/// One sixteenth of the capacity is reserved for cluster members and operators.
 const RESERVED_DIVISOR: usize = 16;
 
 /// The slot limits of a [`FairLimiter`](crate::FairLimiter).
@@ -37,7 +37,7 @@ pub enum SlotClass {
     Common,
     /// Reserved slots too, up to the client's share. For requests that only operators need.
     Reserved,
-    /// Any slot, with no per-client limit. For members, root tokens, and proxies that serve many
-    /// clients.
+    /// Any slot, with no per-client limit. For cluster members, root tokens, and proxies that serve
+    /// many clients.
     Unrestricted,
 }

@@ -1,4 +1,5 @@
-//! Slot holders that can be preempted when the resource is full.
+//! Preemption: when a resource is full, a low-priority holder, such as an idle connection, loses
+//! its slot (its unit of the capacity) to a new one.
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -1,5 +1,5 @@
 //! The auto-auth methods. Each parses its own settings and produces login credentials. It makes
-//! requests only to obtain those credentials; the handler does the login.
+//! requests only to obtain those credentials; the auto-auth handler does the login.
 
 mod approle;
 mod aws;
@@ -31,7 +31,7 @@ pub const TABLES: &[&KeyTable] = &[
     &token_file::TOKEN_FILE,
 ];
 
-/// An auth method and its settings. It caches what it reads, in case the file is later deleted.
+/// An auth method and its settings. It caches its credentials, in case their file is later deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Method {
     /// A role ID and a secret ID.

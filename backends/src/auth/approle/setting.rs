@@ -17,7 +17,7 @@ struct RoleSetting {
     path: &'static str,
     /// The field and its deprecated name, if any. A read returns the first.
     fields: &'static [Field],
-    /// The request body that resets the setting to its default.
+    /// The request body that resets the setting to its default. Empty if it cannot be reset.
     default: &'static str,
 }
 
@@ -112,6 +112,7 @@ fn run_read<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestE
     let (name, data) = (SETTINGS[N].fields[0].name, role.to_json());
     let value = match name {
         _ if name == ROLE_ID.name => json!(role.role_id),
+        // The deprecated `bound_cidr_list` returns the value of `secret_id_bound_cidrs`.
         _ if name == BOUND_CIDRS[1].name => data[BOUND_CIDRS[0].name].clone(),
         name => data[name].clone(),
     };

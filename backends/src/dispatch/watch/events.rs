@@ -1,4 +1,5 @@
-//! Turns the state and the stored changes into a watch's events, and reads their values.
+//! Builds a watch's events from the current secrets and from the stored history of changes, and
+//! reads the secret values to deliver with them.
 
 use tenure_core::{
     mount::UseSecrets,
@@ -24,7 +25,7 @@ use crate::{
     json,
 };
 
-/// The state of a secret or a change to it, before it is authorized.
+/// A secret's current state or a change to it. The watcher's access has not been checked yet.
 #[derive(Debug)]
 pub struct WatchEvent {
     /// The change, or `None` for the current state.
@@ -58,8 +59,9 @@ pub struct WatchedValue {
 }
 
 impl WatchTarget {
-    /// Returns whether this event means that the changes before it do not lead to the state after
-    /// it, so that a watch must start again from the current state.
+    /// Returns whether the event marks a gap in the history of changes: recording has only just
+    /// started, or a mount at, above or below the watched one has changed. The watch must then
+    /// start again from the current state.
     pub fn is_interrupted_by(&self, event: &SecretEvent) -> bool {
         let own = self.mount.path.as_str();
         match event {
@@ -72,7 +74,8 @@ impl WatchTarget {
         }
     }
 
-    /// Returns the events for a change, one per version, or none if it is to another secret.
+    /// Returns the events for a change, one per version, or none if the changed secret is not
+    /// watched.
     pub fn events(&self, change: &SecretChange, revision: u64) -> Vec<WatchEvent> {
         let is_watched = match self.is_prefix {
             true => self.name.is_empty() || is_below(change.name.as_str(), &self.name),
@@ -101,7 +104,8 @@ impl WatchTarget {
         }
     }
 
-    /// Returns a page of the state, and the token of the next page, which is empty on the last.
+    /// Returns one page of events that describe the watched secrets' current state, and the token
+    /// of the next page, which is empty on the last.
     ///
     /// # Errors
     /// Fails if the state cannot be read.
@@ -171,7 +175,8 @@ impl WatchTarget {
         event: &WatchEvent,
         random: &mut dyn Random,
     ) -> Result<Option<WatchedValue>, RequestError> {
-        // Only the latest version counts, so that one revision carries at most one value.
+        // Only an event for the latest version gets a value, so that one revision carries at most
+        // one value.
         let has_value = matches!(
             event.operation,
             None | Some(SecretOperation::Write | SecretOperation::Undelete)
@@ -182,7 +187,8 @@ impl WatchTarget {
         let latest = self.latest(context, event.name.as_str())?;
         let parameters = match latest.filter(|latest| latest.since_revision <= event.revision) {
             Some(latest) if latest.version == event.stored_version => String::new(),
-            // Policies can forbid reading an older version.
+            // The version has been superseded. Request it with the `version` parameter, which
+            // policies can forbid.
             Some(_) if self.support.has_versions => format!("{{\"version\":{}}}", event.version),
             _ => return Ok(None),
         };

@@ -42,7 +42,8 @@ pub struct WatchRequest<'a> {
 }
 
 impl WatchRequest<'_> {
-    /// Returns the action that the request names literally, before its mount is known.
+    /// Returns a read or list of the path exactly as the request gives it, without resolving the
+    /// mount or adding the backend's prefix, such as `data/`.
     ///
     /// # Errors
     /// Fails if the path is invalid.
@@ -72,7 +73,7 @@ impl WatchRequest<'_> {
     }
 }
 
-/// The secret or directory that a watch follows, resolved on one state.
+/// The secret or directory that a watch follows, resolved against one revision of the state.
 pub struct WatchTarget {
     mount: MountRecord,
     support: &'static WatchSupport,
@@ -92,7 +93,7 @@ impl WatchTarget {
         caller: &CallerToken,
         request: WatchRequest<'_>,
     ) -> Result<(Self, UseSecrets), RequestError> {
-        // Each delivery would have to spend a use.
+        // Use-limited tokens are denied, because each event would have to consume one use.
         if caller.is_use_limited() {
             return Err(USE_LIMITED);
         }

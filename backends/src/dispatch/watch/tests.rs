@@ -1,4 +1,5 @@
-//! What a watcher sees, for each way that a secret changes and each kind of policy.
+//! Tests of the events that a watcher receives, for each way that a secret changes and each kind of
+//! policy.
 
 use tenure_core::{
     event,
@@ -276,7 +277,8 @@ fn recording_starts_with_the_raise_and_covers_earlier_deletion_times() {
 
     let (root, before) = (cluster.root.clone(), revision(cluster));
     let raised = cluster.commit(|context, _| {
-        // A write that was planned without an event must conflict with the raise.
+        // A write that was planned before the cluster version is raised records no event, so it
+        // must conflict with the transaction that raises the version.
         let write = context.view.fork();
         event::record_secret_event(&write, &mut Txn::default(), SecretEvent::RecordingStarted);
         let (reads, txn) = (

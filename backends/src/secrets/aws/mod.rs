@@ -154,7 +154,8 @@ pub static BACKEND: Backend = Backend {
         // IAM users have no expiry time.
         renew: None,
         revoke: creds::revocation,
-        // AWS generates the root key, so `config/rotate-root` and the periodic task rotate it.
+        // This hook is not used, because AWS generates the new root key. `config/rotate-root` and
+        // the periodic task rotate the key instead.
         rotate: None,
     }),
 };

@@ -29,7 +29,7 @@ fn read(cluster: &mut TestCluster, token: &TokenId, path: &str) -> Result<Value,
         .map(reply_json)
 }
 
-/// Returns the number of secret rows and summary rows.
+/// Returns the number of secret rows and of summary rows (one per cubbyhole).
 fn row_counts(cluster: &TestCluster) -> (usize, usize) {
     let secrets = cluster.rows::<CubbyholeSecrets>().len();
     (secrets, cluster.rows::<Cubbyholes>().len())
@@ -122,7 +122,7 @@ fn cubbyhole_is_deleted_with_its_token() {
     assert_eq!(row_counts(&cluster), (1, 1));
     revoke(&mut cluster, &other);
     clean_up(&mut cluster);
-    // If the token has children, the tombstone's cleanup removes the cubbyhole.
+    // If the token has children, the cleanup of the revoked token tree removes the cubbyhole.
     let token = cluster.child();
     let parent = token.clone();
     cluster

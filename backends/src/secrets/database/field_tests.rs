@@ -1,4 +1,5 @@
-//! Each field of Vault's and OpenBao's database endpoints is implemented, stored or rejected.
+//! Tests that each field of Vault's and OpenBao's database endpoints is implemented, stored or
+//! rejected.
 
 use serde_json::Value;
 use tenure_core::cluster_version::ClusterVersion;

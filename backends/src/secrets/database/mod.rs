@@ -190,8 +190,8 @@ struct IssuedUser {
     revocation: Vec<String>,
     #[prost(string, repeated, tag = "3")]
     renewal: Vec<String>,
-    /// The decoded creation statements. Empty for a database with transactional DDL, and so before
-    /// cluster version 3.
+    /// The decoded creation statements. Empty for a database with transactional DDL, such as
+    /// PostgreSQL, which is the only one allowed before cluster version 3.
     #[prost(string, repeated, tag = "4")]
     creation: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Connections of plugins other than the default.
+//! Tests of connections that use a plugin other than the default, PostgreSQL.
 
 use tenure_core::cluster_version::ClusterVersion;
 

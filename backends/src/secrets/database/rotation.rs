@@ -188,7 +188,7 @@ pub(super) fn begin_due_rotation(
 }
 
 /// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
-/// is stale.
+/// has timed out or been superseded.
 pub(super) fn finish_attempt(
     scope: &Scope<'_>,
     (target, started_at): (&RotationTarget, UnixMillis),

@@ -1,5 +1,5 @@
-//! Connection fields of Vault that have no effect in Tenure. They are stored and returned, so that tools such as
-//! Terraform read back what they wrote.
+//! Vault's connection fields that have no effect in Tenure. They are stored and returned, so that
+//! tools such as Terraform read back what they wrote.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,8 @@ pub(super) const MAX_LIFETIME: Field = Field::new(
 /// The values that differ from the default, as text by field name.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// Applies a request to the settings. Returns a warning for each value that cannot be stored yet.
+/// Applies a request to the settings. Returns a warning for each value that cannot be stored until
+/// the cluster version is raised.
 pub(super) fn update(
     settings: &mut Settings,
     request: &Request<'_>,

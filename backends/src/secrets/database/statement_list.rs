@@ -3,7 +3,8 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_core::types::text;
 
-/// Returns the SQL of a statements field. Each entry can be a JSON array of strings, and can be base64-encoded.
+/// Returns the SQL of a statements field. Each entry can be a JSON array of strings, and can be
+/// base64-encoded.
 pub(super) fn decode(entries: &[String]) -> Vec<String> {
     let decode_entry = |entry: &String| {
         let entry = text::without_bom(entry);

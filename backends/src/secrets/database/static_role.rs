@@ -144,7 +144,8 @@ impl StaticRole {
         let is_rejected = is_first && outcome == RotationOutcome::NotApplied;
         let outcome = match outcome {
             RotationOutcome::NotApplied if self.password.is_empty() && is_first => return false,
-            // The rotation is still due, so retry it.
+            // The rotation is still due. `Unknown` schedules a retry with backoff, whereas
+            // `NotApplied` would discard a first attempt.
             RotationOutcome::NotApplied => RotationOutcome::Unknown,
             outcome => outcome,
         };

@@ -148,7 +148,7 @@ fn user_is_issued_with_lease() {
         (revocation.name.as_str(), revocation.templates),
         (name, vec!["SELECT 1, 2".to_owned()])
     );
-    // It does need the connection, which therefore cannot be deleted or pointed at another
+    // Revocation does need the connection, which therefore cannot be deleted or pointed at another
     // database.
     let rejected = cluster.request("db/config/pg", TestRequest::Delete);
     assert_eq!(reason(rejected), "CONNECTION_IN_USE");

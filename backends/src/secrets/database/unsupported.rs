@@ -1,5 +1,5 @@
-//! Fields of Vault's database engine that Tenure does not implement and must not ignore. Clients such as Terraform
-//! send every field, so the default values are accepted.
+//! Fields of Vault's database engine that Tenure does not implement and must not ignore. Clients
+//! such as Terraform send every field, so the default values are accepted.
 
 use tenure_core::request_error::RequestError;
 
@@ -55,8 +55,9 @@ pub(super) const READ_SNAPSHOT: Field = Field::new(
     "Not supported: reading from a snapshot.",
 );
 
-/// Rejects the first unsupported field among `fields` that has a value other than its default. A field is unsupported
-/// if its help says so, and the help is also the reason.
+/// Rejects the first unsupported field among `fields` that has a value other than its default. A
+/// field is unsupported if its help text starts with "Not supported: ". The rest of that text
+/// becomes the error message.
 pub(super) fn reject(request: &Request<'_>, fields: &[Field]) -> Result<(), RequestError> {
     for field in fields {
         let Some(reason) = field.help.strip_prefix("Not supported: ") else {

@@ -26,8 +26,8 @@ pub(super) async fn read(
     decode(&key)
 }
 
-/// Checks that a status response includes the nonce. A server that allows unauthenticated key
-/// operations returns it only to authorized callers.
+/// Checks that a status response includes the nonce. If key operations need no token, the server
+/// hides the nonce from callers that are not authorized by one.
 pub(super) fn require_nonce(nonce: String) -> Result<String, Failure> {
     if nonce.is_empty() {
         let message =

@@ -38,8 +38,8 @@ fn is_health(request: &Request<Body>) -> bool {
     }
 }
 
-/// Returns whether the request is one that key holders need on a sealed node, and that requires no
-/// token.
+/// Returns whether the request is one that holders of unseal keys need on a sealed node, and that
+/// requires no token.
 fn is_seal_request(request: &Request<Body>) -> bool {
     matches!(
         request.uri().path(),
@@ -64,7 +64,8 @@ pub(in crate::listen) struct Admit {
     metrics: Arc<Metrics>,
 }
 
-/// A call's slots: those held until the response headers, and the one held until the last byte.
+/// A call's slots, each of which counts it against one limit: the in-flight slots (by address and
+/// by token), held until the response headers, and the open-call slot, held until the last byte.
 type CallSlots = (
     (Slot<ClientNetwork>, Option<Slot<u64>>),
     Slot<ClientNetwork>,

@@ -67,7 +67,8 @@ impl Middleware for AssembleMessages {
         }
         let client =
             ClientNetwork::from_address(client_address(&request).map(|client| client.ip()));
-        // A restore needs backpressure, and only one runs at a time.
+        // Snapshot uploads are exempt from read-ahead: a restore needs backpressure, and only one
+        // runs at a time.
         if is_stream && !is_upload(&request) {
             let body_charge = self.bodies.new_charge(client);
             request = request.map(|body| read_ahead(body, body_charge, self.metrics.clone()));
@@ -91,7 +92,7 @@ impl Middleware for AssembleMessages {
                 let message = reader.next().await?;
                 Ok::<_, Status>(message.map(|message| (Frame::data(message), reader)))
             });
-            // The gRPC library polls a body again after its end.
+            // Fuse the stream, because the gRPC library polls a body again after its end.
             Body::new(StreamBody::new(futures_util::StreamExt::fuse(frames)))
         });
         let response = next.handle(request).await;

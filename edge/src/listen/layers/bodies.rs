@@ -50,13 +50,15 @@ impl BodyBudget {
         self.requests.in_use()
     }
 
-    /// Returns an empty charge for one call from `client`.
+    /// Returns a handle, initially of zero bytes, that counts one call from `client` against the
+    /// budget.
     pub(super) fn new_charge(&self, client: ClientNetwork) -> BodyCharge {
         BodyCharge(Arc::new(Mutex::new(self.requests.empty_slot(client))))
     }
 }
 
-/// One call's charge against the budget. It is released when the last clone is dropped.
+/// The request bytes that one call counts against the budget. They are released when the last clone
+/// is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct BodyCharge(Arc<Mutex<Slot<ClientNetwork>>>);
 

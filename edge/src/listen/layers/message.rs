@@ -1,6 +1,6 @@
 //! Applies the size limit and the memory budget to request bodies as they arrive: HTTP bodies and
-//! gRPC calls with a single request message. A gRPC message that announces too many bytes is rejected
-//! before it is read. Client streams and decompressed sizes are handled in `assemble.rs`.
+//! gRPC calls with a single request message. A gRPC message that announces too many bytes is
+//! rejected before it is read. Client streams and decompressed sizes are handled in `assemble.rs`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -125,7 +125,8 @@ impl UnarySize {
         }
     }
 
-    /// Counts `data`. The limit covers the whole body, because any further messages are buffered too.
+    /// Counts `data`. The limit covers the whole body, because any further messages are buffered
+    /// too.
     fn add(&mut self, data: &[u8]) -> Result<(), Status> {
         for (to, from) in self.prefix.iter_mut().skip(self.received).zip(data) {
             *to = *from;

@@ -1,6 +1,6 @@
-//! Buffers a request's body before admission, so that a stalled sender cannot hold an in-flight
-//! slot. Waiting is bounded by a timeout, a minimum transfer rate, and a limit on waiting requests,
-//! above which the oldest is aborted.
+//! Buffers a request's body before admission, so that a stalled sender does not count against the
+//! limit on in-flight requests. Waiting is bounded by a timeout, a minimum transfer rate, and a
+//! limit on waiting requests, above which the oldest is aborted.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl ReceiveBody {
     async fn receive(&self, network: ClientNetwork, body: Body) -> Result<Bytes, Status> {
         let arrived = AtomicUsize::new(0);
         let mut buffered = pin!(collect(body, &arrived));
-        // Most bodies have already arrived, and need no slot.
+        // Most bodies have already arrived, and so do not count against the limit on waiting
+        // requests.
         let first = std::future::poll_fn(|cx| Poll::Ready(buffered.as_mut().poll(cx)));
         if let Poll::Ready(buffered) = first.await {
             return buffered;

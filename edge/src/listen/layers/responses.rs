@@ -108,7 +108,7 @@ pub(super) struct MeteredBody {
     has_length: bool,
     protocol: Protocol,
     budget: ResponseBudget,
-    /// The call's slot among the responses that are not completely sent.
+    /// Counts the call against the limit on open calls until its response is completely sent.
     call: Arc<Slot<ClientNetwork>>,
 }
 

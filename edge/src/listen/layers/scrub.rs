@@ -1,6 +1,6 @@
 //! Removes the headers that proxies and nodes use to describe other clients, so that they cannot be
-//! spoofed. A client is identified only by its connection and its token. Nodes use the peer port
-//! instead.
+//! spoofed. A client is identified only by its connection and its token. Nodes forward requests
+//! over the peer port, so they need no such headers here.
 
 use http::{HeaderMap, HeaderName, Request, Response};
 use tonic::body::Body;

@@ -189,6 +189,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     }),
 ];
 
+/// Returns the parts under the keys `_0`, `_1` and so on, typed as Go's `map[string]string`.
 fn numbered(parts: Vec<&str>) -> FunctionResult {
     let parts = parts.into_iter().enumerate();
     let parts: Map = parts

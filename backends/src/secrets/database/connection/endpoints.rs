@@ -159,8 +159,9 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     })
 }
 
-/// Rejects an admin that could not revoke the connection's existing users. `verify_connection=false` does not skip
-/// the check, but turns an unreachable database into a warning.
+/// Rejects an admin that could not revoke the connection's existing users.
+/// `verify_connection=false` does not skip the check, but turns an unreachable database into a
+/// warning.
 fn check_admin(
     request: &Request<'_>,
     server: DatabaseServer,
@@ -208,7 +209,8 @@ fn connection_in_use_error(message: impl Into<Cow<'static, str>>) -> RequestErro
 }
 
 impl Connection {
-    /// Applies `plugin_name`. The driver cannot change while it has work left.
+    /// Applies `plugin_name`. The driver cannot change while a password rotation is unfinished or
+    /// issued users exist.
     fn update_plugin(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let Some(name) = request.text(&PLUGIN)?.filter(|name| !name.is_empty()) else {
             return Ok(());
@@ -217,7 +219,7 @@ impl Connection {
         if name == plugins::DEFAULT.name {
             self.plugin_name.clear();
         } else {
-            // An older node would treat the connection as one of the default plugin.
+            // An older node ignores the stored name, and would use the default plugin.
             cluster_version::require(view, ClusterVersion::V3, "this plugin_name")?;
             self.plugin_name = name;
         }

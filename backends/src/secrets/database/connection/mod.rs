@@ -1,4 +1,5 @@
-//! A stored database connection: the address, the admin credentials, and the roles that may use them.
+//! A stored database connection: the address, the admin credentials, and the roles that may use
+//! them.
 
 mod endpoints;
 mod fields;
@@ -55,10 +56,10 @@ pub(super) struct Connection {
     /// If empty, the default policy applies.
     #[prost(string, tag = "14")]
     password_policy: String,
-    /// Empty before cluster version 2.
+    /// Vault settings that are stored but have no effect. Empty before cluster version 2.
     #[prost(btree_map = "string, string", tag = "15")]
     settings: Settings,
-    /// Empty for the default plugin, and so before cluster version 3.
+    /// Empty for the default plugin (PostgreSQL), the only one allowed before cluster version 3.
     #[prost(string, tag = "16")]
     plugin_name: String,
     /// Empty for the default plugin.

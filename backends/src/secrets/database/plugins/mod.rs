@@ -40,7 +40,7 @@ pub(super) struct Plugin {
     pub name: &'static str,
     /// The name of the driver. Several plugins can share one.
     pub driver: &'static str,
-    /// The connection fields that only some plugins support, and this one does.
+    /// The plugin-specific connection fields that this plugin supports.
     pub specific_fields: &'static [&'static str],
     /// The default `username_template`.
     pub username_template: &'static str,
@@ -49,7 +49,8 @@ pub(super) struct Plugin {
     /// The characters that could end a quoted name or a statement, and so are rejected in names.
     pub unsafe_characters: &'static str,
     /// Whether a failed statement undoes the earlier ones. If not, each lease stores its creation
-    /// statements, from which the driver learns what they may have left behind.
+    /// statements, so that the driver can tell what a partial failure may have left in the
+    /// database.
     pub has_transactional_ddl: bool,
     /// Returns the URL with any literal password redacted.
     pub redact_url: fn(&str) -> String,

@@ -1,5 +1,6 @@
-//! MySQL and MariaDB: their rules for user names, and what their connection strings reveal. A string
-//! has the form `user:password@tcp(host:port)/database?parameters`, and the password is not escaped.
+//! MySQL and MariaDB: their rules for user names, and the parsing and redaction of their connection
+//! strings. A connection string has the form `user:password@tcp(host:port)/database?parameters`,
+//! and the password is not escaped.
 
 use super::Plugin;
 use crate::database::MYSQL_PLUGIN;
@@ -18,7 +19,7 @@ pub(super) const PLUGIN: Plugin = Plugin {
     database_target,
 };
 
-/// The variants differ only in their default names, which fit the 16 characters of MySQL 5.6.
+/// The variants differ only in their default user names, which fit the 16 characters of MySQL 5.6.
 pub(super) const LEGACY: Plugin = Plugin {
     name: "mysql-legacy-database-plugin",
     username_template: r#"{{ printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16 }}"#,

@@ -1,4 +1,4 @@
-//! PostgreSQL: its rules for user names, and what its connection strings reveal.
+//! PostgreSQL: its rules for user names, and the parsing and redaction of its connection strings.
 
 use super::Plugin;
 use crate::{

@@ -13,7 +13,8 @@ use crate::{error::Error, pipeline::CallResponse};
 
 const TRANSIT: &str = "transit";
 
-/// Implements a transit call from its endpoint, its request fields and its response fields.
+/// Implements a transit call from its endpoint, its request fields and its response fields. The
+/// `Version` argument is the KV engine's version, which transit ignores.
 macro_rules! transit_calls {
     ($($request:ident, |$call:ident| $endpoint:expr, $fields:expr,
         |$data:ident| $response:ident { $($name:ident: $value:expr),* $(,)? };)*) => {$(
