@@ -72,7 +72,7 @@ impl AuditCollector {
         collector
     }
 
-    /// Creates an empty collector for the same incoming request.
+    /// Creates an empty collector for auditing a value that this request's stream delivers.
     pub fn for_delivery(&self) -> Self {
         Self::new(self.incoming.clone())
     }
@@ -211,8 +211,9 @@ impl AuditCollector {
 }
 
 impl AuditDetails {
-    /// Returns the endpoint's audit field settings. A wrapped response comes from another path,
-    /// whose fields are unknown here.
+    /// Returns the endpoint's audit field settings. Returns `None` under `sys/wrapping/`, so that
+    /// all values are hashed: a wrapped response comes from another path, whose settings are
+    /// unknown here.
     fn fields_for(&self, operation: Operation) -> Option<AuditedFields> {
         if self.path.starts_with("sys/wrapping/") {
             return None;

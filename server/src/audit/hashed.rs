@@ -10,7 +10,7 @@ use crate::limits::{
 
 /// Returns the object with each field's values hashed as `visibility` specifies, or `None` if the
 /// text is not a JSON object. Timestamps in responses are left readable, because the server wrote
-/// them. Values beyond the size limits are hashed together.
+/// them. Values beyond the size limits are replaced with one combined hash.
 pub(super) fn hash_json(
     text: &str,
     (key, is_response): (&AuditKey, bool),

@@ -68,8 +68,8 @@ impl IncomingRequest {
         self.recorded.store(true, Ordering::Relaxed);
     }
 
-    /// Writes the request record for a node operation that bypasses the pipeline. `path` is its
-    /// logical path in the HTTP API.
+    /// Writes the request record for a node operation (init, unseal or join), which bypasses the
+    /// pipeline. `path` is its logical path in the HTTP API.
     pub async fn begin(extensions: &Extensions, audit: &Audit, path: &'static str) {
         if let Some(incoming) = extensions.get::<Arc<Self>>() {
             let _ = incoming.node_operation.set(path);

@@ -1,6 +1,7 @@
 //! Packs a snapshot in the format that Vault's clients expect: a gzipped tar archive whose last
-//! member is `SHA256SUMS.sealed`. Each member is one frame, so concatenating them yields the
-//! snapshot file. The snapshot decoder, not this module, validates the content.
+//! member is `SHA256SUMS.sealed`. Each member is one frame of the snapshot file, so concatenating
+//! the members yields the snapshot file. The snapshot decoder, not this module, validates the
+//! content.
 
 use std::{
     io::{self, Write},

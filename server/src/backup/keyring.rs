@@ -63,8 +63,8 @@ impl SealRecords {
         }
     }
 
-    /// Returns the keys with which a node that holds `keys` would stay unsealed after the restore,
-    /// or `None` if it would seal.
+    /// Decrypts the snapshot's keys with this node's current `keys`, and returns them. Returns
+    /// `None` if that fails, in which case the restore would seal the node.
     ///
     /// # Errors
     /// The snapshot has no keyring, so it could never be unsealed.

@@ -102,8 +102,8 @@ async fn restore_unaudited(
     let snapshot_keys = seal_records.unseal_with(&pipeline.state.keys)?;
     let sealer = &pipeline.instance.sealer;
     sealer.check_snapshot_seal_type(&seal_records)?;
-    // A snapshot from before a rekey can be decrypted too, but would make the old shares valid
-    // again.
+    // Being able to decrypt the snapshot is not enough. One from before a rekey can be decrypted
+    // too, but restoring it would make the old shares valid again, so it requires `force`.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
     let has_same_root_key = (snapshot_keys.as_ref())
         .is_some_and(|snapshot_keys| snapshot_keys.has_same_root_key(&current));

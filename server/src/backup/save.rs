@@ -25,7 +25,8 @@ use crate::{
 /// A snapshot file, as a stream of frames.
 pub type Frames = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
-/// Limits concurrent snapshot downloads, because each pins old versions of the state.
+/// Limits concurrent snapshot downloads, because each keeps old versions of the state from being
+/// deleted.
 #[derive(Clone, Debug)]
 pub struct SnapshotSaver(Arc<Semaphore>);
 

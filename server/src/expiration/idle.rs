@@ -20,9 +20,9 @@ pub(super) struct IdleWait {
     pub(super) timeout: Duration,
 }
 
-/// Returns how long to sleep. Due rows do not wake the manager while the expiry job cannot run:
-/// either expiration is suspended after a restore (`is_expiration_held`), or the whole job is in
-/// the retry queue.
+/// Returns how long to sleep. Due rows (time index entries whose expiry time has passed) do not
+/// wake the manager while the expiry job cannot run: either expiration is suspended after a restore
+/// (`is_expiration_held`), or the whole job is in the retry queue.
 pub(super) fn idle_wait(
     cursor: &DueCursor,
     retry_queue: &RetryQueue,

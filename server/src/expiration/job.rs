@@ -29,8 +29,9 @@ pub(super) trait Job: Send {
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error>;
 
-    /// Returns the first row of the next step. If a one-row step fails, that row is deferred, and
-    /// `plan` must skip it while it is in the retry queue. With `None`, the whole job is deferred.
+    /// Returns the first row of the next step. The manager halves a failing step until it covers
+    /// one row. If that step fails too, the row is deferred, and `plan` must skip it while it is in
+    /// the retry queue. With `None`, the whole job is deferred.
     fn first_row(
         &self,
         _context: Context<'_>,

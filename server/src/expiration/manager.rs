@@ -240,8 +240,8 @@ impl Manager {
     }
 }
 
-/// Plans a job's step on the pinned state, with its effect on the lease count quotas. Returns the
-/// step and the reads that it depends on, or `None` if the job has no work.
+/// Plans a job's step on the pinned state (a snapshot), with its effect on the lease count quotas.
+/// Returns the step and the reads that it depends on, or `None` if the job has no work.
 fn plan<'job>(
     job: &'job mut dyn Job,
     shared: &Shared,

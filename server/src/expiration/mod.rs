@@ -2,10 +2,11 @@
 //! and idempotency records, and cleans up after revocations. Validity is checked on every use, so
 //! rejecting an expired credential never depends on this task.
 //!
-//! It reads only the head of the time index, from a cursor, in bounded batches, and sleeps until
-//! the next row is due. Activation time and memory use are therefore independent of the number of
-//! leases. Each step is an ordinary transaction that depends on the records it read, so a deposed
-//! leader changes nothing and a renewed lease is left alone.
+//! The time index lists records by expiry time. The manager reads only its head, from a cursor, in
+//! bounded batches, and sleeps until the next row is due. Its memory use, and the time that a node
+//! needs to become active, are therefore independent of the number of leases. Each step is an
+//! ordinary transaction that depends on the records it read, so a deposed leader changes nothing
+//! and a renewed lease is left alone.
 //!
 //! `jobs/` has one file for each kind of work, and lists them in `JOB_ORDER`. The `manager` runs
 //! their steps, in the order and size that the `scheduler` chooses. All of their state is only an

@@ -15,7 +15,8 @@ use crate::limits::{CLEANUP_RETRY_ITEMS_MAX, CLEANUP_RETRY_MS_MAX, CLEANUP_RETRY
 /// A deferred unit of work.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DeferredItem {
-    /// The storage key of a time index row, tombstone, orphan marker or cleanup task.
+    /// The storage key of a time index row, a cleanup task, or the record of a revocation that
+    /// awaits cleanup (a tombstone or an orphan marker).
     Row(Bytes),
     /// A whole job, by name, because the failing row is unknown or the queue is full.
     WholeJob(&'static str),

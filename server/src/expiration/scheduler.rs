@@ -29,7 +29,8 @@ impl Scheduler {
         self.turn = (self.turn + skipped.unwrap_or(0) + 1) % JOB_ORDER.len();
     }
 
-    /// Returns the maximum number of rows for the job's next step.
+    /// Returns the maximum number of rows for the job's next step. A paced job, which pauses after
+    /// each step, takes smaller ones.
     pub(super) fn rows_max(&self, kind: JobKind, is_paced: bool) -> usize {
         let limit = match is_paced {
             true => CREDENTIAL_REVOCATION_BATCH,

@@ -68,7 +68,8 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
     }
 }
 
-/// Detects a leader without a working audit device, which would reject the whole cluster's writes.
+/// Detects that this node leads without a working audit device. It would then reject every write in
+/// the cluster.
 #[derive(Default)]
 struct AuditWatchdog {
     failing_since: Option<Instant>,

@@ -1,5 +1,6 @@
-//! Decides whether this node is ready, and when it sheds its clients. A node that is not ready gets
-//! no new connections from a load balancer, and shedding moves the existing ones.
+//! Decides whether this node is ready, and when it sheds its clients, which means closing their
+//! connections. A node that is not ready gets no new connections from a load balancer, and shedding
+//! makes the existing clients reconnect to another node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,7 +42,7 @@ impl Readiness {
         self.health.subscribe()
     }
 
-    /// Returns the switch for the client listeners.
+    /// Returns the handle that tells the client listeners when to shed connections.
     pub fn shedding(&self) -> Shedding {
         self.shedding.clone()
     }
@@ -81,7 +82,7 @@ enum Condition {
     Ready,
     Sealed,
     Removed,
-    /// It has no quorum, has not caught up, or its disk hangs.
+    /// The node has no quorum, has not caught up, or its disk hangs.
     Stalled,
     Unaudited,
 }

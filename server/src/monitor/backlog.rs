@@ -27,10 +27,12 @@ const OVERDUE: Duration = Duration::from_millis(REVOCATION_BACKLOG_MS);
 
 #[derive(Default)]
 pub(super) struct BacklogCheck {
-    /// A revision, and the time at which this node had applied it. Tombstones store no time, so
-    /// their age is measured from this mark.
+    /// A revision, and the time at which this node had applied it. Tombstones (the records of
+    /// revocations that await cleanup) have a revision but no time. One at or below this revision
+    /// is at least as old as this mark.
     mark: Option<(u64, Instant)>,
-    /// The last known number of irrevocable credentials. It is kept while they are counted again.
+    /// The last known number of irrevocable credentials. It is still reported while a recount is in
+    /// progress.
     irrevocable: u64,
     age: Gauge,
 }

@@ -2,7 +2,8 @@
 //!
 //! The keys are counted once, in the background, after the state is opened or replaced. From then
 //! on, each update looks up only the keys that were written since the last one. Nothing is stored,
-//! so the counts do not depend on which release wrote the state, and apply does no extra reads.
+//! so the counts do not depend on which release wrote the state, and applying Raft entries needs no
+//! extra reads.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -97,7 +98,8 @@ impl RecordCounter {
             let previous = previous.filter(|(old, _)| !old.is_replaced());
             let counts = match (previous, written) {
                 (Some((old, counts)), Some(written)) => self.adjust(old, counts, written).await,
-                // The writes outran the counter, so another scan now would only add to the load.
+                // Some writes are missing, for example because they overflowed the buffer. The keys
+                // must be counted again, but a full scan now would only add to the load.
                 (Some(_), None) => {
                     self.postpone();
                     None

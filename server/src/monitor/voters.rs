@@ -59,7 +59,7 @@ impl VoterCheck {
         let tolerance = (voters - dead.len()).saturating_sub(voters / 2 + 1);
         self.dead.set(gauge_value(dead.len()));
         self.tolerance.set(gauge_value(tolerance));
-        // A node without a quorum may be the partitioned one, and reports that instead.
+        // A node without a quorum may be the partitioned one, and reports the lost quorum instead.
         if dead.is_empty() || status.quorum != Quorum::Held {
             return problems.clear(DEAD_VOTER);
         }

@@ -81,8 +81,8 @@ pub(super) fn plan<C: Call>(
     Err(too_many_rows())
 }
 
-/// Drops the rows outside the window, except the first one after it. Returns the remaining size in
-/// bytes.
+/// Drops the rows outside the window, except the first one after it. That row shows whether the
+/// list continues. Returns the remaining size in bytes.
 ///
 /// # Errors
 /// The list still exceeds the row or size limit.
@@ -269,7 +269,8 @@ mod tests {
         }
     }
 
-    /// Resuming after the last name of each part returns every name once, however long the list is.
+    /// Reading a list in windows, each starting after the last name of the previous one, returns
+    /// every name once, however long the list is.
     #[test]
     fn long_list_can_be_read_in_parts() {
         with_scope(|scope| {
@@ -295,7 +296,7 @@ mod tests {
             }
             let expected = (0..count).map(|n| format!("n{n:07}"));
             assert!(seen.into_iter().eq(expected));
-            // An unpaginated list or an oversized part is rejected, never silently truncated.
+            // An unpaginated list or an oversized window is rejected, never silently truncated.
             for limit in [None, Some(usize::MAX)] {
                 let error = list(count, None, limit).err().unwrap();
                 assert_eq!(error.reason, "TOO_MANY_ROWS");
@@ -308,8 +309,8 @@ mod tests {
         });
     }
 
-    /// A part is filled with visible names, however many hidden ones lie between them, and reports
-    /// whether more follow.
+    /// A window is filled with visible names, however many hidden ones lie between them, and
+    /// reports whether more follow.
     #[test]
     fn hidden_names_do_not_count_against_the_limit() {
         with_scope(|scope| {

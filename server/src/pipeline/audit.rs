@@ -141,7 +141,9 @@ impl Pipeline {
             return response;
         }
         let mut details = context.audit.details();
-        // For these errors, the forwarding node tries another node or reports that none is active.
+        // A forwarded call that fails with one of these errors before its request is recorded is
+        // not audited here. The standby that sent it tries another node or reports that none is
+        // active.
         let not_active_reasons = [
             reason::NO_ACTIVE_NODE,
             reason::SEALED,

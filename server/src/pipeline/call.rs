@@ -102,8 +102,9 @@ pub trait Call: Rpc {
         false
     }
 
-    /// Checks that the caller is still allowed to make a call that has already been executed. Only
-    /// PERMISSION_DENIED is meaningful: other errors can result from the first attempt's changes.
+    /// Checks that the caller is still allowed to make a call that has already been executed,
+    /// before a retry receives the saved response. Only PERMISSION_DENIED is meaningful: other
+    /// errors can result from the first attempt's changes.
     ///
     /// # Errors
     /// The error to return to the caller.
@@ -116,8 +117,8 @@ pub trait Call: Rpc {
     const UNAUTHENTICATED: Option<UnauthenticatedEndpoint> = None;
 
     /// Whether the call is served without a quorum, from this node's last known state. The token is
-    /// validated against that state, and the response says so. This is for calls that operators use
-    /// to diagnose an outage.
+    /// validated against that state, and the response reports that it may be stale. This is for
+    /// calls that operators use to diagnose an outage.
     const ALLOWS_STALE_STATE: bool = false;
 
     /// Whether the response is a page of names and metadata, which may be long and holds no

@@ -35,14 +35,14 @@ pub struct Context {
     pub unauthenticated_access: UnauthenticatedAccess,
     /// Options for serving the request.
     pub options: CallOptions,
-    /// The parameters as an HTTP client sent them, which may be spelled differently from the
-    /// message.
+    /// The parameters as an HTTP client sent them, whose names and values may differ in form from
+    /// the message's fields.
     pub raw_parameters: Option<RawParameters>,
     /// Whether the request waits on this node while there is no active node.
     pub waits_for_active: WaitForActive,
     /// The response wrapping settings, if requested.
     pub wrap: Option<WrapSettings>,
-    /// The mount that the call was translated for, if it came from a typed call.
+    /// The mount that the call requires, if it was translated from an engine-specific gRPC call.
     pub expected_mount: Option<ExpectedMount>,
     /// Collects the details for the request's audit records.
     pub audit: AuditCollector,

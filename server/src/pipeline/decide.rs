@@ -188,7 +188,8 @@ impl Pipeline {
         if let Some(saved) = saved {
             // A caller that has lost permission must not receive the saved response.
             let still_allowed = call.reauthorize(scope);
-            // The original request has already run the follow-up.
+            // Discard any follow-up that reauthorizing has planned, because the original request
+            // has already run it.
             scope.external_results.take_follow_up();
             return match still_allowed {
                 Err(error) if error.code == Code::PermissionDenied => Err(error),
@@ -210,8 +211,9 @@ impl Pipeline {
                 // response.
                 wrapped: planned.response.wrap_info().is_some(),
             };
-            // A transit encryption that creates its key can return more than a record holds. It is
-            // safe to repeat, because the retry uses that key.
+            // A transit encryption that creates its key can return more than an idempotency record
+            // holds, so its response is not saved. It is safe to repeat, because the retry uses the
+            // key that now exists.
             if response.bytes.expose().len() > SAVED_RESPONSE_BYTES_MAX
                 && call.runs_on_standby(scope.context)
             {

@@ -1,6 +1,6 @@
 //! Responses that can only be completed once a credential exists, because the external system
 //! generates its secret. Such a response is wrapped, or saved under its request ID, in the
-//! transaction that extends the lease to its full TTL.
+//! transaction that confirms the credential by extending its short initial lease to the full TTL.
 
 use bytes::Bytes;
 use tenure_core::{dedupe::SavedResponse, state::Txn, token, types::Secret};

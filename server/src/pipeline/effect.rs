@@ -27,8 +27,8 @@ impl Pipeline {
     ) -> Result<CallResponse, Error> {
         let effect_context = self.effect_context(context, authorized_by);
         if let Some(charge) = call.share_charge() {
-            // Holders of a real share must not be rate limited along with clients that submit fake
-            // ones.
+            // Clients that submit fake key shares must not use up the rate limit of clients that
+            // hold a real one.
             let is_known_share = |share| self.instance.attempts.knows_share(share);
             let is_holder = matches!(charge, ShareCharge::Share(share) if is_known_share(share));
             let is_authorized = effect_context.requester.is_authorized;

@@ -1,5 +1,6 @@
-//! The mount that a typed gRPC call was translated for. Another engine would interpret the same
-//! path differently: kv would store a plaintext that was sent to be encrypted.
+//! The mount that an engine-specific gRPC call, such as a transit encryption, requires. Such a call
+//! is translated to a generic request on a path. Another engine would interpret the same path
+//! differently: kv would store a plaintext that was sent to be encrypted.
 
 use tenure_core::{
     mount::{MountError, mount_for_path},
@@ -24,7 +25,7 @@ pub struct ExpectedMount {
 
 impl ExpectedMount {
     /// Checks the mount in the state that the call is planned on. The error describes the mount, so
-    /// the call must have been authorized.
+    /// call this only after authorization.
     pub(super) fn check(&self, context: token::Context<'_>) -> Result<(), Error> {
         let path = Path::parse_logical(&self.path);
         let path = path.map_err(|error| Error::invalid_argument(format!("mount: {error}")))?;

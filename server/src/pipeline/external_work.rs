@@ -166,8 +166,8 @@ struct Waiter {
 impl Waiter {
     /// Creates a waiter that arrives now, on a node that started at `started`.
     fn new(started: Instant) -> Self {
-        // The limiter evicts the earliest timestamp, so mirror the time to make the newest the
-        // earliest.
+        // The limiter evicts the waiter with the earliest timestamp. Count backwards from the far
+        // future, so that the newest waiter has the earliest one.
         let since = started + FOREVER.saturating_sub(started.elapsed());
         Self {
             priority: PreemptionPriority { level: 0, since },

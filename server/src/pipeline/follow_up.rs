@@ -176,7 +176,8 @@ impl IssueTask {
         }
     }
 
-    /// Extends the lease to its full TTL, and saves the response under the request ID.
+    /// Confirms the credential: extends its short initial lease to the full TTL, and saves the
+    /// response under the request ID.
     async fn confirm(&self, generated: Option<Zeroizing<Vec<u8>>>) -> IssueOutcome {
         let (issue, is_confirmed) = (&self.issue, AtomicBool::new(false));
         let completed = Mutex::new(None);
@@ -218,7 +219,8 @@ impl IssueTask {
         }
     }
 
-    /// Revokes the lease now. If that fails, the lease expires soon anyway.
+    /// Revokes the lease now. If that fails, the lease expires soon anyway, because it still has
+    /// its short initial TTL.
     async fn abandon(&self, created: CreationOutcome) {
         let issue = &self.issue;
         let abandon: TxnPlanner<'_> = &|context, random| {

@@ -112,8 +112,8 @@ pub fn prepare_forward(
         .map_err(|_| Status::from(Error::no_active_node()))?;
     let remaining = context.deadline.saturating_duration_since(Instant::now());
     let call = ForwardRequest {
-        // A higher format makes a node without wrapping support reject the call, instead of
-        // returning an unwrapped response.
+        // A request for wrapping carries a higher format version. That makes a node without
+        // wrapping support reject the call, instead of returning an unwrapped response.
         format: FORMAT + u32::from(context.wrap.is_some()),
         method: method.to_owned(),
         body,

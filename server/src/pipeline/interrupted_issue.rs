@@ -1,8 +1,8 @@
 //! Retries of a credential request whose first attempt was interrupted by a change of leader.
 //!
-//! The retry's transaction also revokes the first attempt's lease, so that attempt can no longer be
-//! confirmed. Its external call may still take effect, so its revocation keeps waiting for the
-//! creation deadline.
+//! The retry's transaction also revokes the first attempt's lease, so that attempt can no longer
+//! deliver its credential. The first attempt's request to the external system may still create the
+//! credential, so revoking it there keeps waiting for the creation deadline.
 
 use tenure_core::{
     dedupe::DedupeError,
@@ -15,7 +15,8 @@ use tonic::Code;
 use super::{CallResponse, Planned};
 use crate::{error::Error, random::SystemRandom};
 
-/// Adds the abandonment of the `old` attempt to the plan of a retry, whose own attempt is `new`.
+/// Adds the revocation of the `old` attempt's lease to the uncommitted writes of a retry. `new` is
+/// the retry's own attempt to issue the credential.
 ///
 /// # Errors
 /// The retry's error, or [`DedupeError::Pending`] if it has to wait until the old attempt expires.

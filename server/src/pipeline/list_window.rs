@@ -1,6 +1,6 @@
 //! The `after` and `limit` list parameters, as in Vault and OpenBao, which select a range of names.
-//! Names are stored in a different order, so each window reads the whole list and drops the rows
-//! outside it along the way.
+//! Storage is not sorted by name, so each window reads the whole list and drops the rows outside it
+//! along the way.
 
 /// The requested range of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ impl ListWindow {
         self.after.is_none() && self.limit.is_none()
     }
 
-    /// Keeps only the rows whose names are visible.
+    /// Keeps only the rows whose names the caller may see.
     pub fn retain_visible<R>(
         rows: &mut Vec<R>,
         name: impl Fn(&R) -> String,

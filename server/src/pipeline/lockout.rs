@@ -1,5 +1,5 @@
 //! User lockout. Each login attempt is counted under the name that it used, and a user with too
-//! many failures is locked by a commit. The backends define the rules.
+//! many failures is locked out by committing a lockout record. The backends define the rules.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,13 +10,13 @@ use tokio::time::Instant;
 use super::{CallResponse, Pipeline};
 use crate::{error::Error, random::SystemRandom, state::State};
 
-/// The timeout for committing a lock. If the commit fails, the user is still locked, but only on
+/// The timeout for committing a lockout. If the commit fails, the user is still locked, but only on
 /// this node.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Pipeline {
-    /// Counts the outcome of a call, if it was a login. The lock is committed in the background,
-    /// because the response time would otherwise reveal whether the user exists.
+    /// Counts the outcome of a call, if it was a login. A resulting lockout is committed in the
+    /// background, because the response time would otherwise reveal whether the user exists.
     pub(super) fn count_login(
         &self,
         external_results: &ExternalCalls,

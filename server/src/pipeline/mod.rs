@@ -239,8 +239,8 @@ impl Pipeline {
                 true => self.state.pin_allowing_stale(context.deadline).await?,
                 false => self.state.pin(needs_quorum_read, context.deadline).await?,
             };
-            // Fetch the keys after pinning, so that they include every key term in the pinned
-            // state.
+            // Fetch the keys after pinning, so that the keyring has every barrier key that the
+            // pinned state uses.
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
 
             // Authenticate, route, authorize and plan.
@@ -248,7 +248,8 @@ impl Pipeline {
             let authorized_by = AuthorizedBy::Token {
                 is_quorum_confirmed: pinned.is_quorum_confirmed,
             };
-            // A pinned state keeps old files and versions alive, so release it before waiting.
+            // A pinned state keeps the storage engine from deleting old files and record versions,
+            // so release it before waiting.
             drop(pinned);
             if self.must_forward(&decision, access) {
                 return Ok(Execution::Forward);
@@ -311,7 +312,7 @@ impl Pipeline {
     }
 
     /// Runs the call's follow-up and then its node-local effect, if it has them. Returns the
-    /// response, which either may complete.
+    /// response, which either step may complete or replace.
     async fn finish(
         &self,
         call: &dyn AnyCall,
@@ -334,8 +335,9 @@ impl Pipeline {
         let needs_active_node = match decision {
             // An external call made on a standby would have to be repeated on the active node.
             Decision::CallExternal(call) => access == Access::Write || call.is_for_active_node(),
-            // Only the node that executes a call records it. Without auditing, submitting the
-            // transaction reports that this node is not active.
+            // Only the node that executes a call audits it, so a standby must forward before it
+            // writes the request record. Without auditing, no check is needed here: submitting the
+            // transaction fails on a standby, and the call is forwarded then.
             Decision::Commit(..) => self.audit.is_enabled(),
             Decision::Forward | Decision::Respond(_) => false,
         };

@@ -27,8 +27,9 @@ impl Pipeline {
     /// Evaluates the call as a dry run, committing nothing, if the leader runs an older release.
     ///
     /// # Errors
-    /// The call needs a higher cluster version, or is a typed call on the wrong type of mount, which
-    /// an older release does not check. Every other outcome is left to the active node.
+    /// The call needs a higher cluster version, or is an engine-specific gRPC call on the wrong
+    /// type of mount, which an older release does not check. Every other outcome is left to the
+    /// active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,

@@ -1,6 +1,6 @@
 //! Extracts a call's parameters for policy parameter constraints. They are read from the message by
 //! reflection, so no call has to declare its parameters and none can omit one. The parameters of an
-//! HTTP request are also provided in their original spelling.
+//! HTTP request are also provided as the client sent them, before translation to the message.
 
 use std::{borrow::Cow, sync::LazyLock};
 
@@ -20,7 +20,8 @@ use super::AnyCall;
 #[derive(Clone, Default)]
 pub struct RawParameters(pub Bytes);
 
-/// A call's parameters: its message, and their original spelling if there is one.
+/// A call's parameters: its message and, for an HTTP request, the parameters as the client sent
+/// them.
 pub struct CallParameters<'a> {
     call: &'a dyn AnyCall,
     raw_parameters: Option<&'a RawParameters>,

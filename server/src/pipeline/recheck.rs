@@ -66,8 +66,8 @@ impl Pipeline {
         self.with_scope(&pinned, context, parameters, |scope, _| check(scope, true))
     }
 
-    /// Checks that the caller is still allowed to make this call, and returns the reads that this
-    /// depends on.
+    /// Checks that the caller is still allowed to make this call, and returns the read set of that
+    /// check, so that a later commit conflicts if the authorization has changed.
     ///
     /// # Errors
     /// The error to return to the caller.

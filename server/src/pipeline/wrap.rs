@@ -172,8 +172,9 @@ impl Pipeline {
             return Ok(planned);
         };
         // An effect (work on this node) produces its response after the commit, and that response
-        // is wrapped separately then. That can fail, so responses that cannot be requested again,
-        // such as key shares and root tokens, cannot be wrapped.
+        // is wrapped separately then. That second commit can fail and lose the response, so
+        // responses that cannot be requested again, such as key shares and root tokens, cannot be
+        // wrapped.
         if self.has_effect(call, context) {
             return match self.state.node.is_active() && call.share_charge().is_none() {
                 true => Ok(planned),

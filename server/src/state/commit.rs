@@ -9,8 +9,9 @@ use crate::error::Error;
 
 impl State {
     /// Commits the transaction that `plan` returns, and plans again after each conflict. Returns
-    /// `false` if there was nothing to write. That result, like an error, is only accepted from a
-    /// state that includes every acknowledged write.
+    /// `false` if there was nothing to write. That result, like an error from `plan`, could be due
+    /// to a stale state, so it is returned only after `plan` has run on a state that includes every
+    /// acknowledged write.
     ///
     /// # Errors
     /// `plan` fails, or the commit does not succeed before the deadline.

@@ -97,7 +97,8 @@ impl Unsealed {
         self.join.has_same_root(&other.join)
     }
 
-    /// Builds the barrier and the join key.
+    /// Builds the barrier and the join key, with which a joining node and the cluster prove to each
+    /// other that they know the root key.
     ///
     /// # Errors
     /// The keyring holds a key that the ciphers reject.

@@ -69,8 +69,8 @@ pub struct Pinned {
     pub revocations: Arc<Revocations>,
     /// Cluster time.
     pub now: UnixMillis,
-    /// False if the state may be stale because there was no quorum. A state pinned without
-    /// `confirm` also has this set, because its commit will confirm it.
+    /// False if the state may be stale because there was no quorum. It is also true for a state
+    /// from `pin_local`, because committing a transaction based on that state confirms it.
     pub is_quorum_confirmed: bool,
 }
 
@@ -171,7 +171,8 @@ impl State {
                 }
             };
         }
-        // Every later state is current too, so a retry needs no second confirmation.
+        // Once a quorum has confirmed this node's state, every later state includes the same
+        // acknowledged writes. A retry therefore needs no second confirmation.
         loop {
             if Instant::now() >= deadline {
                 return Err(Error::deadline(Applied::No));

@@ -1,7 +1,7 @@
 //! Observes Raft entries as they are applied. On every node, sealed or not, it maintains the set of
-//! pending revocations: the tombstones of revoked tokens and prefixes, and the markers of tokens
-//! whose children are being orphaned. It also notifies the keys, the rate limiter and the
-//! background tasks of changes.
+//! pending revocations, which are those not cleaned up yet. Each has a record: a tombstone for a
+//! revoked token tree or lease prefix, or an orphan marker for a token that was revoked without its
+//! children. It also notifies the keys, the rate limiter and the background tasks of changes.
 //!
 //! All of this happens before the applied index is published. A reader that sees an index therefore
 //! sees every revocation up to it, and has the keys for everything encrypted up to it.

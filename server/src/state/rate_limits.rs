@@ -2,8 +2,8 @@
 //! address is known, so that token guessing is limited too. A forwarded request is counted only on
 //! the standby.
 //!
-//! The limits are reloaded from this node's own state after apply changes them. They contain paths,
-//! so the compiled form is dropped with the keys when the node seals.
+//! The limits are reloaded from this node's own state after an applied Raft entry changes them.
+//! They contain paths, so the compiled form is dropped with the keys when the node seals.
 
 mod clients;
 

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_writes_are_reported_until_a_count_includes_them() {
+    fn missing_writes_are_reported_until_a_take_has_passed_their_revision() {
         let (start, end) = range_of::<Leases>(&[7]);
         let range = Change::DeleteRange {
             start,

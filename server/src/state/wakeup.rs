@@ -49,8 +49,8 @@ impl ExpirationWakeup {
     pub fn expiry_written(&self, at: UnixMillis, revision: u64) {
         self.revision.fetch_max(revision, SeqCst);
         self.earliest.fetch_min(at.get(), SeqCst);
-        // This must follow the store above, so that either this sees the sleeper or the sleeper
-        // sees the new time.
+        // This must follow the store above, so that either this call sees that the manager is
+        // sleeping, or the manager sees the new time before it sleeps.
         if at.get() < self.wake_before.load(SeqCst) {
             self.wake.notify_one();
         }

@@ -1,6 +1,6 @@
 //! Wakes the watches of secrets that an applied Raft entry concerns: those of a changed secret or
-//! one of its directories, and those whose authorization depends on a changed row. An entry costs
-//! the same however many other watches are open.
+//! one of its directories, and those whose authorization depends on a changed row. The cost of an
+//! entry does not depend on the number of unaffected watches.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -118,7 +118,8 @@ impl WatchIndex {
                         Some(events) => {
                             (events.iter()).for_each(|one| index.emitted(one, *revision))
                         }
-                        // Each watch fails when it reads the row itself.
+                        // The events cannot be read, so wake all watches. Each then fails when it
+                        // reads the row itself.
                         None => index.wake_all(*revision, *revision),
                     }
                 }
@@ -212,7 +213,7 @@ impl Subscription {
         for row in rows.difference(&self.rows) {
             index.by_row.entry(row.clone()).or_default().insert(self.id);
         }
-        // A new row may have changed since it was read.
+        // A newly added row may have changed between being read and being registered here.
         if let Some(watch) = index.watches.get_mut(&self.id) {
             watch.request_recheck();
         }

@@ -109,8 +109,8 @@ impl RecentEvents {
         }
     }
 
-    /// Returns the cached events after `after` and up to `upto`, the caller's revision. Other
-    /// watches may have cached newer ones.
+    /// Returns the cached events after `after` and up to `view_revision`, the caller's revision.
+    /// Other watches may have cached newer ones.
     fn after(&self, after: u64, view_revision: u64) -> EventPage {
         if after < self.from {
             // The requested events were just evicted. The next call reads them from the state.

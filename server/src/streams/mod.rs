@@ -42,8 +42,8 @@ use crate::{
 pub struct Streams {
     /// Limits the Watch and KeepAlive streams of leases.
     slots: StreamLimiter,
-    /// Limits the watches of secrets separately. Agents open many by default, and must not take
-    /// the streams that renew leases and report revocations.
+    /// Limits the watches of secrets separately. Agents open many by default, and must not use up
+    /// the capacity for the streams that renew leases and report revocations.
     kv_slots: StreamLimiter,
     event_cache: Arc<EventCache>,
     watch_index: Arc<WatchIndex>,

@@ -1,5 +1,6 @@
 //! Limits the number of open streams per token, per token tree and per client address. When a limit
-//! is reached, the keep-alive stream that has been idle longest is evicted.
+//! is reached, the keep-alive stream that has been idle longest is evicted. A slot is one stream's
+//! share of a limit.
 
 use std::{
     hash::Hash,
@@ -113,7 +114,8 @@ impl Preemptible for Activity {
 }
 
 impl StreamLimiter {
-    /// Admits a watch that names this many tokens. A watch is never evicted.
+    /// Admits a watch that follows the leases of `token_count` tokens listed in its request. A
+    /// watch is never evicted.
     pub(super) fn watch(
         &self,
         owner: &StreamOwner,

@@ -100,7 +100,8 @@ impl Streams {
                     Ok(permit.action().required_access()),
                 );
             }
-            // Take the slot before looking up the tokens, because it limits that work.
+            // Count the watch against the stream limits (take its slot) before looking up the
+            // tokens, because those limits also bound the number of lookups.
             let slot = self.slots.watch(&StreamOwner::new(scope)?, tokens.len());
             let slot =
                 slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
@@ -219,7 +220,8 @@ impl WatchTask<'_> {
         }
     }
 
-    /// Builds a progress message with the current revision and any token notices.
+    /// Builds a progress message with the current revision, and notices of any listed tokens that
+    /// have become invalid or were denied.
     fn progress_message(&mut self) -> v1::WatchResponse {
         v1::WatchResponse {
             events: Vec::new(),
@@ -261,7 +263,8 @@ impl WatchTask<'_> {
     /// Returns the revision up to which no event matches this watch, or `None` if one may match.
     fn skippable_up_to(&self) -> Result<Option<u64>, Error> {
         let state = StateView(self.pipeline.state.node.view()?);
-        // Fetch the keys after pinning, so that they include every key term in the pinned state.
+        // Get the keyring after the snapshot, so that it has every barrier key that the snapshot
+        // uses.
         let keys = self.pipeline.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&state, &keys.barrier);
         let page = self.streams.event_cache.after(&view, self.delivered_to)?;

@@ -19,8 +19,8 @@ use super::{
 
 /// The size of each read during verification.
 const READ_BYTES: usize = 256 << 10;
-/// The space that a snapshot leaves free, or 10% of the volume if that is less. The volume may also
-/// hold the node's data, and a node stops when its disk is full.
+/// Writing a snapshot fails if free space drops below this, or below 10% of the volume if that is
+/// less. The volume may also hold the node's data, and a node stops when its disk is full.
 const RESERVED_BYTES: u64 = 256 << 20;
 
 /// A directory, which is created when the first snapshot is written.

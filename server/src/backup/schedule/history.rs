@@ -1,5 +1,6 @@
 //! A schedule's files at its destination. A file that failed verification is never reported as a
-//! snapshot and never displaces one, and failed attempts do not accumulate files.
+//! snapshot and never causes retention to delete a valid one, and failed attempts do not accumulate
+//! files.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,14 +14,14 @@ use super::{
 /// The names of files that are not known to be snapshots.
 #[derive(Default)]
 struct Unverified {
-    /// The file that failed verification when the schedule resumed. The read may have been at fault,
-    /// so it stays until there is a newer snapshot.
+    /// The file that failed verification when the schedule resumed. The failure may have been a
+    /// read error, so the file is kept until there is a newer snapshot.
     suspect: Option<String>,
     /// The file that the latest attempt may have left, if it failed or timed out.
     leftover: Option<String>,
 }
 
-/// The files of one schedule during one activation.
+/// The files of one schedule, as tracked since this node became active.
 pub(super) struct History {
     names: Names,
     destination: Box<dyn Destination>,
@@ -61,7 +62,7 @@ impl History {
         let Some(newest) = snapshots.into_iter().rfind(|found| found.time <= time_max) else {
             return Ok(None);
         };
-        // The node that wrote it may have stopped before it verified it.
+        // The node that wrote it may have stopped before verifying the file.
         if let Err(error) = self.verify(&newest).await {
             self.failures.inc();
             let file = self.locate(&newest);
@@ -72,8 +73,9 @@ impl History {
         Ok(Some(newest))
     }
 
-    /// Deletes what failed attempts left. If a complete file cannot be deleted, returns it as the new
-    /// snapshot if it passes verification, and fails otherwise. Must precede each [`Self::store`].
+    /// Deletes the files that failed attempts left behind. If a complete file cannot be deleted,
+    /// returns it as the new snapshot if it passes verification, and fails otherwise. Must precede
+    /// each [`Self::store`].
     pub async fn clean_up(&self) -> Result<Option<Snapshot>, String> {
         let files = self.list().await?;
         for (name, _) in &files {
@@ -106,7 +108,8 @@ impl History {
         if files.iter().any(|(existing, _)| *existing == name) {
             return Err(format!("{} already exists", self.destination.locate(&name)));
         }
-        // Record it first, because a timeout drops this future.
+        // Record the name before writing, because a timeout drops this future and may leave the
+        // file behind.
         self.unverified().leftover = Some(name.clone());
         let size = self.destination.store(&name, content).await?;
         self.unverified().leftover = None;
@@ -120,7 +123,8 @@ impl History {
         let mut snapshots = self.names.snapshots(files.clone()).into_iter();
         let mut unusable = snapshots
             .find(|found| Some(&found.name) == name.as_ref() && found.time < verified.time);
-        // The destination has just been read successfully, so a second failure is due to the file.
+        // Verify the suspect file again. The new snapshot has just been read from the destination,
+        // so a second failure means that the file itself is damaged.
         if let Some(suspect) = &unusable {
             if self.verify(suspect).await.is_ok() {
                 self.unverified().suspect = None;
@@ -130,7 +134,7 @@ impl History {
             }
         }
         let (expired, mut result) = (self.names.expired(files, verified, retain), Ok(()));
-        // A file that cannot be deleted does not keep the others.
+        // If one file cannot be deleted, still delete the others.
         for old in unusable.into_iter().chain(expired) {
             let file = self.locate(&old);
             match self.destination.delete(&old.name).await {

@@ -59,7 +59,8 @@ impl Scheduler {
         };
         let runners: Vec<_> = self.schedules.iter().map(runner).collect();
         tokio::spawn(async move {
-            // The report runs beside the schedules, so that it also notices one that hangs.
+            // The reporter runs concurrently with the schedules, so that it also notices a schedule
+            // that hangs.
             let schedules = join_all(runners.iter().map(Runner::run));
             let work = async { tokio::join!(schedules, reporter.follow(&runners)) };
             deactivated.run_until_cancelled(work).await;

@@ -15,7 +15,8 @@ use crate::{config::SnapshotSchedule, problems::Problems};
 
 /// A scheduled snapshot is late.
 const OVERDUE: &str = "backup_overdue";
-/// How long a snapshot may be late, unless its interval is shorter.
+/// How late a snapshot may be before it is overdue. A shorter schedule interval replaces this
+/// limit.
 const GRACE_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -28,7 +29,7 @@ fn labels(schedule: &SnapshotSchedule) -> NameLabels {
     NameLabels { name }
 }
 
-/// The metrics and the problem of all schedules.
+/// Reports the metrics and the `backup_overdue` health problem for all schedules.
 #[derive(Clone)]
 pub(super) struct Reporter {
     problems: Arc<Problems>,

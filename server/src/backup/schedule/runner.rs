@@ -1,5 +1,5 @@
-//! Runs one schedule on the active node: resumes it from the destination, takes each snapshot when
-//! it is due, applies retention, and retries after failures.
+//! Runs one schedule on the active node: finds the latest snapshot at the destination, takes each
+//! snapshot when it is due, applies retention, and retries after failures.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -56,7 +56,7 @@ pub(super) struct Progress {
     pub has_failed: bool,
 }
 
-/// One schedule during one activation.
+/// Runs one schedule for as long as this node stays active.
 pub(super) struct Runner {
     pub schedule: SnapshotSchedule,
     node: Node,
@@ -151,7 +151,8 @@ impl Runner {
         let read = (self.node).read(Consistency::Lease, Instant::now() + READ_TIMEOUT);
         let (view, _) = read.await.map_err(unreadable)?;
         let revision = view.revision();
-        // A slow destination is waited for. Dropping the stream releases the view.
+        // The idle timeout is as long as the whole attempt, so that a slow destination does not
+        // abort the snapshot. Dropping the stream releases the view.
         let content = save_with_idle_timeout(ATTEMPT_TIMEOUT, view, self.cluster_id, ());
         let content = content.map_err(unreadable).boxed();
         let snapshot = self.history.store(time, content).await?;

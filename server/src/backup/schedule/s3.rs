@@ -20,8 +20,8 @@ use crate::config::{KeySource, S3Storage};
 /// The region used if neither the configuration nor the environment sets one.
 const DEFAULT_REGION: &str = "us-east-1";
 
-/// Returns the size of the part that follows `parts` others. S3 allows 10,000 parts, which these
-/// sizes fill at 351 GiB.
+/// Returns the size of the part that follows `parts` others. S3 allows 10,000 parts, so these sizes
+/// limit a snapshot to 351 GiB.
 fn part_bytes(parts: usize) -> usize {
     match parts {
         ..5_000 => 8 << 20,

@@ -1,4 +1,4 @@
-//! Deletes the oldest events.
+//! Deletes the oldest events from the event log that watches read.
 
 use tenure_core::{event::EventTidy, token::Context};
 

@@ -12,14 +12,17 @@ use crate::{
     limits::KV_DELETIONS_RESCAN_MS,
 };
 
-// The versions are unreadable even while expiration is held.
+// The versions become unreadable on time even while expiration is suspended after a restore, so
+// their events must be emitted then too.
 pub(super) const JOB: JobKind = JobKind::new::<KvDeletions>("KvDeletions", RunCondition::Always);
 
 #[derive(Default)]
 struct KvDeletions {
-    /// Where the next scan starts, so that it does not pass over the rows already deleted.
+    /// The time at which the next scan of the deletion-time index starts, so that it need not skip
+    /// over the rows already deleted.
     from: UnixMillis,
-    /// When to scan from the start again, for rows that were committed after their time.
+    /// When to scan from the start again, to find rows that were committed after `from` had passed
+    /// their deletion time.
     next_rescan: UnixMillis,
     backfill: Option<BackfillCursor>,
 }

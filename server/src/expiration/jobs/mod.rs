@@ -15,8 +15,8 @@ mod trim;
 
 use super::job::JobKind;
 
-/// All jobs, in round-robin order. Expiry gets every other step while there is cleanup to do, so
-/// that neither starves the other.
+/// All jobs, in round-robin order. The expiry job is listed repeatedly: it gets every other step
+/// while there is cleanup to do, so that neither starves the other.
 pub(super) const JOB_ORDER: &[JobKind] = &[
     expiry::JOB,
     revoked_tokens::JOB,

@@ -1,9 +1,10 @@
 //! Per-client rate limit usage, in a fixed-size, set-associative table. A per-process keyed hash of
 //! the client's address selects a set of slots.
 //!
-//! A slot is reused only once its window has expired. A client that finds no slot shares a window
-//! with others under the same limit. A client thus gains nothing by evicting others or by being
-//! evicted. With more clients than slots, some are rejected too early, but none too late.
+//! A slot holds one client's window: its usage in the limit's current interval. The slot is reused
+//! only once that window has expired. A client that finds no slot shares a window with others under
+//! the same limit. A client thus gains nothing by evicting others or by being evicted. With more
+//! clients than slots, some may be rejected before they reach their limit, but none can exceed it.
 
 use std::{
     collections::BTreeMap,

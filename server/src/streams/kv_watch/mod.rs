@@ -81,7 +81,7 @@ impl Streams {
         Ok(stream)
     }
 
-    /// Checks a new watch, and takes its slot.
+    /// Validates and authorizes a new watch, and counts it against the stream limits.
     fn open_kv_watch(
         &self,
         pipeline: &Pipeline,

@@ -113,8 +113,9 @@ impl WatchTask<'_> {
     async fn send_state(&self, triggers: &mut Triggers) -> Result<u64, Status> {
         let snapshot = self.pin_confirmed().await?;
         let (started, mut sent_at) = (Instant::now(), Instant::now());
-        // The names and versions come from the snapshot. Each later message is authorized, and its
-        // values are read, on a newer state.
+        // All names and versions come from the snapshot. Each message after the first is
+        // authorized, and its values are read, on the state that is current when the message is
+        // built.
         let (mut unsent, mut newer) = (UnsentState::default(), None);
         loop {
             let state = newer.as_ref().unwrap_or(&snapshot);
@@ -260,7 +261,8 @@ impl WatchTask<'_> {
             return Err(compacted(view.revision() + 1));
         }
         triggers.subscription.depend_on(view.reads().keys);
-        // An expiry changes no row until it is cleaned up, which may be much later.
+        // A token's expiry changes no row until the token is cleaned up, which may be much later. A
+        // timer must therefore trigger the check.
         let valid_ms = match scope.caller.entry().valid_until() {
             Some(at) => at.get().saturating_sub(scope.context.now.get()),
             None => u64::MAX,
@@ -275,15 +277,16 @@ impl WatchTask<'_> {
         self.streams.check_serving()
     }
 
-    /// Pins a state that has every acknowledged write. It waits through an election.
+    /// Takes a snapshot of the state that has every acknowledged write. It waits through an
+    /// election.
     async fn pin_confirmed(&self) -> Result<Pinned, Error> {
         let deadline = Instant::now() + Duration::from_millis(KV_WATCH_CONFIRM_MS_MAX);
         let pinned = self.pipeline.state.pin_confirmed(deadline).await;
         pinned.map_err(|_| Error::no_active_node())
     }
 
-    /// Waits for a revision that the index has reported, which it does just before the revision
-    /// becomes readable.
+    /// Waits until a revision is readable on this node. The watch index reports each revision
+    /// slightly before that.
     async fn wait_until_readable(&self, revision: u64) -> Result<(), Error> {
         let mut applied = self.pipeline.state.node.watch_applied()?;
         let reached = applied.wait_for(|applied| applied.revision >= revision);
