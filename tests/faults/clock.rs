@@ -1,4 +1,5 @@
-//! Cluster time when one node's clock is off by a day: first a follower's, then the leader's.
+//! Checks that cluster time, the clock that the nodes agree on, stays correct when one node's clock
+//! is off by a day: first a follower's, then the leader's.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

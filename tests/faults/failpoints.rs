@@ -8,7 +8,8 @@ use tenure_tests::{Cluster, ClusterOptions, Load, Random, Scenario, eventually, 
 
 const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
-/// Failpoints that every write passes.
+/// Failpoints that every write passes. The marker is the file that records the last durable log
+/// index.
 const WRITE_FAILPOINTS: &[&str] = &[
     "append::before_sync",
     "append::after_sync",
@@ -152,7 +153,8 @@ fn killed_at_every_failpoint_three_nodes() {
         {
             load.wait_acked(20, WAIT_TIMEOUT);
             let leader = cluster.wait_active();
-            // Alternate between the leader and a follower. The next round swaps them.
+            // Alternate between the leader and a follower. In the next round, each failpoint kills
+            // the other role.
             let victim = if (nth + round) % 2 == 0 {
                 leader
             } else {
@@ -184,8 +186,8 @@ fn killed_at_every_failpoint_three_nodes() {
         }
         for failpoint in VOTE_FAILPOINTS {
             load.wait_acked(20, WAIT_TIMEOUT);
-            // Arm both followers. The first to vote, for itself or the other, dies while saving its
-            // vote.
+            // Set the failpoint on both followers. The first to vote, for itself or the other, dies
+            // while saving its vote.
             let leader = cluster.wait_active();
             for index in (0..3).filter(|&index| index != leader) {
                 arm_failpoint(&cluster, index, failpoint, 0);

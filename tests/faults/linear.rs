@@ -1,5 +1,5 @@
-//! Checks that client histories are linearizable while the leader is paused past its lease, killed,
-//! or transfers leadership.
+//! Checks that client histories are linearizable while the leader is paused past its leader lease,
+//! killed, or transfers leadership.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Tests the `lostwrite` library itself, on which all power loss tests depend. Only synced data
-//! must survive.
+//! Tests `lostwrite.c`, the preloaded library with which all power loss tests keep a mirror of the
+//! synced data. Only synced data must survive.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};

@@ -74,9 +74,9 @@ fn a_wiped_node_replaces_its_old_id() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// All nodes restart with new addresses, which no quorum can commit. They find each other at the
-/// configured addresses, by their keys. Then one moves to an address that no configuration lists,
-/// and announces it.
+/// All nodes restart with new addresses, so no quorum is reachable to commit the address changes.
+/// The nodes try the configured seed addresses, and recognize each other by their public keys. Then
+/// one node moves to an address that no configuration lists, and announces its new address.
 #[test]
 fn nodes_that_move_find_each_other() {
     let scenario = Scenario::new("nodes_that_move_find_each_other");

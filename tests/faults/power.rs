@@ -53,20 +53,20 @@ fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
             load.acked()
         ));
         if round % 10 == 9 {
-            let ledger = load.finish();
-            cluster.verify(&ledger).unwrap();
+            let write_outcomes = load.finish();
+            cluster.verify(&write_outcomes).unwrap();
             load = Load::start(
                 &cluster.control_addresses(),
                 8,
                 &format!("power{round}"),
                 &mut random,
             );
-            load.continue_from(ledger);
+            load.continue_from(write_outcomes);
         }
     }
     load.wait_acked(50, WAIT_TIMEOUT);
-    let ledger = load.finish();
-    cluster.verify(&ledger).unwrap();
+    let write_outcomes = load.finish();
+    cluster.verify(&write_outcomes).unwrap();
     assert!(
         lost_bytes > 0,
         "no data was lost, so the test proves nothing"
@@ -83,8 +83,8 @@ fn power_cut_of_all_nodes() {
     run_power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
 }
 
-/// As a control, syncs of the log and of its marker file, which records the last durable index, are
-/// ignored. The check must detect the lost writes.
+/// As a control, syncs of the log, of the state and of the marker (a file that records the last
+/// durable log index) are ignored. The check must detect the lost writes.
 #[test]
 fn ignored_syncs_are_detected() {
     let scenario = Scenario::new("ignored_syncs_are_detected");
@@ -94,15 +94,20 @@ fn ignored_syncs_are_detected() {
     cluster.cut_power(None);
     ignore_syncs(&mut cluster, &["log/", "marker", "state/"]);
     cluster.restart_all();
-    let load = Load::start(&cluster.control_addresses(), 8, "planted", &mut random);
+    let load = Load::start(
+        &cluster.control_addresses(),
+        8,
+        "ignored-syncs",
+        &mut random,
+    );
     load.wait_acked(200, WAIT_TIMEOUT);
     cluster.cut_power(None);
-    let ledger = load.finish();
+    let write_outcomes = load.finish();
     ignore_syncs(&mut cluster, &[]);
     cluster.restart_all();
     cluster.wait_active();
     let found = cluster
-        .verify(&ledger)
+        .verify(&write_outcomes)
         .expect_err("the injected bug was not detected");
     assert!(found.contains("lost"), "{found}");
     scenario.log(format!("found: {found}"));
@@ -118,7 +123,12 @@ fn lost_log_syncs_prevent_startup() {
     cluster.cut_power(None);
     ignore_syncs(&mut cluster, &["log/"]);
     cluster.restart_all();
-    let load = Load::start(&cluster.control_addresses(), 4, "planted", &mut random);
+    let load = Load::start(
+        &cluster.control_addresses(),
+        4,
+        "ignored-syncs",
+        &mut random,
+    );
     load.wait_acked(100, WAIT_TIMEOUT);
     cluster.cut_power(None);
     drop(load);
@@ -170,8 +180,8 @@ fn older_log_prevents_startup() {
         status.id > old_id && !status.voters.contains(&old_id),
         "{status:?}"
     );
-    let ledger = load.finish();
-    cluster.verify(&ledger).unwrap();
+    let write_outcomes = load.finish();
+    cluster.verify(&write_outcomes).unwrap();
 }
 
 fn check_refuses_to_start(cluster: &mut Cluster, index: usize) {

@@ -84,7 +84,8 @@ fn killed_at_each_step_of_a_restore() {
             cluster.wait_active();
             cluster.wait_caught_up();
             let after = dump_state(&cluster, victim);
-            // The restore entry was committed before any node applied it.
+            // The restore entry was committed before any node applied it, so the crash cannot undo
+            // the restore.
             assert!(after == saved, "{failpoint}: not the saved state");
             assert_ne!(after, before);
             for index in 0..3 {
@@ -98,7 +99,8 @@ fn killed_at_each_step_of_a_restore() {
     }
 }
 
-/// The node dies while chunks are being staged. Nothing is restored, and the chunks are deleted.
+/// The node dies while it stages the backup, which means storing it chunk by chunk before the
+/// restore takes effect. Nothing is restored, and the chunks are deleted.
 #[test]
 fn killed_while_chunks_are_staged() {
     let scenario = Scenario::new("killed_while_chunks_are_staged");

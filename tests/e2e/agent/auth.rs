@@ -316,7 +316,8 @@ auto_auth {
                 let lines = format!(
                     "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
                 );
-                // The agent polls this file, and an empty one would send it to the next credential source.
+                // The agent polls this file, and would fall back to the next credential source if
+                // it found the file empty, so replace the file atomically.
                 let staged = credentials_file.with_extension("new");
                 std::fs::write(&staged, format!("[default]\n{lines}\n")).map_err(text)?;
                 std::fs::rename(&staged, &credentials_file).map_err(text)

@@ -69,7 +69,8 @@ fn leases_survive_failover() {
             let started = Instant::now();
             let before = request_leases(&fixture, count, ttl, "miss").await?;
             scenario.log(format!("granted {count} leases in {:?}", started.elapsed()));
-            // Each lease is renewed once at the start. The active node is killed when the second round begins.
+            // Each lease is renewed once at the start. The active node is killed when the second
+            // round of renewals begins.
             wait_until(
                 "the second round of renewals has started",
                 ttl,
@@ -129,8 +130,9 @@ fn leases_are_renewed_when_no_stream_is_available() {
                 .await?;
             let child = Secret::new(child.text("/auth/client_token")?);
             // The agent reopens its watch whenever it caches a new token. If that happened after
-            // the test had used up all stream slots, it would free one. So revoke a newer token and
-            // wait for the agent to log it, which shows that the watch has been reopened.
+            // the test had reached the limit on open streams, closing the old watch would make room
+            // for another stream. So revoke a newer token and wait for the agent to log it, which
+            // shows that the watch has been reopened.
             let newer_token = http
                 .request("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
                 .await?;
@@ -145,7 +147,7 @@ fn leases_are_renewed_when_no_stream_is_available() {
                 .agent
                 .wait_for_log("expired or revoked in the cluster", 1)
                 .await?;
-            // Use up the stream slots on all nodes concurrently, so that this finishes before the
+            // Reach the stream limit on all nodes concurrently, so that this finishes before the
             // first renewal is due.
             let nodes = fixture.cluster.nodes.iter();
             let _watches = try_join_all(

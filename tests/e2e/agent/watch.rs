@@ -1,5 +1,5 @@
 //! Changes that the server pushes to the agent's templates. The poll interval is a day, except in
-//! the test of the fallback.
+//! the test of the fallback to polling.
 
 use std::path::Path;
 
@@ -194,7 +194,8 @@ fn rejected_watch_falls_back_to_polling() {
     });
 }
 
-/// Also checks the typed calls through the proxy, which need the same database.
+/// Also checks typed gRPC calls, such as `issue_database_credential`, through the agent's proxy,
+/// because they need the same database.
 #[test]
 fn rotated_password_arrives_and_typed_calls_are_proxied() {
     let name = "agent::watch::rotated_password";

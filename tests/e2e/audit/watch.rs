@@ -56,7 +56,8 @@ fn watched_values_are_audited_or_withheld() {
             })?;
         }
 
-        // Leave room for the records of opening a watch, but not for that of this value.
+        // Leave room for the records of opening a watch, but not for the audit record of this large
+        // value.
         let fields: Map<_, _> = (0..2_000)
             .map(|n| (format!("field{n}"), json!("x")))
             .collect();

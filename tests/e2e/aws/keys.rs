@@ -3,8 +3,8 @@
 use super::*;
 use crate::{guides, paths::Shell, run, stable_cluster, text};
 
-/// Fails if a user's attached resources are not removed first, because AWS then refuses to delete
-/// it.
+/// Fails if Tenure does not remove an IAM user's attached resources first, because AWS then refuses
+/// to delete the user.
 #[test]
 fn credentials_work_until_their_lease_is_revoked() {
     run(
@@ -132,8 +132,8 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             || caller_arn.clone(),
         )?;
 
-        // The CLI sends a request ID, so this read takes the path on which the server stores the
-        // completed response for retries.
+        // The CLI sends a request ID, so this read also covers the code that stores a response in
+        // order to replay it to a retry.
         let shell = Shell::new(&cluster, 1, scenario.dir())?;
         let read = shell.run_ok(&["read", "-format=json", "aws/creds/reader"])?;
         let read: serde_json::Value = serde_json::from_str(&read).map_err(text)?;

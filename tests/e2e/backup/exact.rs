@@ -12,7 +12,8 @@ use crate::{
     create_token, ensure, keys, run, seconds, start, streams, text, three_nodes, token_request,
 };
 
-/// Key prefixes of the tables with pending revocation cleanup: the tombstones and the queue.
+/// Key prefixes of the tables with pending revocation cleanup: the tombstones (records of revoked
+/// token trees) and the cleanup queue.
 const PENDING_CLEANUP_PREFIXES: [[u8; 2]; 2] = [[2, 19], [2, 53]];
 
 struct TestData {
@@ -257,7 +258,7 @@ fn foreign_snapshot_requires_force_and_seals() {
 
 /// A watch that has seen events which a restore rolls back fails with `COMPACTED`, even if it was
 /// fully caught up. A snapshot from before a rekey would restore the old shares, so it requires
-/// force, although its keyring is related to the current one.
+/// force, although it comes from the same cluster and its keyring is related to the current one.
 #[test]
 fn rollback_by_a_restore_is_never_silent() {
     run(

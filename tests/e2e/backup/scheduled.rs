@@ -63,7 +63,8 @@ async fn wait_single_file(dir: &Path) -> Outcome<String> {
     .await
 }
 
-/// Returns the name that the schedule which wrote `name` uses on New Year's Day of `year`.
+/// Returns the file name of a snapshot taken on January 1 of `year`, with the same cluster suffix
+/// as the file `name`.
 fn dated(name: &str, year: u32) -> String {
     let (_, cluster) = name.rsplit_once('-').unwrap();
     format!("tenure-snapshot-test-{year}0101T000000Z-{cluster}")
@@ -153,7 +154,8 @@ fn a_failing_destination_is_reported_until_it_recovers() {
 
         fs::remove_file(&dir).map_err(text)?;
         wait_metric(&cluster, OVERDUE, |value| value == 0).await?;
-        // The next snapshot may always be in progress, so only the oldest one is followed.
+        // A new snapshot may be in progress at any time, so check only that the oldest file is
+        // replaced.
         let oldest = || -> Outcome<String> {
             let snapshots = file_names(&dir)?
                 .into_iter()

@@ -23,7 +23,9 @@ fn membership_in_a_leased_user_is_never_committed() {
         async |scenario| {
             let mut db = Fixture::start(scenario).await?;
             db.database.sql(CREATE_BARRED_GROUP_SQL)?;
-            // From PostgreSQL 16 on, creating such a user already puts the admin into the group.
+            // From PostgreSQL 16 on, a role's creator becomes a member of it. Creating a user in
+            // the group would then put the admin into the group too, so bar the group only on
+            // earlier versions.
             if !db.database.needs_admin_option()? {
                 db.database
                     .prepend_hba_rule("host all +by_ticket all reject")?;
@@ -77,7 +79,7 @@ fn a_user_in_a_barred_group_never_locks_the_admin_out() {
             db.database.sql(CREATE_BARRED_GROUP_SQL)?;
             db.write_role("analyst", "SELECT enrol('{{name}}')", DISABLE_LOGIN_SQL)
                 .await?;
-            // Without a rule for the group, its members are ordinary users.
+            // Without a `pg_hba.conf` rule that rejects the group, its members are ordinary users.
             let user = db.issue("analyst").await?;
             db.revoke_fully(&user).await?;
             db.database.sql(&format!(r#"DROP ROLE "{}""#, user.name))?;

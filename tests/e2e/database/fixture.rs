@@ -80,7 +80,7 @@ impl Fixture {
         let mut client = self
             .database
             .as_user(&user.name, &user.password, &statements);
-        // The name identifies the session after its user is dropped.
+        // The application name still identifies the session after its user is dropped.
         client.env("PGAPPNAME", &user.name);
         let session = Process::spawn(client, &self.logs, &user.name).map_err(text)?;
         let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions_sql(user));

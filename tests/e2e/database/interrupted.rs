@@ -22,8 +22,8 @@ fn ensure_statement_finished(database: &impl TestDatabase, session: &str) -> Out
     )
 }
 
-/// Fails if a credential is confirmed after its caller has disconnected, or is returned although
-/// its lease was revoked in the meantime.
+/// Fails if a credential is recorded as delivered after its caller has disconnected, or is returned
+/// although its lease was revoked in the meantime.
 #[test]
 fn abandoned_request_leaves_no_user() {
     run(
@@ -93,7 +93,7 @@ pub(super) async fn check_late_creation_never_takes_effect<D: TestDatabase>(
     scenario.log("the database is stalled while it creates the user");
     let response = call.await.map_err(text)??;
     ensure(response.status == 503, || format!("{response:?}"))?;
-    // The next active node cleans up what this one started.
+    // The next active node cleans up the user that the current one began to create.
     let mut successor = fail_over(&mut cluster).await?;
     database.set_stalled(&session, false)?;
     wait_for_no_leases(&mut successor).await?;
@@ -144,7 +144,8 @@ pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_
     scenario: &Scenario,
 ) -> Outcome<()> {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
-    // With a use-limited token, a retry that has to wait fails at once instead.
+    // A retry normally waits for an unfinished attempt with the same request ID. With a use-limited
+    // token it fails at once instead, which the test can detect.
     let token = r#"{"policies":["root"],"num_uses":10000}"#;
     let token = http.request("POST", "auth/token/create", token).await?;
     let token = token.must_be(200)?.text("/auth/client_token")?;

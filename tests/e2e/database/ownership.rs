@@ -55,7 +55,8 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
         "GRANT INSERT ON notes TO app; DROP TABLE private",
     )?;
 
-    // The users of one role share an owner, and a user without objects needs none.
+    // The objects of all revoked users of one Tenure role go to the same `tenure_owner_` role.
+    // Revoking a user without objects creates no such role.
     db.run_as(next.credentials(), "CREATE TABLE more ()")?;
     db.revoke_fully(&next).await?;
     db.write_role("reader", "", "").await?;
@@ -103,7 +104,8 @@ fn objects_are_reassigned_after_the_user_lost_access_to_the_schema() {
     );
 }
 
-/// PostgreSQL prefers a function or operator with a closer signature, even if it is not in `pg_catalog`.
+/// PostgreSQL prefers a function or operator with a closer signature, even if it is not in
+/// `pg_catalog`. A user could therefore define one that Tenure's SQL would call as the admin.
 #[test]
 fn the_admin_does_not_call_functions_of_users() {
     run(

@@ -89,7 +89,7 @@ fn the_admin_of_a_managed_database_serves_every_operation() {
     run("database::providers::managed", async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         // As on RDS, Cloud SQL and Azure, the admin gets its privileges from a group, and is not a
-        // superuser. Azure's single servers append their name to the user name.
+        // superuser. Azure's single servers append the server name to the user name.
         db.database.sql(
             r#"CREATE ROLE cloud_superuser CREATEROLE CREATEDB IN ROLE pg_monitor, pg_signal_backend;
             ALTER DATABASE postgres OWNER TO cloud_superuser;

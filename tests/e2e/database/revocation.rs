@@ -1,10 +1,13 @@
-//! A revocation that succeeds leaves no login and no session, whatever the user does and however the admin is set up.
+//! A revocation that succeeds leaves no login and no session, whatever the user does and however
+//! the admin is set up.
 
 use super::fixture::{DISABLE_LOGIN_SQL, Fixture, count_sessions_sql, expect_error};
 use super::*;
 use crate::run;
 
+/// Takes the advisory lock with which Tenure serializes its changes to users.
 const TAKE_LOCK: &str = "SELECT pg_advisory_lock(8389754676633367137)";
+/// Locks the user's own catalog row until its transaction ends.
 const LOCK_OWN_ROW: &str = "ALTER ROLE CURRENT_USER PASSWORD 'other'";
 
 #[test]
@@ -41,7 +44,8 @@ fn a_user_cannot_block_other_users() {
             let other = db.issue("app").await?;
             db.expect_query(&count_sessions_sql(&holder), "0")?;
 
-            // Tenure's application name does not protect a session.
+            // A session that holds the lock is terminated even if it uses Tenure's application
+            // name.
             let disguised =
                 format!("SET application_name = tenure; {TAKE_LOCK}; SELECT pg_sleep(600)");
             let client = db
@@ -59,7 +63,8 @@ fn a_user_cannot_block_other_users() {
                 "the other user was not dropped".into()
             })?;
 
-            // A renewal holds the advisory lock, so it does not wait long for the user's row.
+            // A renewal holds Tenure's advisory lock, which blocks changes to all other users. It
+            // must therefore time out quickly if the user has locked its own catalog row.
             let _session = db.open_session(&holder, LOCK_OWN_ROW).await?;
             let renewal = json!({"lease_id": holder.lease}).to_string();
             let renewed = db
@@ -132,7 +137,8 @@ fn an_admin_with_noinherit_terminates_sessions() {
     );
 }
 
-/// An admin without CREATEROLE manages users through functions, and cannot terminate sessions by itself.
+/// An admin without CREATEROLE manages users through functions, and cannot terminate sessions by
+/// itself.
 #[test]
 fn sessions_that_remain_fail_the_revocation() {
     run(
@@ -165,7 +171,8 @@ fn sessions_that_remain_fail_the_revocation() {
             db.issue("partial").await?;
             let batch = db.http.request("POST", "sys/leases/revoke-prefix/db", "");
             expect_error(batch.await?, "sessions are still open")?;
-            // A later attempt finds no user any more.
+            // A later attempt finds the user already dropped, but must still fail while its session
+            // is open.
             expect_error(db.revoke(&user).await?, "sessions are still open")?;
             ensure(db.database.users()?.is_empty(), || {
                 "the statements did not run".into()

@@ -22,7 +22,7 @@ pub(super) trait TestDatabase: Sized {
     /// Returns the connection's `plugin_name` and `connection_url`.
     fn connection(&self) -> Value;
     /// Creates the table `rotations`, and the user `report` with the password `first`. Returns the
-    /// connection fields that recording plaintext passwords needs.
+    /// connection fields to set so that `rotations` receives passwords in plaintext.
     fn prepare_rotations(&self) -> Outcome<Value>;
     /// Returns the password that was last added to `rotations`.
     fn last_rotated_password(&self) -> Outcome<String>;

@@ -29,7 +29,7 @@ fn statements_written_for_vault_work() {
                     ),
                     "t",
                 ),
-                // The expiry time is only recorded.
+                // The expiry time is written to a table, and not set on the user.
                 (
                     r#"CREATE ROLE "{{username}}" LOGIN PASSWORD '{{password}}' IN ROLE app;;
                 INSERT INTO issued VALUES ('{{name}}', '{{expiration}}')"#

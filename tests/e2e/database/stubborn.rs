@@ -59,9 +59,10 @@ fn unusual_statements_leave_no_user() {
         "database::stubborn::unusual_statements_leave",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-            // The new user is made a member of the admin role. The admin cannot take over such a
-            // user until that membership is revoked. From PostgreSQL 16 on, the admin is a member
-            // of the users it creates, so they cannot also be members of the admin role.
+            // The new user is made a member of the admin role. Memberships cannot form a cycle, so
+            // the admin cannot become a member of such a user's role until that membership is
+            // revoked. From PostgreSQL 16 on, the admin is a member of the users it creates, so
+            // they cannot also be members of the admin role.
             let member = match database.needs_admin_option()? {
                 true => CREATION.to_owned(),
                 false => format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\""),

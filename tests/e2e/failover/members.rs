@@ -1,5 +1,5 @@
-//! Members that the leader cannot reach at their advertised address, that join through an API URL,
-//! and that are removed through themselves.
+//! Tests members that the leader cannot reach at their advertised address, that join through an API
+//! URL, and that receive the request for their own removal.
 
 use tenure_client::{Health, Peer};
 use tenure_tests::ports::free_address;
@@ -15,8 +15,8 @@ async fn move_and_advertise(cluster: &mut ServerCluster, index: usize, host: &st
     cluster.restart(index).await
 }
 
-/// Fails if a node takes its own requests to the leader as proof that it can serve, or if it stays
-/// unreachable for as long as its name resolves to another address.
+/// Fails if a node takes its own requests to the leader as proof that it can serve, or if the
+/// leader never reaches the node while its advertised host name resolves to a wrong address.
 #[test]
 fn node_is_ready_only_once_the_leader_reaches_it() {
     run("failover::node_is_ready_only_once", async |scenario| {
@@ -80,7 +80,8 @@ fn nodes_join_through_an_api_url_and_remove_themselves() {
             cluster.wait_converged().await?;
         }
 
-        // Only an unplanned election can make the node reject this, as the new leader.
+        // A leader rejects its own removal, so retry if an unplanned election has made this node
+        // the leader.
         let removed = wait_until("a standby removes itself", WAIT_TIMEOUT, async || {
             let index = cluster.standby().await?;
             let name = cluster.node(index)?.name.clone();

@@ -67,7 +67,8 @@ fn sealed_node_keeps_only_status_connections() {
             response.head
         })?;
         wait_all_closed(&clients).await?;
-        // Each call meets a GOAWAY, and still gets the node's own error.
+        // The node sends an HTTP/2 GOAWAY during each call, but the call still fails with `SEALED`
+        // rather than with a transport error.
         for _ in 0..10 {
             let result = idle_grpc
                 .with_retry_window(Duration::ZERO)
@@ -89,8 +90,9 @@ fn sealed_node_keeps_only_status_connections() {
     });
 }
 
-/// One address can watch health on more connections than it has shared slots. An excess watch is
-/// rejected, and every other one keeps reporting.
+/// Each connection may open a few health watches. Further ones count toward a limit per client
+/// address, so new connections can still watch after that limit is reached. A watch over the limit
+/// is rejected, and all others keep reporting.
 #[test]
 fn every_connection_can_watch_health() {
     run("failover::every_connection_can_watch", async |scenario| {

@@ -46,7 +46,8 @@ impl Writer {
     }
 }
 
-/// Restarts every node, the active one last. The service learns of each stop only afterwards.
+/// Restarts every node, the active one last. The load balancer stops routing to a node only after
+/// the node has exited.
 #[test]
 fn rolling_restart_fails_no_request() {
     run("failover::rolling_restart_fails_no", async |scenario| {
@@ -139,7 +140,8 @@ fn clients_leave_a_node_that_cannot_serve() {
         cluster.unseal(sealed).await?;
         service.route_to(&cluster, &[sealed]);
         cluster.node_mut(frozen)?.process()?.pause();
-        // These calls end before the connection's keep-alive timeout would.
+        // These calls time out sooner than the connection's keep-alive does, so their timeouts
+        // alone must make the client reconnect.
         let impatient = client.with_deadline(Duration::from_secs(1));
         let before = service.connections().0;
         for _ in 0..4 {

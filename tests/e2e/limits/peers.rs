@@ -56,7 +56,8 @@ pub async fn non_member_connections(node: &mut Node, limit: usize) -> Outcome<()
         .await?;
         clients.push((JoinServiceClient::new(channel), peers));
     }
-    // Each `join_channel` made a short connection to learn the key, which also takes a slot.
+    // Each `join_channel` made a short connection to learn the key, which also counts toward the
+    // limit. Wait until those are closed.
     wait_for_connections(address, 0).await?;
     for (client, _) in &mut clients {
         // The channel connects with its first request.

@@ -59,11 +59,13 @@ pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> O
             (0..=limit / PER_CONNECTION).map(|_| node.client_at(protocol, source, WINDOW));
         let mut pending = spawn_requests(&clients.collect::<Vec<_>>(), &call, limit + EXCESS);
         expect_rejections(&mut pending, EXCESS).await?;
-        // The waiting requests are not in progress, so even the same client is served.
+        // Requests that wait for their body do not count as in progress, so even the same client is
+        // served.
         let same_address = node.client_at(protocol, source, WINDOW);
         same_address.expect_ok(&lookup_self()).await?;
         let shed = node.metric(SHED).await? - before;
-        // Over HTTP/2, the last request may itself have waited for its body.
+        // Over HTTP/2, the `lookup_self` request may itself have waited for its body, and displaced
+        // one more request.
         ensure((EXCESS..=EXCESS + 1).contains(&shed), || {
             format!("{protocol:?}: {shed} rejected")
         })?;
@@ -103,7 +105,8 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
     let protocols = Protocol::ALL[1..].iter().cycle();
     for protocol in protocols.take(limit / PER_CONNECTION) {
         let client = node.client_at(*protocol, source, 0);
-        // An unauthenticated connection would be closed to admit new requests.
+        // Authenticate the connection first. Otherwise the node would close it to admit new
+        // requests.
         unread.push(client.expect_ok(&lookup_self()).await?);
         for reply in spawn_requests(&[client], &seal_status, PER_CONNECTION - 1)
             .join_all()
@@ -131,7 +134,8 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
 }
 
 pub async fn early_key_shares(node: &mut Node, limit: usize) -> Outcome<()> {
-    // After the restart, the node tries to join the second one, which is not initialized either.
+    // After the restart, the node tries to join the second node, which is not initialized either.
+    // Unseal requests therefore wait for a cluster.
     node.cluster.add_node().await?;
     node.cluster.restart(0).await?;
     let share = [7; 33];

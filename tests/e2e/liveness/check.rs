@@ -14,7 +14,7 @@ use crate::{ALL_NODES, create_token, ensure, seconds, start, text, token_request
 /// How long a healthy majority may take to serve. The guarantee is five seconds, which a separate
 /// test checks on an idle machine. The extra time allows for other tests that share the cores.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(20);
-/// Longer than any read lease or election timeout.
+/// Longer than any leader lease or election timeout.
 const IDLE_PERIOD: Duration = Duration::from_secs(4);
 /// Shorter than the interval between lease renewals. A renewal is a write, so it would confirm the
 /// leader and hide a read that is stuck.
@@ -22,7 +22,8 @@ const IDLE_READ_WITHIN: Duration = Duration::from_secs(5);
 /// TTL of the token and the lease that a client keeps renewing.
 const TTL_SECONDS: i64 = 20;
 
-/// A cluster of three on slow hardware, with a writer and a client that renews a lease.
+/// A cluster of three whose disks and links can be slowed down, with a writer and a client that
+/// renews a lease.
 pub struct Checker<'a> {
     pub scenario: &'a Scenario,
     pub cluster: ServerCluster,

@@ -99,7 +99,8 @@ impl Fault {
                 checker
                     .check_serves(&other_nodes_of(victim), 100_000)
                     .await?;
-                // A split vote may cost a term, but the same leader must not win again.
+                // A split vote may take an extra term, but the faulty leader must not win any later
+                // term.
                 let leader_log = checker
                     .cluster
                     .node_mut(victim)?
@@ -162,8 +163,9 @@ impl Fault {
     }
 }
 
-/// Within the supported range, every node serves under the same leader, the followers replace a dead
-/// leader, and that node catches up afterwards.
+/// Checks that a slow link or disk within the supported range is tolerated: every node serves
+/// without a leader change, the followers replace the leader when it is killed, and the killed node
+/// catches up afterwards.
 async fn serve_elect_and_catch_up(
     checker: &mut Checker<'_>,
     leader: usize,

@@ -32,7 +32,8 @@ pub async fn wait_for_metric(
     .await
 }
 
-/// Waits until the node reports a problem whose text contains `part`, in its status and its metrics.
+/// Waits until the node reports a problem whose text contains `part`, in its status and its
+/// metrics.
 pub async fn wait_for_problem(node: &ServerNode, kind: &str, part: &str) -> Outcome<()> {
     wait_until(&format!("{kind}: {part}"), WAIT_TIMEOUT, async || {
         let problems = node.status().await.map_err(text)?.problems;

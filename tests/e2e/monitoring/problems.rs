@@ -16,7 +16,8 @@ use crate::auto_unseal::{init_auto_unsealed, static_seal_options};
 use crate::http_client::Http;
 use crate::{ensure, other_nodes_of, run, single_node, text, three_nodes};
 
-/// The node's own certificate stays valid, so that the test can still connect.
+/// The expired certificate is appended to the chain. The node's own certificate stays valid, so
+/// that the test can still connect.
 #[test]
 fn expiring_certificate_is_reported_after_a_reload() {
     run("monitoring::expiring_certificate", async |scenario| {

@@ -1,4 +1,5 @@
-//! Migrations of several nodes, of which some are down or still have the old configuration.
+//! Seal migrations in a cluster of several nodes, of which some are down or still have the old
+//! configuration.
 
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
 use tenure_tests::server_cluster::{
@@ -110,7 +111,8 @@ fn a_standby_that_was_down_unseals_after_each_migration() {
 }
 
 /// Both seals have the same type, and the old key has the higher version, so a node with the old
-/// configuration would take the migrated root key for an outdated one.
+/// configuration could mistake the migrated root key for one wrapped by an outdated key version,
+/// and rewrap it with the old seal.
 #[test]
 fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
     run("seal_migration::old_configuration", async |scenario| {

@@ -1,4 +1,5 @@
-//! The node dies at each step of a migration in each direction.
+//! The node dies at each step of a seal migration: from key shares to an auto seal, between auto
+//! seals, and back to key shares.
 
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
 

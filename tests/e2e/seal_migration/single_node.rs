@@ -1,4 +1,5 @@
-//! Each direction and each interface, and the mistakes that an operator can make.
+//! Seal migration on a single node: in each direction, through the CLI, HTTP and gRPC, and with the
+//! mistakes that an operator can make.
 
 use serde_json::json;
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
@@ -117,7 +118,8 @@ fn mistakes_change_nothing() {
             restart_with(&mut cluster, 0, &missing_file("new")).await?;
             client.seal_status().await.map_err(text)?;
             expect_reason(client.unseal(&share).await, "SEAL_MIGRATION_PENDING")?;
-            // Until the restarted node has a leader, it cannot rule out that the share is from a rekey.
+            // Until the restarted node has a leader, it cannot rule out that an unknown share comes
+            // from a rekey that it has not applied yet.
             wait_until("the foreign share is rejected", WAIT_TIMEOUT, async || {
                 expect_reason(client.unseal_for_migration(&[7; 33]).await, "INVALID_SHARE")
             })

@@ -65,8 +65,8 @@ async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome
 }
 
 /// A revocation through any node is reported through the watch, long before the next renewal.
-/// Everything else is renewed past its TTL. With no auto-auth token, a tracked token authenticates the streams,
-/// and another takes over when it is revoked.
+/// Tokens and leases that are not revoked are renewed past its TTL. With no auto-auth token, a
+/// tracked token authenticates the streams, and another takes over when it is revoked.
 #[test]
 fn revocation_through_any_node_is_reported() {
     let name = "streams::lifetimes::revocation_through_any_node_is_reported";

@@ -70,8 +70,8 @@ fn reports_invalid(position: u32) -> impl Fn(&WatchResponse) -> bool {
 }
 
 /// Leases and tokens revoked through another node are reported within a second, tokens by their
-/// position. The watch stays open and sends no more events for a revoked token. An already invalid
-/// token is reported in the first message.
+/// position in the watch request. The watch stays open and sends no more events for a revoked
+/// token. An already invalid token is reported in the first message.
 #[test]
 fn revocations_of_named_tokens_are_reported() {
     let name = "streams::named::revocations_of_named_tokens_are_reported";

@@ -12,7 +12,7 @@ use super::grant_lease;
 use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
 const LEASES: u64 = 200;
-/// Short enough that they would expire several times during the test.
+/// Short enough that the token and its leases would expire several times during the test.
 const TTL: i64 = 8;
 
 /// Returns a request for a token with the same TTL as the leases.
@@ -108,8 +108,9 @@ fn renews_across_failover_until_dropped() {
     );
 }
 
-/// The renewer reports a non-renewable token, a revoked lease, all items after their token is
-/// revoked, and the max TTL while there is still time.
+/// The renewer reports a non-renewable token and a revoked lease. When a token is revoked, it
+/// reports the token and its leases as gone. It reports reaching the max TTL some time before the
+/// token expires.
 #[test]
 fn renewer_reports_status_changes() {
     run(

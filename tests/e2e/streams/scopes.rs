@@ -137,8 +137,9 @@ fn delivered_event_is_readable_on_every_node() {
     );
 }
 
-/// Revoking a prefix or a token tree emits one event for the tombstone immediately. Each lease's
-/// removal is then reported once, also to its owner.
+/// Revoking a prefix or a token tree immediately emits one event for the tombstone, the record that
+/// marks the whole prefix or tree as revoked until it is cleaned up. Each lease's removal is then
+/// reported once, also to its owner.
 #[test]
 fn tombstones_are_reported_once() {
     run(

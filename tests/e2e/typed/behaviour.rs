@@ -339,7 +339,8 @@ async fn leases_report_their_tokens_expiry(root: &Caller) -> Outcome<()> {
         let renewed = owner
             .call(request!(RenewLeaseRequest { lease_id: id }))
             .await?;
-        // A unary call on the stream sends one message and returns its response.
+        // `KeepAlive` is a streaming method. Calling it like a unary one sends one message and
+        // returns the response to it.
         let keep_alive = request!(KeepAliveRequest {
             renewals: [request!(LeaseRenewal { lease_id: id })]
         });

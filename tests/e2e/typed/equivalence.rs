@@ -178,7 +178,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Leaves a policy that allows only the case's path, capability and parameters.
+    /// Checks that the same policies deny the typed and the generic call. Then writes a policy that
+    /// allows only the case's path, capability and parameters, which the later checks run under.
     async fn check_policies(&self, case: &Case) -> Outcome<()> {
         let write_policy = async |rule: Value| {
             let policy = json!({"path": {case.path: rule}}).to_string();
@@ -290,7 +291,8 @@ impl Checker<'_> {
         self.app.expect_error(other, "REQUEST_ID_REUSED", "").await
     }
 
-    /// The generic call uses up the allowance that the typed one needs.
+    /// Checks that both calls count toward the same rate limit: after the generic call has used it
+    /// up, the typed call is rejected.
     async fn check_rate_limit(&self, case: &Case) -> Outcome<()> {
         // Each limit has its own name, so that it starts with a full allowance.
         let method = case.method.rsplit('/').next().unwrap_or_default();

@@ -1,4 +1,6 @@
-//! The typed gRPC services: `KvService`, `TransitService`, `CredentialService` and the typed logins.
+//! The typed gRPC services: `KvService`, `TransitService`, `CredentialService` and the typed
+//! logins. A typed call has its own message for one endpoint, whereas a generic call, such as
+//! `Read` or `Write`, takes a path and JSON.
 
 mod behaviour;
 mod cases;

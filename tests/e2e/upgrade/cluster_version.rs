@@ -1,4 +1,5 @@
-//! Raises the version of a cluster that the last release created.
+//! Raises the cluster version, which gates new features and storage formats, of a cluster that the
+//! last release created.
 
 use std::io::Cursor;
 

@@ -1,4 +1,5 @@
-//! A storage fixture, as `tests/upgrade/write-fixture` writes it, and servers that run on it.
+//! Loads storage fixtures and starts servers on them. A fixture is a data directory and a snapshot
+//! from a release, with requests that check them. `tests/upgrade/write-fixture` writes it.
 
 use std::fs;
 use std::path::{Path, PathBuf};

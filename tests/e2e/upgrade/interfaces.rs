@@ -118,7 +118,8 @@ fn describe_metric_line(line: &str) -> Vec<String> {
         .collect()
 }
 
-/// The agent's metrics, and those that appear only after an event, are found in the source.
+/// An idle server exports neither the agent's metrics nor those that appear only after an event, so
+/// this test searches the source for their registrations.
 #[test]
 fn released_metrics_are_registered() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

@@ -1,4 +1,5 @@
-//! Watches need cluster version 3, and do not pretend to know the changes before it.
+//! KV watches need cluster version 3. A watch that starts at a revision from before the version was
+//! raised fails with `COMPACTED`.
 
 use serde_json::json;
 

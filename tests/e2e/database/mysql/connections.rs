@@ -86,7 +86,8 @@ async fn a_new_admin_must_be_able_to_revoke(db: &mut Fixture) -> Outcome<()> {
     db.connect("variant", fields).await?.must_be(204).map(drop)
 }
 
-/// The admin could write to a replica, where dropping a user would not affect the primary.
+/// The admin's privileges let it write even to a read-only replica. Dropping a user there would
+/// leave it on the primary, so Tenure must reject such a server.
 async fn a_read_only_server_is_not_used(db: &mut Fixture) -> Outcome<()> {
     let user = db.issue("app").await?;
     db.database.sql("SET GLOBAL read_only = ON")?;
@@ -97,7 +98,7 @@ async fn a_read_only_server_is_not_used(db: &mut Fixture) -> Outcome<()> {
 }
 
 async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> Outcome<()> {
-    // The certificate's name is never connected to.
+    // This address is only the name in the certificate. Nothing connects to it.
     let (ca, other_ca, name) = (TestCa::new()?, TestCa::new()?, "127.0.0.2");
     let ip = name.parse().map_err(text)?;
     db.database.enable_tls(&ca, ip)?;

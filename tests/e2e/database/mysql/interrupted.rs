@@ -3,11 +3,12 @@
 use super::*;
 use crate::database::{interrupted, rotation, server::TestDatabase};
 
-/// A single session cannot be paused from outside, so `pause` also waits while a global variable that
-/// the tests do not otherwise use has this value.
+/// A single session cannot be paused from outside, so the stored procedure `pause` keeps waiting
+/// while this condition holds. The tests use the global variable for nothing else.
 const STALLED: &str = "max_error_count = 1";
 
-/// Each procedure changes an account after its pause, when Tenure may be gone.
+/// Stored procedures for the slow statements. `create_slowly` and `rotate_slowly` change an account
+/// after their pause, when the Tenure node that called them may be dead.
 const PROCEDURES: &str = "USE shop;
 DELIMITER //
 CREATE PROCEDURE pause(seconds INT) SQL SECURITY INVOKER BEGIN
@@ -152,7 +153,8 @@ fn static_role_password_rotates_periodically() {
     );
 }
 
-/// A session that never finishes must not delay the revocation for good, nor create an account later.
+/// A session that never finishes must not delay the revocation forever, nor create an account
+/// later.
 #[test]
 fn a_stalled_creation_is_killed() {
     run(

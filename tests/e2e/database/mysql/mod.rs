@@ -18,7 +18,8 @@ use super::{DB_TIMEOUT, User, fixture::expect_error, wait_for_no_leases, with_se
 use crate::http_client::{Http, HttpResponse};
 use crate::{ensure, run, single_node, text};
 
-/// Creates a table, the connection's admin, and an admin with the fewest privileges that can issue users.
+/// Creates a table, the connection's admin, and an admin with the fewest privileges that can issue
+/// users.
 const SETUP_SQL: &str = "CREATE DATABASE shop; CREATE TABLE shop.orders (id INT);
     CREATE USER admin IDENTIFIED BY 'admin-pw'; GRANT ALL ON *.* TO admin WITH GRANT OPTION;
     CREATE USER limited IDENTIFIED BY 'limited-pw'; GRANT CREATE USER ON *.* TO limited;
@@ -71,7 +72,7 @@ impl Fixture {
         self.http.request("GET", &format!("db/{path}"), "").await
     }
 
-    /// Writes a connection. Fields that are not given connect as `admin` without TLS.
+    /// Writes a connection. Omitted fields default to logging in as `admin` without TLS.
     async fn connect(&mut self, name: &str, mut fields: Value) -> Outcome<HttpResponse> {
         for (field, default) in [
             ("plugin_name", "mysql-database-plugin"),
@@ -117,7 +118,8 @@ impl Fixture {
         self.http.request("POST", "sys/leases/revoke", &lease).await
     }
 
-    /// Revokes a user, and checks that it has no session and only these accounts when the call succeeds.
+    /// Revokes a user, and checks that once the call succeeds, the user has no session and has
+    /// accounts only for `hosts` (one per line).
     async fn revoke_leaving(&mut self, user: &User, hosts: &str) -> Outcome<()> {
         let revoke = async || self.revoke(user).await?.must_be(204);
         wait_until("the user is revoked", DB_TIMEOUT, revoke).await?;
@@ -157,8 +159,8 @@ impl Fixture {
     }
 }
 
-/// Returns a query that counts the sessions that `open_session` opened for a user. Others, such as a
-/// login check's, can stay listed for a moment after their client has left.
+/// Returns a query that counts the sessions that `open_session` opened for a user. Other sessions,
+/// such as those of login checks, can stay listed for a moment after their client has left.
 fn count_sessions_sql(name: &str) -> String {
     format!(
         "SELECT COUNT(*) FROM information_schema.PROCESSLIST \

@@ -113,7 +113,8 @@ async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> Outcome
     db.expect_login("taken", "mine", true)
 }
 
-/// A revocation would treat the account for `%` as someone else's, and leave it usable.
+/// The statements rename an account to the host `%`, for which they created none. A revocation
+/// would treat that account as someone else's and leave it usable, so the creation must fail.
 async fn an_unrecognized_account_fails_the_creation(db: &mut Fixture) -> Outcome<()> {
     let creation = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}', '{{name}}'@'11.%';
         RENAME USER '{{name}}'@'10.%' TO '{{name}}'";
@@ -138,7 +139,8 @@ async fn other_accounts_are_never_dropped(db: &mut Fixture) -> Outcome<()> {
     db.revoke_leaving(&user, "").await
 }
 
-/// The limited admin can close sessions only by logging in as the user, which this host prevents.
+/// The limited admin can close sessions only by logging in as the user, which it cannot do because
+/// the account accepts only hosts in `10.%`.
 async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> Outcome<()> {
     let creation = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
     let user = db.issue_with("limited", (creation, "")).await?;
@@ -146,7 +148,7 @@ async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> Outcome<(
     db.database.sql("GRANT PROCESS ON *.* TO limited")?;
     db.revoke_leaving(&user, "").await?;
 
-    // With PROCESS it sees the sessions, but may not kill them.
+    // With the PROCESS privilege, the limited admin sees the sessions, but may not kill them.
     revocation_closes_sessions(db, "limited").await
 }
 
