@@ -82,8 +82,8 @@ impl RequestKey {
 
     /// Returns the saved response to this request, if there is one.
     ///
-    /// A missing record also enters the read set. Of two concurrent attempts, one therefore
-    /// conflicts, is planned again, and finds the other's response.
+    /// A missing record also enters the read set. If two attempts run concurrently, one therefore
+    /// fails its conflict check at commit, is retried, and finds the other's response.
     pub fn saved_response(
         &self,
         view: &View<'_>,
@@ -106,7 +106,8 @@ impl RequestKey {
     }
 
     /// Returns the attempt of a pending request if it started in a Raft term other than `term`. The
-    /// node that made it has lost its leadership, so nobody is expected to complete it.
+    /// node that started the attempt has since lost its leadership, so no node is expected to
+    /// complete it.
     pub fn interrupted_attempt(
         &self,
         view: &View<'_>,
@@ -158,7 +159,7 @@ impl RequestKey {
 #[derive(Clone)]
 pub struct PendingRequest {
     key: RequestKey,
-    /// The response to return, unless the external result completes it.
+    /// The response to return, unless the result of the external call has to be added to it.
     pub response: SavedResponse,
     /// Until this time, retries fail with [`DedupeError::Pending`]. Afterwards a new attempt may
     /// start.
@@ -207,10 +208,11 @@ impl PendingRequest {
         self.key.record(view, txn, response, now, random)
     }
 
-    /// Deletes the in-progress marker after a failure, so that a retry starts over.
+    /// Deletes the request's pending idempotency record after a failure, so that a retry starts
+    /// over.
     ///
-    /// If this attempt timed out and a newer one has started, the newer marker is left in place.
-    /// Deleting it would let a third attempt run concurrently with the second.
+    /// If this attempt timed out and a newer one has started, the newer attempt's record is left in
+    /// place. Deleting it would let a third attempt run concurrently with the second.
     pub fn abandon(&self, view: &View<'_>, txn: &mut Txn) -> Result<(), ReadError> {
         let row = view.get::<Dedupes>(&self.key.hash)?;
         if row.is_some_and(|row| row.value.pending && row.value.expires == self.until) {

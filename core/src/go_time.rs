@@ -1,5 +1,5 @@
-//! Formats and parses times with Go layout strings, such as `2006-01-02T15:04:05Z07:00`. Used by username
-//! templates and agent templates.
+//! Formats and parses times with Go layout strings, such as `2006-01-02T15:04:05Z07:00`. Used by
+//! username templates and agent templates.
 
 mod parse;
 

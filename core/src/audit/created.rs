@@ -80,7 +80,7 @@ impl CreatedRecords {
     }
 }
 
-/// Decodes a storage key if it belongs to table `START_MS`.
+/// Decodes a storage key if it belongs to table `T`.
 fn decode_table_key<T: Table>(key: &[u8]) -> Option<T::Key> {
     T::read_key(strip_table_prefix::<T>(key)?)
 }

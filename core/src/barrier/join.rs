@@ -23,7 +23,9 @@ const JOIN_CONTEXT: &[u8] = b"tenure join v1";
 const CHALLENGE_CONTEXT: &[u8] = b"tenure join challenge v1";
 const PROOF_CONTEXT: &[u8] = b"tenure join proof v1";
 const WRAPPED_KEY_CONTEXT: &[u8] = b"tenure join kept key v1";
-/// Shorter than any input to a proof, so the two cannot collide. Its HMAC never leaves the process.
+/// The message that `has_same_root` signs with the proof key to compare two keys. It is shorter
+/// than any input to a proof, so its HMAC cannot serve as a proof. That HMAC never leaves the
+/// process.
 const SAME_ROOT_CONTEXT: &[u8] = b"tenure same root v1";
 
 /// The length of a challenge's secret in bytes.

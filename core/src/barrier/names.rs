@@ -160,7 +160,8 @@ impl NameChain {
         ends.map(|end| Self(self.0.slice(..end)))
     }
 
-    /// Returns a chain that sorts after every path below this one.
+    /// Returns an upper bound for this path's subtree: a chain that sorts after every path under
+    /// this one.
     pub fn last_below(&self) -> Self {
         Self([&self.0[..], &[u8::MAX; NameHash::BYTES]].concat().into())
     }

@@ -196,8 +196,8 @@ impl Barrier {
         AuditKey::new(&self.audit.hash(Domain::AuditDevice, &[device.as_bytes()]))
     }
 
-    /// Returns the hash that ends a token's lease ID. It cannot be computed without the key, and
-    /// reveals neither the token nor its accessor.
+    /// Returns the hash in the last segment of a token's lease ID. It cannot be computed without
+    /// the key, and reveals neither the token nor its accessor.
     pub fn token_lease_hash(&self, token: &TokenHash) -> NameHash {
         self.tokens.token_lease(token)
     }

@@ -74,7 +74,8 @@ pub(super) fn storable_attributes(
             &attributes.allowed_response_headers,
         ),
     ] {
-        // One byte is counted for each separator, which also bounds the number of names.
+        // Each name counts one extra byte, as for a separator, so the limit also bounds the number
+        // of names, even empty ones.
         let bytes: usize = names.iter().map(|name| name.len() + 1).sum();
         if bytes > MOUNT_HEADERS_BYTES_MAX
             || names.iter().any(|name| name.contains(char::is_control))

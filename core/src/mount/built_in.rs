@@ -79,7 +79,8 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
 
 /// Returns the ID of the built-in mount at `path`.
 pub fn built_in_id(view: &View<'_>, path: &'static str) -> MountId {
-    // Stored names never contain "/", so this hash cannot collide with one.
+    // Stored names never contain "/", so the trailing slash keeps this hash distinct from the hash
+    // of any stored name.
     let hash = (view.barrier()).name_hash(&NameHash::ROOT, &format!("{path}/"));
     MountId::from_name_hash(&hash)
 }

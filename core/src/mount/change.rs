@@ -187,15 +187,16 @@ pub fn unmount(
     })
 }
 
-/// Records that the secrets at a mount path were replaced, so that no watch resumes across that.
+/// Records that the secrets at a mount path were replaced, so that a watch cannot resume from a
+/// revision before the replacement.
 fn notify_watchers(context: Context<'_>, txn: &mut Txn, path: &Path) {
     if MountKind::for_path(path) == MountKind::Secrets {
         record_secret_event(context.view, txn, SecretEvent::MountChanged(path.clone()));
     }
 }
 
-/// Deletes a mount's data. Concurrent writes to the mount have read the mount table, so they
-/// conflict and are planned again.
+/// Deletes a mount's data. Concurrent writes to the mount have read the mount table, so they fail
+/// their conflict check and are retried.
 fn delete_data(txn: &mut Txn, removed: &MountRecord) {
     let id = removed.id.as_bytes();
     txn.delete_range(range_of::<SecretNames>(id));
@@ -310,8 +311,9 @@ pub fn tune(
 
 /// Moves a mount to a new path.
 ///
-/// Tokens issued by an auth method are revoked, because they are identified by their source path,
-/// which another method may reuse. Leases on external credentials are revoked too.
+/// Tokens issued by an auth method are revoked, because a token is tied to its method by its source
+/// path (the request path that issued it), and another method may later be mounted at the old path.
+/// Leases on external credentials are revoked too.
 pub fn remount(
     permit: &Permit<'_, ManageMounts>,
     from: &Path,

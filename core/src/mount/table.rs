@@ -51,8 +51,8 @@ impl MountTable {
         self.mounts().iter().position(|mount| mount.path == *path)
     }
 
-    /// Checks that the edited table fits in its record. An earlier release may have stored a larger
-    /// one, so a change that does not grow the table is always allowed.
+    /// Checks that the edited table fits in its record. An earlier release may have stored a table
+    /// that exceeds the limit, so a change that does not grow the table is always allowed.
     pub(super) fn check_size(&self, view: &View<'_>) -> Result<(), MountError> {
         let bytes = self.encoded_bytes();
         match bytes <= MOUNT_TABLE_BYTES_MAX || bytes <= Self::load(view)?.encoded_bytes() {

@@ -495,8 +495,8 @@ fn default_policy_cannot_manage_mounts() {
     ));
 }
 
-/// Clients send this preflight request before each call, with policies that mention only secret
-/// paths.
+/// Before each call, clients look up the mount that serves the path. Their policies mention only
+/// secret paths, so any capability within the mount must allow the lookup.
 ///
 /// Guards against revealing a mount to a caller whose rule merely shares a string prefix with it.
 #[test]

@@ -1,7 +1,8 @@
 //! A mount's directories, stored as rows of [`SecretNames`].
 //!
-//! Every change depends on the rows that it read. Two changes conflict if they involve a
-//! directory's last name, but not if their directories already exist and remain.
+//! Adding or removing a name puts the rows that it reads into the transaction's read set. Removing
+//! a directory's last name deletes the directory, and so conflicts with concurrently adding a name
+//! to it. Adding different names to a directory that already exists causes no conflict.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! Recursive, depth-first listing of the secrets under a directory. Nothing enters the read set,
-//! because no write depends on such a listing.
+//! Recursive, depth-first listing of the secrets under a directory. Nothing enters the read set
+//! (the keys that are checked for conflicts at commit), because no write depends on such a listing.
 
 use std::vec::IntoIter;
 

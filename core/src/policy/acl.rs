@@ -155,9 +155,9 @@ impl Acl {
 
     /// Returns whether the ACL allows any operation at or under `prefix`.
     ///
-    /// A granting wildcard rule counts only if other rules do not shadow it completely. That check
-    /// is limited to [`ACL_SHADOW_CHECKS_MAX`] rules; any further granting rule is assumed to
-    /// apply.
+    /// A granting wildcard rule counts only if more specific rules do not override it on every path
+    /// that it matches under `prefix`. That check is limited to [`ACL_SHADOW_CHECKS_MAX`] rules;
+    /// any further granting rule is assumed to apply.
     pub fn allows_any_under(&self, prefix: &str) -> bool {
         if self.root {
             return true;
@@ -209,7 +209,7 @@ impl Acl {
         })
     }
 
-    /// Returns the grant of the deciding rule.
+    /// Returns the grant of the deciding rule, which is the most specific rule that matches.
     pub(super) fn grant(&self, path: &str, is_list: bool) -> Option<&Grant> {
         let (grant, _) = self.grants.get(self.find(path, is_list)?)?;
         Some(grant)

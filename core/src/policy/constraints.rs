@@ -109,8 +109,8 @@ impl Constraints {
                 matches_any(value, values) || parsed_is_listed(values)
             })
         });
-        // A parameter that was sent under an unrestricted alias must still satisfy the values
-        // allowed for its canonical name.
+        // A parameter may be sent under an alias (`lease` for `ttl`) whose values the rule does not
+        // restrict. Its value must still be one that the rule allows for the canonical name.
         let mut renamed = parsed.iter().filter(|parsed| {
             let is_restricted = self
                 .allowed

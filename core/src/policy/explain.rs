@@ -1,5 +1,6 @@
-//! Explains which rule decides on a path. Nothing here affects authorization. Callers must check
-//! that the requester may read the policies that an explanation names.
+//! Explains which rule decides on a path: the most specific one that matches it. Nothing here
+//! affects authorization. Callers must check that the requester may read the policies that an
+//! explanation names.
 
 use std::fmt;
 

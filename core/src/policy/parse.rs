@@ -379,8 +379,8 @@ fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
     Ok((!ttl.is_zero()).then_some(ttl))
 }
 
-/// Returns whether an item is a wrapping TTL such as `1.5h` or `1000ms`. A node of cluster version 2
-/// can only read whole numbers of days, hours, minutes and seconds.
+/// Returns whether an item is a wrapping TTL such as `1.5h` or `1000ms`. A node of cluster version
+/// 2 can only read whole numbers of days, hours, minutes and seconds.
 fn has_v3_duration(item: &Item) -> bool {
     let NodeKind::Text(word) = &item.node.kind else {
         return false;

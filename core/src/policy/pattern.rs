@@ -40,7 +40,8 @@ impl Pattern {
         self.plus_offsets.is_empty() && !self.glob
     }
 
-    /// Returns the text before the first wildcard, or all of it for an exact pattern.
+    /// Returns the pattern's head: the text before the first wildcard, or all of it for an exact
+    /// pattern.
     pub fn head(&self) -> &str {
         let end = self
             .plus_offsets

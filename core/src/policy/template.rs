@@ -1,5 +1,6 @@
 //! Templated policy paths, such as `secret/{{identity.entity.id}}/*`, and the identity that fills
-//! them. A substituted value never acts as a wildcard or a path separator.
+//! them. A directive is one `{{…}}` placeholder. A substituted value never acts as a wildcard or a
+//! path separator.
 
 use std::{collections::BTreeMap, fmt};
 

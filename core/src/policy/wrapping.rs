@@ -27,7 +27,7 @@ impl WrappingBounds {
         matches!((self.min, self.max), (Some(min), Some(max)) if max < min)
     }
 
-    /// Takes the shorter minimum and the shorter maximum.
+    /// Merges the bounds of two rules, taking the shorter minimum and the shorter maximum.
     pub(super) fn merge(self, other: Self) -> Self {
         let shorter = |a: Option<Ttl>, b: Option<Ttl>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),

@@ -23,8 +23,8 @@ use crate::{
     types::Path,
 };
 
-/// The source path of root tokens from init and generate-root. They are exempt, so that a quota
-/// cannot prevent recovering a cluster.
+/// The source path (the path that issued a token) of root tokens from init and generate-root. These
+/// tokens are exempt, so that a quota cannot prevent recovering a cluster.
 const EXEMPT_TOKEN_PATH: &str = "auth/token/root";
 
 /// A lease count quota is exhausted.

@@ -49,8 +49,8 @@ pub fn count_existing(
         };
         txn.update::<LeaseQuotaRemovals>(view.barrier(), &counter, random)?;
     } else {
-        // The quota's count is exact from this commit on. Lease grants that are in flight conflict
-        // with this commit and are planned again.
+        // The quota's count is exact from this commit on. Lease grants that are in flight have read
+        // the quota table, so they conflict with this commit and are retried.
         row.value.quotas[index].counting = false;
         store_quotas(view, &mut txn, &row, random)?;
     }
@@ -71,7 +71,7 @@ fn scan_leases(
     let rows = view.peek::<Leases>((from, end), limit)?;
     for row in &rows {
         // A lease on an external credential is counted through its credential row, which can
-        // outlive it.
+        // outlive the lease.
         if row.create_revision <= counter.create_revision && row.value.credential.is_none() {
             counter.value.found += 1;
             // Make this step conflict with the lease's removal but not with its renewal, by

@@ -1,8 +1,9 @@
 //! Quota management and enforcement, as pure functions.
 //!
 //! Rate limits cap how often a client may call a node. This module does the arithmetic, and the
-//! server stores each client's usage. Lease count quotas cap the number of leases and tokens. They
-//! are exact, because counts change in the transaction that creates or removes them.
+//! server stores each client's usage. Lease count quotas cap the number of leases and tokens. The
+//! counts are exact, because the transaction that creates or removes a lease or token also updates
+//! them.
 
 mod action;
 mod count;

@@ -1,7 +1,7 @@
 //! Seal migration changes what protects the root key, in one transaction.
 //!
-//! **Invariant:** the shares reconstruct the same key before and after. It is the root key without
-//! a seal provider, and the recovery key with one.
+//! **Invariant:** the shares reconstruct the same key before and after. That key serves as the root
+//! key under a Shamir seal, and as the recovery key under auto-unseal.
 
 use super::{SealError, ShareQuorum, rekey::replace_root_key, shared_key};
 use crate::{

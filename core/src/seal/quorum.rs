@@ -10,7 +10,8 @@ use crate::{
     state::{RecoveryKeys, RootKeys, SealConfigs, Table, View},
 };
 
-/// Proof that a quorum of the shares at one revision was presented. Only [`ShareQuorum::verify`]
+/// Proof that enough valid key shares were presented. It records the revision of the seal
+/// configuration, so it becomes invalid when the shares are replaced. Only [`ShareQuorum::verify`]
 /// creates one.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareQuorum {

@@ -1,6 +1,6 @@
 //! Rekeying replaces the root key and its shares. With auto-unseal, it replaces either the recovery
-//! key and its shares, or the root key that the seal provider protects. The old shares are useless
-//! once it commits.
+//! key and its shares, or the root key that the seal provider protects. Replaced shares are useless
+//! once the rekey commits.
 
 use super::{
     SealError, ShareQuorum,

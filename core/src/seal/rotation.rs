@@ -1,8 +1,9 @@
 //! Automatic barrier key rotation, by age or by number of operations, and its settings.
 //!
 //! An operation is a committed transaction, which encrypts a few values. Operations are counted as
-//! revisions since the key was created, so counting needs no writes. A restore skips revisions, so
-//! the count restarts there; otherwise a restore would trigger a rotation.
+//! revisions since the key was created, so counting needs no writes. A restore makes the revision
+//! jump ahead, so the count restarts at the restore. Otherwise the jump would count as operations
+//! and trigger a rotation.
 
 use super::{
     SealError,

@@ -413,7 +413,7 @@ fn rotation_is_due_by_age_or_operation_count() {
     assert!(is_due(&cluster, at(1)));
     cluster.rotate();
     assert!(!is_due(&cluster, at(1)));
-    // A restore skips revisions, so the count restarts there.
+    // A restore makes the revision jump ahead, so the count restarts at the restore.
     cluster.store.skip_revisions(ROTATION_OPERATIONS_MAX);
     let mut restored = Txn::default();
     restored.insert_plain::<RestoreMarks>(&(), &()).unwrap();

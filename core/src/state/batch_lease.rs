@@ -1,7 +1,8 @@
-//! Table `batch_lease`: indexes the leases of batch tokens by the token's source path. Batch tokens
-//! are not stored, so this is how revoking a source path finds their leases.
+//! Table `batch_lease`: indexes the leases of batch tokens by the token's source path (the request
+//! path that issued the token). Batch tokens are not stored, so this is how revoking a source path
+//! finds their leases.
 //!
-//! - Key: the hashes of the path's segments, an all-zero hash, and the lease key.
+//! - Key: the hashes of the path's segments, an all-zero hash as a separator, and the lease key.
 //! - Value: none. The row is written only once, with the lease, so both have the same create
 //!   revision.
 //! - Lifetime: same as the lease's record.

@@ -2,7 +2,8 @@
 //! deleted tokens, whose remaining rows could not be found otherwise.
 //!
 //! - Key: the task kind, and the hashes of the path or token.
-//! - Value: none. The row's revision is that of the revocation; newer rows are not cleaned up.
+//! - Value: none. The row's revision is that of the revocation. The task leaves alone any records
+//!   that were created after that revision.
 //! - Lifetime: until cleanup finds nothing more to delete.
 
 use zeroize::Zeroizing;

@@ -1,6 +1,6 @@
 //! Table `credential`: credentials that exist in an external system under a lease.
 //!
-//! - Key: the lease key.
+//! - Key: the lease's key in table `lease`, which is the hashes of the lease ID's segments.
 //! - Value (encrypted): the owner, and the data needed to renew and revoke the credential.
 //! - Lifetime: written before the first external call. Deleted when the external system has revoked
 //!   the credential, or an operator forces revocation, so it can outlive the lease.

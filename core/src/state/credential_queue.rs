@@ -3,8 +3,8 @@
 //! - Key: mount ID, keyed hash of the connection's name, stage, due time (ms, big-endian), lease
 //!   key.
 //! - Value: none.
-//! - Lifetime: same as the credential. Consumers read the credential first, and just delete the row
-//!   if it no longer exists.
+//! - Lifetime: same as the credential. Consumers read the credential's record first. If that record
+//!   no longer exists, they just delete the queue row.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;

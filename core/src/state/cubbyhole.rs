@@ -1,5 +1,5 @@
 //! Table `cubbyhole`: the size of a token's cubbyhole. The secrets are in
-//! [`CubbyholeSecrets`](super::CubbyholeSecrets). Older versions stored them inline here, where
+//! [`CubbyholeSecrets`](super::CubbyholeSecrets). Older releases stored them inline here, where
 //! they stay until the token's next write.
 //!
 //! - Key: the token's hash.

@@ -1,7 +1,7 @@
 //! Table `event`: lease and token events for watchers, one row per transaction that emits any.
 //!
-//! - Key: the transaction's revision, big-endian. The sequencer fills it in (see
-//!   [`Txn::emit`](super::Txn::emit)), so rows are in commit order.
+//! - Key: the transaction's revision, big-endian. The sequencer, which orders transactions on the
+//!   active node, fills it in (see [`Txn::emit`](super::Txn::emit)), so rows are in commit order.
 //! - Value (encrypted): a list of [`Event`]. The ciphertext is bound to the table, because the key
 //!   is not known at encryption time. Readers check that the row's revision equals its key.
 //! - Lifetime: limited by total size and age (see `event_mark`), independent of the leases and

@@ -2,8 +2,8 @@
 //! records do not revoke credentials that are still in use.
 //!
 //! - Key: fixed.
-//! - Value (plaintext): it is written before the restored keyring can be decrypted, and sealed
-//!   nodes report it.
+//! - Value (plaintext): when the pause began. It is not encrypted, because it is written before the
+//!   restored keyring can be decrypted, and because sealed nodes report it.
 //! - Lifetime: from a restore until expiration is resumed.
 
 use prost::Message;

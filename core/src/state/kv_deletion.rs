@@ -1,12 +1,12 @@
 //! Table `kv_deletion`: the kv versions that `delete_version_after` will delete, ordered by time. A
-//! version becomes unreadable without a write; this index only lets watchers be told. Requires
-//! cluster version 3.
+//! version becomes unreadable at its deletion time without any write. This index exists only so
+//! that watchers can be notified at that time. Requires cluster version 3.
 //!
 //! - Key: the time, the mount ID, the version, and the hashes of the name's segments. The empty key
 //!   records that versions from before cluster version 3 have not been indexed yet.
 //! - Value: none.
 //! - Lifetime: until that time, or until the version is deleted or removed by a request. Unmounting
-//!   leaves the rows to expire.
+//!   does not delete a mount's rows; each stays until its time.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;

@@ -1,13 +1,14 @@
 //! Table `lease`: lease records.
 //!
-//! - Key: the hashes of the ID's segments, each keyed by the previous one. Leases under a prefix
-//!   thus form a key range, and no name is revealed.
+//! - Key: the hashes of the ID's segments, each computed from the segment and the previous hash.
+//!   Leases under a prefix thus form a key range, and no name is revealed.
 //! - Value (encrypted): [`LeaseRecord`].
 //! - Lifetime: from the grant until cleanup.
 //!
 //! A stored lease is not necessarily valid: that depends on its expiry time, its token and the
-//! tombstones. The token's ancestors are stored only in the token's record, without which the lease
-//! is invalid.
+//! tombstones (rows that revoke a whole token tree or prefix before its records are deleted). The
+//! lease does not store its token's ancestors. They are only in the token's record, and the lease
+//! is invalid if that record is gone.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -84,7 +85,8 @@ pub struct BatchOwner {
     pub display_name: DisplayName,
     /// When the token expires.
     pub expires: UnixMillis,
-    /// The revision at which the token counts as created.
+    /// The revision at which the token counts as created. It stands in for the create revision of a
+    /// stored token.
     pub created_revision: u64,
     /// The role that the token was created with.
     pub role: Option<RoleName>,

@@ -1,5 +1,5 @@
-//! Table `lease_by_token`: indexes each token's leases, for listing and cleanup. A token with an
-//! empty range has no leases.
+//! Table `lease_by_token`: indexes each token's leases, for listing and cleanup. A token that has
+//! no rows here has no leases.
 //!
 //! - Key: the token's hash and the lease key.
 //! - Value: none. The row is written only once, with the lease, so both have the same create

@@ -1,7 +1,7 @@
 //! Table `lease_quota_creations`: the number of leases and tokens created under a lease count quota
 //! since it was set.
 //!
-//! - Key: the quota's number.
+//! - Key: the quota's numeric ID.
 //! - Value (encrypted): a monotonic counter. It is separate from the removal counter, so that
 //!   grants and removals do not conflict.
 //! - Lifetime: same as the quota.
@@ -19,7 +19,7 @@ impl Table for LeaseQuotaCreations {
     const ID: u8 = 68;
     const NAME: &'static str = "lease_quota_made";
     const ENCRYPTED: bool = true;
-    /// The quota's number.
+    /// The quota's ID.
     type Key = u64;
     /// Number of leases and tokens created.
     type Value = u64;

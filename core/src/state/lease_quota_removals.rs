@@ -1,7 +1,8 @@
-//! Table `lease_quota_removals`: for each lease count quota, the number of records that existed before
-//! it, and the number of counted records removed since.
+//! Table `lease_quota_removals`: for each lease count quota, the number of leases and tokens that
+//! existed before the quota was created, and the number of counted leases and tokens removed since
+//! then.
 //!
-//! - Key: the quota's number.
+//! - Key: the quota's numeric ID.
 //! - Value (encrypted): two monotonic counters and the progress of the initial scan. The row is
 //!   created with the quota, so its create revision identifies the records that predate the quota.
 //! - Lifetime: same as the quota.
@@ -45,7 +46,7 @@ impl Table for LeaseQuotaRemovals {
     const ID: u8 = 69;
     const NAME: &'static str = "lease_quota_ended";
     const ENCRYPTED: bool = true;
-    /// The quota's number.
+    /// The quota's ID.
     type Key = u64;
     type Value = LeaseQuotaRemovalRecord;
 

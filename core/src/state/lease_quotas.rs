@@ -1,8 +1,8 @@
 //! Table `lease_quotas`: limits on the number of leases and tokens.
 //!
 //! - Key: fixed.
-//! - Value (encrypted): all lease count quotas, sorted by name. Every grant depends on this one
-//!   record, so it conflicts with a concurrent quota change.
+//! - Value (encrypted): all lease count quotas, sorted by name. Every transaction that grants a
+//!   lease reads this one record, and so conflicts with a concurrent quota change.
 //! - Lifetime: from the first quota.
 //!
 //! The counters are in [`LeaseQuotaCreations`](super::LeaseQuotaCreations) and
@@ -23,7 +23,7 @@ pub enum LeaseQuotas {}
 pub struct LeaseQuotasRecord {
     /// Sorted by name.
     pub quotas: Vec<LeaseQuotaRecord>,
-    /// The number to assign to the next quota.
+    /// The ID to assign to the next quota.
     pub next_id: u64,
 }
 

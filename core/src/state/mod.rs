@@ -48,8 +48,8 @@
 //! | 65 | [`RowCounts`] | table ID | from that table's first row |
 //! | 66 | [`RateLimits`] | fixed | from the first rate limit |
 //! | 67 | [`LeaseQuotas`] | fixed | from the first lease count quota |
-//! | 68 | [`LeaseQuotaCreations`] | quota number | same as the quota |
-//! | 69 | [`LeaseQuotaRemovals`] | quota number | same as the quota |
+//! | 68 | [`LeaseQuotaCreations`] | quota ID | same as the quota |
+//! | 69 | [`LeaseQuotaRemovals`] | quota ID | same as the quota |
 //! | 70 | [`RunVersions`] | fixed | from the first activation |
 //! | 71 | [`BackendRows`] | mount ID, kind, name hash or group and name hashes | until the backend deletes it |
 //! | 72 | [`Entities`] | entity ID | until the entity is deleted |

@@ -1,8 +1,8 @@
 //! Table `mount`: all mounts except the built-in ones.
 //!
 //! - Key: fixed.
-//! - Value (encrypted): all mounts, sorted by path. Every request on a logical path depends on this
-//!   one record, so it conflicts with a concurrent mount change.
+//! - Value (encrypted): all mounts, sorted by path. Every request that is routed to a mount reads
+//!   this one record, so the request's transaction conflicts with a concurrent mount change.
 //! - Lifetime: from the first mount.
 
 use std::{collections::BTreeMap, num::NonZeroU32};

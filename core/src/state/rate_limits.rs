@@ -2,7 +2,7 @@
 //!
 //! - Key: fixed.
 //! - Value (encrypted): all rate limits, sorted by name, and their shared settings. Each node
-//!   caches them, and reloads them when apply changes the record.
+//!   caches them, and reloads them when it applies a log entry that changes the record.
 //! - Lifetime: from the first rate limit.
 
 use prost::Message;
@@ -44,7 +44,8 @@ pub struct RateLimitRecord {
     pub interval: Ttl,
     /// How long to block a client that exceeds the limit. `None` blocks it until its interval ends.
     pub block: Option<Ttl>,
-    /// An ID that changes with every update.
+    /// An ID that changes with every update. Nodes track client usage by this ID, so an update
+    /// resets the usage.
     pub id: u64,
 }
 

@@ -1,8 +1,9 @@
 //! Table `root_key_before`: the current root key, encrypted with each recent barrier key.
 //!
 //! - Key: the barrier key's term, big-endian.
-//! - Value: encrypted with that term's key instead of the newest. An unsealed node that missed
-//!   rotations and rekeys can thus obtain the root key with the newest key it has.
+//! - Value: the current root key, encrypted with that term's barrier key instead of the newest one.
+//!   An unsealed node that missed rotations and rekeys can thus obtain the root key with the newest
+//!   barrier key it has.
 //! - Lifetime: `rotate` adds a row for the outgoing term and drops the oldest rows. `rekey`
 //!   rewrites all rows.
 

@@ -19,7 +19,7 @@ use super::{
 pub enum RowCounts {}
 
 impl RowCounts {
-    /// Returns the row count of table `START_MS`.
+    /// Returns the row count of table `T`.
     ///
     /// # Errors
     /// Fails if the state cannot be read.

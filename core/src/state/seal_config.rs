@@ -1,7 +1,8 @@
 //! Table `seal_config`: how the root key is split into shares.
 //!
 //! - Key: fixed.
-//! - Value (plaintext): sealed nodes report it.
+//! - Value (plaintext): the share count, the threshold and a creation time. It is not encrypted,
+//!   because sealed nodes report it.
 //! - Lifetime: from init. A rekey or a seal migration replaces it.
 
 use prost::Message;

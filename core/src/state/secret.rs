@@ -1,8 +1,8 @@
 //! Table `secret`: kv version 1 secrets. After an upgrade to version 2, it still holds the secrets
 //! that have not been modified since.
 //!
-//! - Key: the mount ID and the hash of the full name, in which each segment is keyed by the
-//!   previous one.
+//! - Key: the mount ID and the hash of the full name, computed by hashing each path segment
+//!   together with the hash of the segments before it.
 //! - Value (encrypted): [`SecretRecord`].
 //! - Lifetime: until the secret is deleted or converted to version 2.
 

@@ -1,5 +1,6 @@
-//! Table `secret_event`: changes to secrets for watchers, one row per transaction that makes any.
-//! Events name a secret and its versions, and never hold a value. Requires cluster version 3.
+//! Table `secret_event`: events that tell watchers about changes to secrets, one row per
+//! transaction that emits any. Events name a secret and its versions, and never hold a value.
+//! Requires cluster version 3.
 //!
 //! - Key: the transaction's revision, as in table `event`.
 //! - Value (encrypted): a list of [`SecretEvent`].
@@ -30,7 +31,8 @@ pub enum SecretEvent {
     /// The secrets at this mount path were replaced without an event for each: a mount was removed,
     /// moved away, moved here or upgraded.
     MountChanged(Path),
-    /// The cluster version was raised. Earlier changes have no events.
+    /// The cluster version was raised to one that records secret events. Earlier changes have no
+    /// events.
     RecordingStarted,
 }
 

@@ -1,8 +1,9 @@
 //! Table `secret_name`: the names in each directory of a mount.
 //!
 //! - Key: the mount ID, the directory's hash and the name's hash. One directory level is a key
-//!   range, so a single scan lists it. A directory's hash is that of its own name. The root's hash
-//!   comes from the mount ID, so equal names in two mounts have different hashes.
+//!   range, so a single scan lists it. A directory's hash is the name hash in its own row, one
+//!   level up. The root directory's hash comes from the mount ID, so equal names in two mounts have
+//!   different hashes.
 //! - Value (encrypted): the name, which is stored nowhere else.
 //! - Lifetime: as long as a secret exists with this name or under it.
 

@@ -1,7 +1,8 @@
 //! Table `share_digests`: salted digests for recognizing valid key shares.
 //!
 //! - Key: fixed.
-//! - Value (plaintext): sealed nodes use it to validate submitted shares.
+//! - Value (plaintext): a salt, and one digest per share. It is not encrypted, because sealed nodes
+//!   use it to validate submitted shares.
 //! - Lifetime: from init, replaced with each new set of shares. A cluster initialized before this
 //!   table existed has no row until its next rekey.
 

@@ -1,4 +1,5 @@
-//! The interface that `core` needs from the replicated store: a pinned snapshot of opaque records.
+//! The interface that `core` needs from the replicated store: a read-only view of opaque records,
+//! fixed ("pinned") at one revision.
 
 use std::error::Error;
 
@@ -20,7 +21,8 @@ pub struct StoredRecord {
 /// An error from reading the underlying store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// A snapshot replaced the pinned state. Retry the read on the new state.
+    /// A Raft snapshot was installed and replaced the state that was being read. Retry the read on
+    /// the new state.
     #[error("the state was replaced by a snapshot during the read")]
     Replaced,
     /// A disk error or corrupt data.

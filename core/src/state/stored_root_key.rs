@@ -1,8 +1,8 @@
 //! Table `stored_root_key`: the root key, encrypted by the auto-unseal provider.
 //!
 //! - Key: fixed.
-//! - Value: not encrypted by the barrier. A sealed node reads it, has the provider decrypt it, and
-//!   unseals itself.
+//! - Value: the provider's ciphertext, with the provider's type and key ID. The barrier does not
+//!   encrypt it, so a sealed node can read it, have the provider decrypt it, and unseal itself.
 //! - Lifetime: while the cluster uses auto-unseal. Replaced when the provider's key changes.
 
 use prost::Message;

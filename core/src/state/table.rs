@@ -14,8 +14,9 @@ pub trait Table {
     const NAME: &'static str;
     /// Whether the barrier encrypts the table's values.
     const ENCRYPTED: bool;
-    /// Whether the key is the revision of the writing transaction, which the sequencer fills in.
-    /// The ciphertext is then bound to the table instead of the key.
+    /// Whether the key is the revision of the writing transaction, which is assigned only when the
+    /// transaction is ordered for commit. The value is encrypted before that, so its ciphertext is
+    /// bound to the table instead of the key.
     const AT_REVISION: bool = false;
 
     /// The key type.

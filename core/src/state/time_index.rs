@@ -19,12 +19,12 @@ use crate::{
 /// The index of records by expiry time.
 pub enum TimeIndex {}
 
-/// The record that an index row refers to.
+/// The kind and key of the record that an index row refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DueKind {
     /// A token.
     Token(TokenHash),
-    /// An idempotency record.
+    /// An idempotency record, which is a row of table `dedupe`.
     Dedupe(RequestHash),
     /// A lease.
     Lease(NameChain),

@@ -5,7 +5,7 @@
 //! - Lifetime: from creation until cleanup.
 //!
 //! A stored token is not necessarily valid: that depends on its expiry time, its ancestors and the
-//! tombstones.
+//! tombstones (rows that revoke a whole token tree or path before its records are deleted).
 
 use std::num::NonZeroU32;
 

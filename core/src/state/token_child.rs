@@ -1,5 +1,5 @@
-//! Table `token_child`: indexes each token's children. Only cleanup uses it. A token with an empty
-//! range is a leaf.
+//! Table `token_child`: indexes each token's children. Only cleanup uses it. A token that is the
+//! parent in no row has no children.
 //!
 //! - Key: the parent's hash and the child's hash.
 //! - Value: none.

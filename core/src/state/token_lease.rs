@@ -1,5 +1,5 @@
-//! Table `token_lease`: indexes tokens by their lease IDs, so that they can be found by source
-//! path.
+//! Table `token_lease`: indexes tokens by their lease IDs, so that they can be found by source path
+//! (the request path that issued the token), with which the lease ID begins.
 //!
 //! - Key: the hashes of the lease ID's segments, as for leases.
 //! - Value (encrypted): the token's hash. All other details are in the token's record.

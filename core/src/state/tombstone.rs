@@ -1,5 +1,6 @@
-//! The tables that record revocations. In each, the key is a hash and the value is the time at
-//! which the row was written.
+//! The tables that record revocations. A tombstone is one row that revokes many tokens or leases at
+//! once; cleanup deletes their records later. In each table, the key is a hash and the value is the
+//! time at which the row was written.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -72,8 +73,8 @@ tombstone_table! {
     /// - Key: the token's hash.
     /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: descendants
     ///   created at or before it no longer depend on the token or its ancestors.
-    /// - Lifetime: as long as the token has children. Like tombstones, all markers are also held in
-    ///   memory.
+    /// - Lifetime: as long as the token has children. Like tombstones, all rows of this table are
+    ///   also held in memory.
     OrphanMarkers { id: 20, name: "orphan_marker", key: TokenHash, message: OrphanMarker }
 }
 
@@ -89,7 +90,8 @@ tombstone_table! {
 }
 
 tombstone_table! {
-    /// Table `token_path_tombstone`: revokes the tokens issued under a source path.
+    /// Table `token_path_tombstone`: revokes the tokens issued under a source path (the request
+    /// path that issued a token, such as `auth/userpass/login/alice`).
     ///
     /// - Key: the hashes of the path's segments.
     /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it
@@ -97,8 +99,8 @@ tombstone_table! {
     /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token,
     ///   because batch tokens are not stored and so cannot be deleted.
     ///
-    /// The row with the empty key is not a tombstone. It is rewritten with every tombstone, so its
-    /// revision is that of the latest path revocation. Each node holds that revision in memory, and
-    /// skips the tombstone lookups for tokens created after it.
+    /// The row with the empty key is not a tombstone. It is rewritten whenever a tombstone is added
+    /// to this table, so its revision is that of the latest path revocation. Each node holds that
+    /// revision in memory, and skips the tombstone lookups for tokens created after it.
     TokenPathTombstones { id: 51, name: "token_path_tombstone", key: NameChain, message: Tombstone }
 }

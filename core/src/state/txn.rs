@@ -1,5 +1,5 @@
-//! Collects the writes of a transaction, encrypting values as they are added. It neither reads nor
-//! commits.
+//! `Txn` collects the writes of a transaction, encrypting values as they are added. It neither
+//! reads nor commits.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ pub enum Op {
         create_revision: Option<u64>,
     },
     /// Writes a new record whose key is a prefix followed by the transaction's revision,
-    /// big-endian. Only the sequencer knows that revision.
+    /// big-endian. That revision is not known until the sequencer (the active node's task that
+    /// orders transactions) assigns it.
     PutAtRevision {
         /// The key without the revision.
         prefix: Bytes,

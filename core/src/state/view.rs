@@ -57,7 +57,7 @@ impl PartialEq for ViewId {
     }
 }
 
-/// A pinned state, read through the barrier.
+/// A snapshot of the state at one revision, read through the barrier.
 pub struct View<'a> {
     store: &'a dyn Store,
     barrier: &'a Barrier,
@@ -66,7 +66,7 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Creates a view of a pinned state.
+    /// Creates a view of the snapshot `store`.
     pub fn new(store: &'a dyn Store, barrier: &'a Barrier) -> Self {
         let reads = ViewReadSet {
             revision: store.revision(),
@@ -145,13 +145,14 @@ impl<'a> View<'a> {
         Ok(revision)
     }
 
-    /// Like [`Self::mod_revision`], but does not add to the read set. Use it when another row in
-    /// the read set reflects the change.
+    /// Like [`Self::mod_revision`], but does not add to the read set. Use it when any change to
+    /// this row also changes another row that is in the read set.
     pub fn peek_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
         Ok(self.store.mod_revision(&key_of::<T>(key))?)
     }
 
-    /// Adds a row to the read set without reading it. Use it for data known from memory.
+    /// Adds a row to the read set without reading it. Use it when the caller relies on an in-memory
+    /// copy of the row, or already knows whether the row exists.
     pub fn depend_on<T: Table>(&self, key: &T::Key) {
         self.reads.borrow_mut().keys.insert(key_of::<T>(key));
     }
@@ -193,7 +194,7 @@ impl<'a> View<'a> {
         Ok((!rest.is_empty()).then(|| last.key.clone()))
     }
 
-    /// Like [`Self::scan`], but does not add to the read set. Use it when a plan depends on
+    /// Like [`Self::scan`], but does not add to the read set. Use it when a transaction depends on
     /// individual rows, and not on the absence of others.
     pub fn peek<T: Table>(
         &self,

@@ -1,12 +1,12 @@
-//! Lists that read back as an operator wrote them. Tools such as Terraform compare the two, and
-//! report any normalization as a change.
+//! Lists that read back as an operator wrote them. Tools such as Terraform compare what they read
+//! with what they wrote, and report any normalization as a change.
 
 use std::ops::Deref;
 
 use super::{CidrError, Cidrs, PolicySet, PolicySetError, limits::POLICIES_MAX};
 
 /// A parsed list, together with its items in their original order and spelling. It dereferences to
-/// the parsed form, which is the only one that decisions may use.
+/// the parsed form, which is the only form that access checks may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AsWritten<T> {
     items: Vec<String>,
@@ -45,7 +45,7 @@ impl AsWritten<Cidrs> {
 impl AsWritten<PolicySet> {
     /// Parses policy names.
     pub fn policies(items: &[String]) -> Result<Self, PolicySetError> {
-        // Repeated names are stored, so they count too.
+        // Repeated names are stored, so they count against the limit too.
         if items.len() > POLICIES_MAX {
             return Err(PolicySetError::TooMany);
         }

@@ -100,7 +100,7 @@ pub const LEASE_ID_RANDOM_CHARS: usize = 24;
 /// Maximum size of a client-supplied lease payload.
 pub const LEASE_PAYLOAD_BYTES_MAX: usize = 64 << 10;
 /// Time allowed for creating an external credential. The external call must start and finish within
-/// it; afterwards the provisional lease expires.
+/// it; afterwards the lease, which is written before the call, expires.
 pub const CREDENTIAL_ISSUE_MS_MAX: u64 = 20_000;
 /// Initial backoff after an external service rejects a credential's revocation. It doubles with
 /// each failure.
@@ -132,15 +132,16 @@ pub const LEASES_RENEWED_AT_ONCE_MAX: usize = 256;
 pub const KEEP_ALIVE_TOKENS_MAX: usize = 256;
 /// Maximum number of tokens that one watch request can list.
 pub const WATCH_TOKENS_MAX: usize = 1_000;
-/// Total size of the leases, including payloads, that one keep-alive message renews before it
-/// stops. The renewals and their events must fit in one transaction.
+/// Total size of renewed leases, including payloads, at which the server stops renewing further
+/// leases for one keep-alive message. The renewals and their events must fit in one transaction.
 pub const LEASES_RENEWED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of leases that one request scans to count them.
 pub const COUNT_ROWS_MAX: usize = 1_000;
 
 /// Maximum number of mounts in a cluster. They form one record, which each mount change rewrites.
 pub const MOUNTS_MAX: usize = 4_096;
-/// Maximum size of that record. It leaves room in a transaction for the other writes of a change.
+/// Maximum size of the record that holds all mounts. It leaves room in a transaction for the other
+/// writes of a change.
 pub const MOUNT_TABLE_BYTES_MAX: usize = 1_536 << 10;
 /// Maximum length of a mount's description.
 pub const MOUNT_DESCRIPTION_BYTES_MAX: usize = 512;
@@ -161,11 +162,12 @@ pub const ENTITY_NAME_BYTES_MAX: usize = 512;
 /// Maximum size of an entity, including its metadata and aliases.
 pub const ENTITY_BYTES_MAX: usize = 64 << 10;
 
-/// Maximum size of a secret's JSON text. It is under half the transaction limit, so that a new
-/// version fits alongside one being migrated from kv version 1.
+/// Maximum size of a secret's JSON text. It is under half the transaction limit, so that one
+/// transaction can hold both a new version and the secret's existing value, which it converts from
+/// kv version 1.
 pub const SECRET_DATA_BYTES_MAX: usize = (1 << 20) - (16 << 10);
-/// Maximum number of object and array values in a secret's JSON. A value of a few bytes takes
-/// hundreds once parsed.
+/// Maximum number of object and array values in a secret's JSON. A value of a few bytes of text
+/// takes hundreds of bytes of memory once parsed.
 pub const JSON_VALUES_MAX: usize = 20_000;
 /// Maximum nesting depth of JSON.
 pub const JSON_DEPTH_MAX: usize = 64;

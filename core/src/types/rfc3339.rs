@@ -6,7 +6,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::UnixMillis;
 
-/// The position of the `START_MS` in a timestamp.
+/// The position of the `T` that separates the date from the time in a timestamp.
 const SEPARATOR: Range<usize> = 10..11;
 /// The position of the seconds in a timestamp.
 const SECOND: Range<usize> = 17..19;

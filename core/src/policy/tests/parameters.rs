@@ -271,8 +271,8 @@ fn denied_matches_any_spelling_and_allowed_only_listed_ones() {
             "{constraints}"
         );
     }
-    // Undecodable parameters satisfy no constraint. Implied values are not checked if the caller
-    // sent nothing.
+    // Undecodable parameters satisfy no constraint. Values that the server fills in are not checked
+    // if the caller sent nothing.
     let unreadable = Parameters::default().with_raw(None);
     assert!(!passes("allowed_parameters = { ttl = [] }", &unreadable) && passes("", &unreadable));
     let mut parsed = Parameters::default();

@@ -350,8 +350,8 @@ impl Simulation {
         }
     }
 
-    /// Asserts that each quota's count equals the stored records, or is at most that while it is
-    /// still scanning.
+    /// Asserts that each quota's count equals the stored records, or does not exceed them while the
+    /// quota's initial scan is still running.
     fn assert_counts(&self) {
         for quota in 0..QUOTA_PATHS.len() {
             if let Some(read) = self.read_quota(quota) {
@@ -369,9 +369,9 @@ impl Simulation {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// Guards against three bugs: not subtracting what a prefix tombstone's cleanup removes,
-    /// subtracting a lease twice if one transaction removes it twice, and subtracting an older
-    /// record that the initial scan has not reached.
+    /// Guards against three bugs: not subtracting the leases that are cleaned up after a prefix
+    /// revocation, subtracting a lease twice if one transaction removes it twice, and subtracting
+    /// an older record that the initial scan has not reached.
     #[test]
     fn counters_match_the_stored_records(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
         let mut sim = Simulation::new(seed);
