@@ -7,8 +7,9 @@ use zeroize::Zeroizing;
 use super::{credentials::commit, https, registry::Drivers, service_account};
 use crate::{error::Error, state::State};
 
-/// Executes an external call. A computation runs on a single thread and starts without queueing, so
-/// the pipeline runs computations that clients request in its own bounded pools instead.
+/// Executes an external call. Here, a computation uses a single thread and starts at once, with no
+/// limit on concurrency. The request pipeline therefore runs the computations that clients request
+/// in its own bounded pools instead.
 ///
 /// # Errors
 /// A computation fails, or an intent record cannot be committed in time or its mount no longer

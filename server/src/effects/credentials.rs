@@ -93,8 +93,8 @@ impl CredentialManager {
         found.map(|outages| outages.problem.clone())
     }
 
-    /// Records an outage. The connection backs off exponentially, so that its revocation task slot
-    /// is free for other connections.
+    /// Records an outage. The connection backs off exponentially, so that other connections can use
+    /// the limited number of revocation tasks.
     fn record_outage(&self, connection: ConnectionKey, problem: String) {
         let (mut outages, failed_at) = (self.outages(), Instant::now());
         let max_backoff = Duration::from_millis(DATABASE_RETRY_MS_MAX);

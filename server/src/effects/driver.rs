@@ -12,8 +12,9 @@ use zeroize::Zeroizing;
 /// This cluster's ID. Restoring a snapshot never copies it to another cluster.
 pub type ClusterId = [u8; 16];
 
-/// A database user's name, and the key of the lease that it was created for. Both come from the
-/// marker that `create_user` stores with the user.
+/// A database user's name, and the key of the lease that it was created for. Both are read from the
+/// database, where `create_user` stores a marker with each user: a string that identifies its
+/// cluster, connection and lease.
 pub type MarkedUser = (String, NameChain);
 
 /// A callback that returns whether statements may still be sent to the database. Once it returns
@@ -113,7 +114,9 @@ pub trait DatabaseDriver: Send + Sync {
 
     /// Sets a password, provided that `is_in_time` returns true when the statements are sent.
     /// Without an update, only waits for any rotation in progress. Also returns whether this
-    /// attempt may have changed the password.
+    /// attempt may have changed the password. In that `CreationOutcome`, `NotCreated` means that
+    /// the attempt changed nothing, `Interrupted` that a change may still take effect, and
+    /// `Finished` that none can take effect later.
     async fn set_password(
         &self,
         server: &DatabaseServer,

@@ -145,9 +145,9 @@ impl OrphanSearch {
                 for (name, lease) in marked {
                     if context.view.peek_revision::<Records>(&lease)?.is_none() {
                         orphans.push(DatabaseUserRevocation {
-                            // Users with the same source have their objects reassigned to the same
-                            // owner. The path that issued this user is unknown, so give it a source
-                            // of its own.
+                            // Revocation reassigns the objects of all users with the same issuing
+                            // path to one owner. This user's path is unknown, so use its name,
+                            // which gives its objects an owner of their own.
                             issuing_path: name.clone(),
                             is_retry: false,
                             name,

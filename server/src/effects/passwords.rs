@@ -94,8 +94,8 @@ struct PasswordRotator {
 /// A password that was due, and whether it was rotated.
 type RotationAttempt = (RotationTarget, bool);
 
-/// The retry time and current backoff of each password whose rotation failed. Backing off leaves
-/// the task slots free for other passwords.
+/// The retry time and current backoff of each password whose rotation failed. Only a limited number
+/// of rotation tasks run at once, and backing off leaves them to other passwords.
 #[derive(Default)]
 struct RotationBackoffs(BTreeMap<RotationTarget, (Instant, Duration)>);
 
@@ -109,8 +109,9 @@ impl RotationBackoffs {
                 self.0.insert(target, (now + backoff, backoff));
             }
         }
-        // Forget entries that expired long ago. A password that is still due would have been
-        // retried and recorded again, so its role was deleted or rotated by a request.
+        // Forget entries whose retry time passed long ago. A password that is still due would have
+        // been retried by now, which updates its entry. So the role of such an old entry must have
+        // been deleted, or rotated by a request.
         self.0
             .retain(|_, (retry_at, _)| now < *retry_at + 10 * BACKOFF_MAX);
     }
@@ -131,15 +132,17 @@ impl PasswordRotator {
                     self.busy_connections.remove(&connection);
                     self.backoffs.record(attempts, Instant::now());
                 }
-                // The failed task's connection is unknown, so stop them all.
+                // A task panicked. The error does not identify its connection, so stop all tasks
+                // and mark every connection as idle.
                 Err(_) => {
                     self.tasks.shutdown().await;
                     self.busy_connections.clear();
                 }
             }
         }
-        // After a restore, another cluster may be using these passwords. Do not rotate them until
-        // an operator resumes expiration.
+        // After a restore, the cluster that the snapshot came from may still be using these
+        // passwords. Do not rotate them until an operator resumes lease expiration, which the
+        // restore paused.
         let mounts = self.deps.read_state(|context| {
             let is_expiration_paused = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
             match is_expiration_paused {
@@ -263,29 +266,38 @@ pub async fn rotate(
         .drivers
         .database(server)
         .map_err(Error::internal)?;
+    // A rotation attempt has the same time limits as issuing a credential: one for starting the
+    // statements, and one for the whole attempt.
     let start_deadline_ms = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
-    // If this node stops being active, the next active node can resume the rotation.
-    let is_in_time = || node.is_active() && node.cluster_time_ms() <= start_deadline_ms;
+    // Send the statements only while this node is active and the start deadline has not passed.
+    // Otherwise another node may have resumed the rotation.
+    let may_start = || node.is_active() && node.cluster_time_ms() <= start_deadline_ms;
     // The attempt, including the verification logins, must finish before another attempt may start.
     let attempt_deadline =
         (rotation.started_at.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - FINAL_COMMIT_MS);
     let attempt_deadline = Instant::now()
         + Duration::from_millis(attempt_deadline.saturating_sub(node.cluster_time_ms()));
-    let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
+    let statement_deadline =
+        Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
+    // There are no statements if the operation is `LogIn`. Such an attempt sets no password, and
+    // only determines the outcome of an earlier attempt.
     let statements = rotation.call.operation.statements();
     let update = statements.map(match rotation.target.is_root {
         true => PasswordUpdate::Admin,
         false => PasswordUpdate::StaticRole,
     });
-    let (result, creation_outcome) = driver
-        .set_password(server, update, &is_in_time, deadline)
+    let (result, statement_outcome) = driver
+        .set_password(server, update, &may_start, statement_deadline)
         .await;
     let is_done = matches!(
         result,
         DatabaseOutcome::Done | DatabaseOutcome::PartlyDone(_)
     );
     let is_partly_done = is_done && result != DatabaseOutcome::Done;
-    let outcome = match (&rotation.probes, creation_outcome) {
+    // Drivers report on the statements with the type that they use for creating a user: here,
+    // `NotCreated` means that the statements had no effect. `probes` is set if only logging in with
+    // the old and the new password can show which one is in effect.
+    let outcome = match (&rotation.probes, statement_outcome) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::NotApplied,
         (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
         (None, CreationOutcome::Finished) if is_done => RotationOutcome::Changed,

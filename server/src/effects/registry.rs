@@ -73,7 +73,8 @@ impl Drivers {
                 let check = driver.check_name_is_free(server, name, creation, deadline);
                 check.await
             }
-            // Users are created and passwords are set only after a commit, so this is a renewal.
+            // Statements that run during planning can only be a renewal: users are created and
+            // passwords are set after the request's commit, not through this function.
             DatabaseOperation::Run(user) => driver.renew_user(server, user, deadline).await,
         }
     }
@@ -83,8 +84,8 @@ impl Drivers {
         self.aws.call(call, deadline).await
     }
 
-    /// Returns how long after its lease was committed the request that creates a credential may
-    /// still be sent, in milliseconds.
+    /// Returns the time limit for sending the request that creates a credential, in milliseconds
+    /// from the commit of the credential's lease.
     pub fn create_begin_ms_max(spec: &CreateCredential) -> u64 {
         match spec {
             CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,

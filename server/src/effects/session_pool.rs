@@ -24,7 +24,7 @@ pub(super) const TIMED_OUT: &str = "timed out waiting for a response";
 /// A database session that can be pooled.
 #[tonic::async_trait]
 pub(super) trait Poolable: Sized + Send {
-    /// What one login tells the next about which address to try first.
+    /// State shared by a pool's logins, which records the address to try first.
     type Cursor: Default + Send + Sync;
 
     /// Logs in to a server that accepts writes.

@@ -9,9 +9,10 @@ use tenure_core::barrier::shamir::Share;
 /// Whether a share is known to belong to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ShareValidity {
-    /// Its digest matches one of the cluster's.
+    /// The share's digest matches one of the share digests that the cluster stores.
     Verified,
-    /// It cannot be verified: there are no digests, or they may predate a rekey.
+    /// The share cannot be verified: this node has no digests of the cluster's shares, or its
+    /// digests may predate a rekey.
     Unverified,
 }
 
@@ -28,9 +29,9 @@ struct SubmittedShare {
 }
 
 impl UnsealAttempt {
-    /// Adds a share. Once its group reaches the threshold, returns that group's shares. Verified
-    /// shares stay until they have been tried. Unverified ones are removed, so that later
-    /// submissions do not mix with them.
+    /// Adds a share. Once its group (verified or unverified) reaches the threshold, returns that
+    /// group's shares. Verified shares stay until they have been tried. Unverified ones are
+    /// removed, so that later submissions do not mix with them.
     pub(super) fn add(
         &mut self,
         share: Share,
@@ -82,7 +83,7 @@ impl UnsealAttempt {
             .retain(|submitted| submitted.source != source);
     }
 
-    /// Returns the number of distinct shares in the larger group.
+    /// Returns the number of distinct shares in the larger group, verified or unverified.
     pub(super) fn progress(&self) -> u8 {
         let counted = self.verified.len().max(self.unverified.len());
         u8::try_from(counted).unwrap_or(u8::MAX)

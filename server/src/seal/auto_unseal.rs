@@ -153,12 +153,13 @@ impl Sealer {
     /// seal migration.
     async fn unseal_with_provider(&self, provider: &dyn SealProvider) -> Result<bool, Error> {
         // A pending migration needs an operator. But if the old and the new seal have the same
-        // type, the stored type cannot show whether it is still pending, so try to decrypt.
+        // type, the stored type cannot show whether the migration is still pending, so try to
+        // decrypt the root key with the new provider.
         let old_kind = self.seals.disabled.as_ref().map(|old| old.kind());
         if old_kind != Some(provider.kind()) && self.seal_match()? == SealMatch::Migration {
             return Ok(false);
         }
-        // The lock excludes a concurrent init, which briefly marks the store as unsealed.
+        // The lock excludes a concurrent init, which briefly tells Raft that this node is unsealed.
         let mut shares = self.submitted_shares.lock().await;
         if !self.node.is_initialized() || !self.keys.is_sealed() {
             return Ok(false);

@@ -18,7 +18,8 @@ pub struct ConfiguredSeals {
     pub(super) provider: Option<Arc<dyn SealProvider>>,
     /// The provider that the cluster migrates from.
     pub(super) disabled: Option<Arc<dyn SealProvider>>,
-    /// The latest state of the cluster's seal that is known to belong to `provider`.
+    /// The cluster's seal as of the last time that `provider` was known to be the cluster's
+    /// provider.
     confirmed: Mutex<Option<SealInfo>>,
 }
 
@@ -29,7 +30,8 @@ pub(super) enum SealMatch {
     Same,
     /// The cluster uses another seal, from which this node can migrate.
     Migration,
-    /// The cluster uses a provider that is not configured. The text says so to an operator.
+    /// The cluster uses a provider that is not configured. Holds the error message for the
+    /// operator.
     Mismatch(String),
 }
 
@@ -95,10 +97,10 @@ impl ConfiguredSeals {
         *self.confirmed() = Some(cluster.clone());
     }
 
-    /// Returns whether the provider is known to be the cluster's.
+    /// Returns whether the configured provider is known to be the one that the cluster uses.
     ///
-    /// A rekey or a rewrap changes either the share configuration or the stored key, and keeps the
-    /// confirmation. A migration changes both.
+    /// A rekey or a rewrap changes only one of the share configuration and the stored root key, so
+    /// an earlier confirmation still holds. A migration changes both, which voids the confirmation.
     pub(super) fn is_confirmed(&self, cluster: &SealInfo) -> bool {
         let mut confirmed = self.confirmed();
         let is_kept = confirmed
@@ -116,8 +118,8 @@ impl ConfiguredSeals {
             && !self.is_confirmed(cluster)
         {
             if let Err(error) = decrypt_stored_key(provider.as_ref(), stored).await {
-                // Not UNAVAILABLE: a client would resend the last share of a rekey, and never see
-                // this error.
+                // The error must not be UNAVAILABLE, which clients retry: a client would resend the
+                // last share of a rekey, and never see this error.
                 let message = format!(
                     "this node's seal cannot decrypt the cluster's root key; its seal stanza may \
                      predate a seal migration: {}",

@@ -172,8 +172,9 @@ impl SealJoinGate {
     }
 }
 
-/// Returns the join key for an exchange, derived either from the root key or from the random key
-/// that the challenge carries.
+/// Returns the join key, which encrypts an exchange's challenge and authenticates the cluster's
+/// reply. With key shares, it is derived from the root key. With a provider, it is derived from a
+/// random key, which the challenge carries in encrypted form so that the cluster need not store it.
 fn exchange_key(
     keys: &Unsealed,
     challenge: &JoinChallenge,

@@ -174,7 +174,8 @@ impl Sealer {
         }
         let has_provider = self.seals.provider.is_some();
         let validated_plan = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
-        // The provider is called first: a node that has bootstrapped can never join another cluster.
+        // Call the provider before bootstrapping Raft, so that a provider failure leaves the node
+        // unchanged. A node that has bootstrapped can never join another cluster.
         let root = RootKey::generate(&mut SystemRandom);
         let stored = match &self.seals.provider {
             Some(provider) => Some(encrypt_and_verify(provider.as_ref(), &root).await?),
@@ -185,7 +186,8 @@ impl Sealer {
             return Err(already_initialized());
         }
         match self.node.bootstrap().await {
-            // Already a member, of a cluster whose initialization did not complete.
+            // `Initialized` means that the node is already a Raft member, of a cluster whose
+            // initialization did not complete.
             Ok(()) | Err(StartError::Initialized) => {}
             Err(error) => {
                 tracing::error!(%error, "failed to bootstrap the cluster");

@@ -181,8 +181,9 @@ fn seal_mismatch(message: impl Into<String>) -> Error {
 /// Returns the peer addresses to try for a `retry_join` stanza.
 async fn target_addresses(target: &RetryJoin) -> Vec<String> {
     match &target.api_addr {
-        // The peer address was derived from the API address, as the next port, so other candidates
-        // may apply. Any other peer address was configured explicitly, and is used as it is.
+        // A peer address that is the API port plus one is only a guess, so also ask the member for
+        // the leader's peer address. Any other peer address was configured explicitly, and is used
+        // as it is.
         Some(api) if peer_address::next_port(api).as_ref() == Some(&target.peer_addr) => {
             peer_address::candidates(api).await
         }

@@ -1,9 +1,10 @@
 //! Seal migration on one node. A threshold of key shares, submitted with `migrate`, unseals the
-//! node with the old seal and approves the migration. The node commits it once it is active.
+//! node with the old seal and approves the migration. The node commits the migration once it is
+//! active.
 //!
 //! **Invariant:** the migration is one transaction, and nothing else about it is stored. After a
-//! crash, a node's state has either the old seal or the new one, and the configuration that names
-//! both unseals either.
+//! crash, a node's state has either the old seal or the new one. A configuration with both seals
+//! can unseal the node in either case.
 
 use std::{
     sync::{MutexGuard, PoisonError},
@@ -32,7 +33,8 @@ use crate::{
     state::{SealInfo, StateView, transaction},
 };
 
-/// Problem kind: the configured seal is not the cluster's, and this node cannot migrate to it.
+/// Kind of health problem: the configured seal is not the cluster's, and this node cannot migrate
+/// to it.
 const PROBLEM: &str = "seal_mismatch";
 /// Deadline for committing a migration.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +43,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy)]
 pub(super) struct MigrationApproval {
     quorum: ShareQuorum,
-    /// The share configuration at that time. A rekey of the shares or a migration replaces it.
+    /// The cluster's share configuration when the approval was given. If a rekey or a migration
+    /// changes that configuration, the approval is void.
     config: SealConfig,
 }
 
@@ -83,7 +86,9 @@ impl Sealer {
         }
     }
 
-    /// Rejects `migrate` on an unsealed node if the caller would wrongly expect a migration.
+    /// Rejects `migrate` on an unsealed node whose configured seal differs from the cluster's,
+    /// unless a migration is already approved. The caller would otherwise expect a migration that
+    /// never happens.
     pub(super) fn check_migrate_flag_when_unsealed(&self) -> Result<(), Error> {
         let Some(info) = self.seal_info()? else {
             return Ok(());
@@ -98,22 +103,24 @@ impl Sealer {
         }
     }
 
-    /// Returns the root key for shares that were submitted with `migrate` and reconstruct `shared`,
-    /// with their approval if the migration is still pending.
+    /// Handles `shares` that were submitted with `migrate`. `combined_key` is the key reconstructed
+    /// from them. Returns the root key and, if the migration is still pending, an approval. When
+    /// migrating from auto-unseal, the shares are recovery shares, so the old provider decrypts the
+    /// root key.
     pub(super) async fn approve_migration(
         &self,
-        shared: RootKey,
+        combined_key: RootKey,
         shares: &[Share],
     ) -> Result<(RootKey, Option<MigrationApproval>), Error> {
         let info = self.seal_info()?.ok_or_else(Error::not_initialized)?;
         if self.seals.compare(&info) != SealMatch::Migration {
-            return Ok((shared, None));
+            return Ok((combined_key, None));
         }
         let root = match (&info.stored, &self.seals.disabled) {
             (Some(stored), Some(old)) => decrypt_stored_key(old.as_ref(), stored)
                 .await
                 .map_err(|error| with_context("the old seal failed", error))?,
-            _ => shared,
+            _ => combined_key,
         };
         let quorum = {
             let (keys, _) = (self.decrypt_keyring(&root)?).ok_or_else(Error::not_initialized)?;

@@ -62,8 +62,9 @@ use crate::{
 
 /// How long a node tries to catch up with a leader before it verifies key shares.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
-/// The maximum number of concurrent unseal requests, counted separately for known shares and for
-/// all others. Unsealing needs no token.
+/// The maximum number of concurrent unseal requests, counted separately for known shares (those
+/// that match a stored digest) and for all others. The limit exists because unsealing needs no
+/// token.
 const UNSEAL_CALLS_MAX: usize = 8;
 
 /// A node's seal.
@@ -82,8 +83,8 @@ pub struct Sealer {
     progress_snapshot: Mutex<UnsealProgress>,
     /// The cluster that this node will join, once it has returned a challenge.
     join_target: Mutex<Option<JoinTarget>>,
-    /// Slots for unseal requests that arrive before this node has found the cluster to join, and
-    /// wait for it.
+    /// Limits how many unseal requests may wait for this node to find the cluster to join, per
+    /// client and in total.
     early_shares: FairLimiter<ClientNetwork>,
     /// Limits concurrent unseal requests: index 1 for known shares, and index 0 for all others.
     unseal_permits: [Arc<Semaphore>; 2],

@@ -31,8 +31,8 @@ use super::{
 use crate::{error::Error, state::StateView};
 
 /// How long an unseal request waits for the key to be verified again, if the node reached no
-/// leader. It cannot wait indefinitely, because a cluster without a leader is unsealed one node at
-/// a time.
+/// leader. The request cannot wait indefinitely: nodes are unsealed one at a time, and no leader
+/// may appear until more of them are unsealed.
 const REVERIFY_WAIT: Duration = Duration::from_secs(5);
 /// The interval between attempts to reach a leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,7 +44,8 @@ pub(super) struct VerifiedRootKey {
     root: RootKey,
     /// Whether the state that it was verified against was known to be current.
     is_current: bool,
-    /// The key that the shares reconstruct. When migrating from auto-unseal, it is the recovery key.
+    /// The key that the shares reconstruct. When migrating from auto-unseal, it is the recovery
+    /// key.
     combined_key: RootKey,
     approval: Option<MigrationApproval>,
 }
@@ -95,8 +96,8 @@ impl Sealer {
         })
     }
 
-    /// Waits until a node that has just joined is up to date. Until then it replays the log, and its
-    /// keyring may predate a rekey or a restore.
+    /// Waits until a node that has just joined is up to date. Until then it replays the log, and
+    /// its keyring may predate a rekey or a restore.
     async fn catch_up_after_join(&self) -> Result<(), Error> {
         let deadline = Instant::now() + REPLICATION_WAIT;
         while self.node.read(Consistency::Quorum, deadline).await.is_err() {
@@ -251,7 +252,8 @@ async fn verify_on_current_state(node: &Node, keys: &Keys, combined_key: &RootKe
 
 /// Returns whether `combined_key` is the key stored in `state`, or `None` if that cannot be read.
 fn matches_current_key(state: &StateView, keys: &Keys, combined_key: &RootKey) -> Option<bool> {
-    // The node has sealed itself if it failed to load a newer keyring.
+    // A node seals itself when it fails to load a newer keyring, so missing keys count as a
+    // mismatch.
     let Some(keys) = keys.get() else {
         return Some(false);
     };

@@ -1,5 +1,6 @@
 //! Reports failures of the seal provider's background calls, as a metric and a health problem.
-//! Problems are public, so they omit the provider's errors, which can name accounts and keys.
+//! Health problems are public, so they omit the provider's errors, which can name accounts and
+//! keys.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +12,7 @@ use tenure_edge::telemetry::Metrics;
 
 use crate::problems::Problems;
 
-/// Problem kind: auto-unseal or the renewal of the provider's credentials keeps failing.
+/// Kind of health problem: auto-unseal or the renewal of the provider's credentials keeps failing.
 const PROBLEM: &str = "seal_provider_failing";
 /// Consecutive failures after which a problem is reported.
 pub(super) const FAILURES_BEFORE_PROBLEM: u32 = 3;
@@ -20,7 +21,8 @@ pub(super) const FAILURES_BEFORE_PROBLEM: u32 = 3;
 pub(super) const UNSEAL: &str = "unseal";
 /// Renewing the provider's credentials.
 pub(super) const RENEW: &str = "renew";
-/// Checking the stored root key on the active node. It has a problem kind of its own.
+/// Checking the stored root key on the active node. The `rewrap` module reports these failures as a
+/// separate health problem.
 pub(super) const CHECK: &str = "check";
 
 /// Tracks the failures of each operation.

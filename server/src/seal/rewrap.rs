@@ -1,8 +1,9 @@
 //! Keeps the stored root key wrapped by the provider's current key, so that operators can retire
 //! older key versions while the cluster runs. Only the active node does this.
 //!
-//! The root key comes from behind the barrier, not from the old ciphertext. Rewrapping therefore
-//! also repairs a cluster whose old key version was retired too early, if one node is unsealed.
+//! The root key is read from its copy behind the barrier, not decrypted from the old ciphertext.
+//! Rewrapping therefore also repairs a cluster whose old key version was retired too early, as long
+//! as one node is still unsealed.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use crate::{
     state::{StateView, transaction},
 };
 
-/// Problem kind: the stored root key could not be checked or rewrapped.
+/// Kind of health problem: the stored root key could not be checked or rewrapped.
 const PROBLEM: &str = "seal_check_failed";
 /// Deadline for committing a rewrapped root key.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -85,7 +86,8 @@ impl Sealer {
         let Some((root, stored)) = self.root_key()? else {
             return Ok(());
         };
-        // Read after the stored key, so that a migration in between is noticed.
+        // Read the cluster's seal after the stored key, so that a migration between the two reads
+        // is noticed.
         let info = self.seal_info()?.ok_or_else(Error::not_initialized)?;
         if self.seals.compare(&info) != SealMatch::Same {
             return Ok(());
@@ -97,7 +99,7 @@ impl Sealer {
             return self.replace_stored_key(&stored, &rewrapped).await;
         }
         // A key that fails to decrypt is not replaced: this node may be the misconfigured one, and
-        // its key would lock out the others.
+        // the other nodes could not decrypt a root key that its provider has wrapped.
         if decrypt && decrypt_stored_key(provider, &stored).await? != root {
             let message = "the provider decrypts the stored root key to a different key";
             return Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message));

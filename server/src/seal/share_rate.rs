@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// A node's share rate limits. Authorized callers have their own, so that unauthenticated clients
-/// cannot delay them.
+/// A node's share rate limits. Authorized callers have separate limits, so that unauthenticated
+/// clients cannot delay them.
 #[derive(Default)]
 pub struct ShareRateLimiter {
     unauthenticated: BucketSet,

@@ -21,8 +21,8 @@ impl Sealer {
     /// cluster from before a migration between two providers is accepted too.
     ///
     /// # Errors
-    /// FAILED_PRECONDITION if the snapshot is neither, or if this node is configured with a
-    /// different seal than the cluster uses.
+    /// FAILED_PRECONDITION if the snapshot meets neither condition, or if this node is configured
+    /// with a different seal than the cluster uses.
     pub fn check_snapshot_seal_type(&self, snapshot: &dyn Store) -> Result<(), Error> {
         self.seal_match()?.require_same()?;
         let stored = read_plain::<StoredRootKeys>(snapshot, &())?;
@@ -56,7 +56,8 @@ impl Sealer {
         let keys = self.keys.get().ok_or_else(Error::sealed)?;
         self.seals.confirm(&keys.seal_info).await?;
         let known_root = follow(snapshot, &keys.barrier).ok().map(|keys| keys.root);
-        // With an unchanged root key, the restore does not depend on the provider being reachable.
+        // If the snapshot has the current root key, reuse the current wrapped key, so that the
+        // restore does not depend on the provider being reachable.
         if let Some((root, current)) = self.root_key()?
             && known_root.as_ref() == Some(&root)
         {
@@ -73,8 +74,8 @@ impl Sealer {
                 Err(error) => error,
             },
         };
-        // If the provider also fails to decrypt this cluster's own root key, it is down and the
-        // snapshot may be fine, so report that failure instead.
+        // If the provider also fails to decrypt this cluster's own root key, the provider is down
+        // and the snapshot may be fine, so report that failure instead.
         if let Some((_, current)) = self.root_key()? {
             decrypt_stored_key(provider, &current).await?;
         }

@@ -33,7 +33,8 @@ impl Sealer {
         Arc::clone(permits).try_acquire_owned().ok()
     }
 
-    /// Returns whether this node would examine a key share with this `migrate` flag.
+    /// Returns whether this node would use a key share with this `migrate` flag. It ignores shares
+    /// once it is unsealed, and with auto-unseal unless `migrate` is set.
     pub fn accepts_shares(&self, migrate: bool) -> bool {
         (migrate || self.seals.provider.is_none()) && self.keys.is_sealed()
     }

@@ -166,8 +166,8 @@ impl AwsDriver {
     }
 }
 
-/// Checks that the credentials belong to the user's account. A user that is missing from another
-/// account has not been deleted.
+/// Checks that the credentials belong to the user's account. If they belong to another account, AWS
+/// reports the user as missing although it may still exist.
 async fn check_account(
     session: &AwsSession,
     user: &AwsUserRevocation,
@@ -219,7 +219,8 @@ async fn remove_attachments(
         let found = match send_action(session, &user_action(list), deadline).await {
             // Not every user has a console password.
             Err(error) if list == "GetLoginProfile" && is_missing(&error) => continue,
-            // A missing user has no path, so a policy that names a path does not cover it.
+            // A deleted user has no IAM path, so a policy that is limited to a path does not cover
+            // it, and AWS responds with AccessDenied instead of NoSuchEntity.
             Err(AwsError::Rejected {
                 status,
                 code,

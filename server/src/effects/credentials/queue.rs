@@ -1,7 +1,7 @@
 //! Revokes credentials in external systems, on the active node. The revocation queue is ordered and
 //! stored on disk, so an outage uses no memory and the next active node continues where this one
-//! stopped. Each connection with pending revocations has its own task, so that one cannot block
-//! another.
+//! stopped. Each connection (a configured database or AWS account) with pending revocations has its
+//! own task, so that one cannot block another.
 
 use std::{sync::Arc, time::Duration};
 
@@ -94,7 +94,8 @@ impl RevocationWorker {
                 Some(joined) = self.tasks.join_next() => {
                     match joined {
                         Ok(connection) => self.busy_connections.retain(|busy_connections| *busy_connections != connection),
-                        // The failed task's connection is unknown, so stop them all.
+                        // A task panicked. The error does not identify its connection, so stop all
+                        // tasks.
                         Err(_) => self.stop_all().await,
                     }
                 }
@@ -144,7 +145,8 @@ impl RevocationWorker {
 }
 
 /// Returns the connections that have revocations due and no running task, up to the number of free
-/// task slots. Also returns the time until more revocations are due, if known.
+/// task slots. There are `CREDENTIAL_CONNECTIONS_MAX` slots, and each running task takes one. Also
+/// returns the time until more revocations are due, if known.
 fn due_connections(
     view: &View<'_>,
     now: UnixMillis,
@@ -342,8 +344,8 @@ impl RevocationDeps {
     }
 }
 
-/// Returns whether to pause after this batch: it is full, none of it is overdue, and no caller is
-/// waiting for it.
+/// Returns whether to pause after this batch: it is full, none of it is overdue, and none of it is
+/// an explicit revocation, for which a caller may be waiting.
 fn should_pause_after(rows: &[QueuedCredential], now: UnixMillis) -> bool {
     let can_wait = |row: &QueuedCredential| {
         row.stage != RevocationStage::Revoked && pace::can_pause(row.at, now)

@@ -1,5 +1,5 @@
-//! Finds and changes the accounts of a user. An account is a name and a host pattern, so one user can
-//! have several. The name has been checked to contain no quote or backslash.
+//! Finds and changes the accounts of a MySQL user. An account is a name and a host pattern, so one
+//! user can have several. The name has been checked to contain no quote or backslash.
 
 use tokio::time::Instant;
 
@@ -33,8 +33,8 @@ impl CreatedHosts {
         self.is_open_ended || self.named.iter().any(is_same)
     }
 
-    /// Returns the hosts of all accounts with this name. An admin that cannot read the account table
-    /// finds only those that the statements name.
+    /// Returns the hosts of all accounts with this name. If the admin (the user that Tenure logs in
+    /// as) cannot read `mysql.user`, only the accounts that the creation statements name are found.
     pub async fn find_accounts(
         &self,
         session: &mut Session,

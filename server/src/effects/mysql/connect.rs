@@ -1,5 +1,6 @@
-//! Opens a session on a writable server. A read-only server is rejected even if the admin could
-//! write to it: a user that is dropped on a replica still exists on the primary.
+//! Opens a session on a writable MySQL server. A read-only server is rejected even if the admin
+//! (the user that Tenure logs in as) could write to it: a user that is dropped on a replica still
+//! exists on the primary.
 
 use std::{
     net::IpAddr,
@@ -31,7 +32,7 @@ use crate::effects::{https::is_allowed_address, session_pool::TIMED_OUT};
 
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// What the logins of one pool share.
+/// State shared by the logins of one session pool.
 #[derive(Default)]
 pub(super) struct LoginCache {
     /// The index of the IP address to try first, so that an unresponsive one delays only one login.
@@ -91,7 +92,8 @@ pub(super) async fn open(
                 cache.ip.store(index, Relaxed);
                 return Ok(session);
             }
-            // A server's error says more than another address that is unreachable.
+            // Keep an error that a server returned. It is more useful than a later failure to reach
+            // another address.
             Err(_) if failure.code().is_some() => {}
             Err(error) => failure = error,
         }
@@ -180,8 +182,8 @@ async fn open_at(
 }
 
 async fn log_in(options: OptsBuilder, deadline: Instant) -> Result<Session, SessionError> {
-    // mysql_async panics on some malformed responses, such as an invalid public key, so the login runs
-    // in its own task.
+    // mysql_async panics on some malformed responses, such as an invalid public key, so the login
+    // runs in its own task.
     let mut task = JoinSet::new();
     task.spawn(Conn::new(options));
     let joined = timeout_at(deadline, task.join_next()).await;

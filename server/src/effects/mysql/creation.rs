@@ -1,4 +1,4 @@
-//! Creates a user. If a statement fails, the accounts that earlier ones created are dropped.
+//! Creates a MySQL user. If a statement fails, the accounts that earlier ones created are dropped.
 
 use tenure_backends::database::{DatabaseOutcome, DatabaseServer, Statements};
 use tenure_core::lease::credential::CreationOutcome;
@@ -63,8 +63,8 @@ pub(super) async fn create(
             (error.into(), CreationOutcome::Interrupted)
         }
         Err(error) => {
-            // The lease is revoked next, which also covers a failure here. But the role's revocation
-            // statements might keep the account.
+            // Drop the accounts now, because the role's revocation statements might keep them. If
+            // this fails, the lease's revocation, which follows, is the fallback.
             if let Err(cleanup) = undo(session, name, &hosts, deadline).await {
                 let problem = cleanup.into_message();
                 tracing::warn!(

@@ -172,7 +172,8 @@ impl DatabaseDriver for MysqlDriver {
             let result = revocation::revoke(&mut pooled.session, server, user, deadline).await;
             match result {
                 Ok(()) => check_in(&pool, pooled, deadline).await,
-                // Close the session, because only a new one gets privileges that are granted later.
+                // Close the session. The failure may be a missing privilege, and if an operator
+                // grants it, only new sessions get it.
                 Err(_) => drop(pooled),
             }
             results.push(result.err().map(SessionError::into_message));
@@ -213,7 +214,8 @@ impl DatabaseDriver for MysqlDriver {
         }
     }
 
-    /// MariaDB cannot store a marker with an account, so no user is ever found.
+    /// Always returns no users, because MariaDB cannot store the marker that identifies an
+    /// account's cluster and lease.
     async fn list_users(
         &self,
         _server: &DatabaseServer,

@@ -1,5 +1,5 @@
-//! Revokes a user: locks its accounts, closes its sessions, and drops the accounts. Dropping an
-//! account does not close its sessions. Each step can be repeated after an interruption.
+//! Revokes a MySQL user: locks its accounts, closes its sessions, and drops the accounts. Dropping
+//! an account does not close its sessions. Each step can be repeated after an interruption.
 
 use std::time::Duration;
 
@@ -43,8 +43,9 @@ pub(super) async fn revoke(
             accounts::quote_all(name, &others, "")
         )));
     }
-    // Servers before MySQL 5.7 and MariaDB 10.4 cannot lock accounts, and the user's own sessions can
-    // block the statement. The later steps make up for that.
+    // Servers before MySQL 5.7 and MariaDB 10.4 cannot lock accounts, and the user's own sessions
+    // can block the statement. A failure is tolerated, because the later steps close the sessions
+    // and then drop or lock the accounts.
     let is_locked = accounts::lock(session, name, &hosts, deadline)
         .await
         .is_ok();
@@ -54,7 +55,8 @@ pub(super) async fn revoke(
             true => accounts::remove(session, name, &hosts, deadline).await?,
             false => run_statements(session, user, (&created, &hosts), deadline).await?,
         }
-        // A login may have been in progress while the account was locked.
+        // Close sessions again: a login that was in progress when the account was locked may have
+        // completed since.
         close_sessions(session, name, &[], deadline).await
     };
     revoked.await.map_err(|error| match is_locked {
@@ -81,7 +83,8 @@ async fn run_statements(
     let statements = script::split(&user.templates, session.has_backslash_escapes);
     for (index, statement) in statements.iter().enumerate() {
         match statement.run(index, session, &values, deadline).await {
-            // An interrupted creation or revocation leaves only a part of what the statements remove.
+            // After an interrupted creation or revocation, some of the accounts and grants that the
+            // statements remove do not exist.
             Err(error) if error.is_one_of(&code::NOTHING_TO_REMOVE) => {}
             Err(SessionError::Rejected(..)) if hosts.is_empty() => {}
             result => result?,
@@ -105,10 +108,12 @@ async fn close_sessions(
     hosts: &[String],
     deadline: Instant,
 ) -> Result<(), SessionError> {
-    // Without PROCESS, the process list silently omits other users' sessions, but this query fails.
+    // Test for the PROCESS privilege with a query that fails without it. The process list would not
+    // fail, but silently omit other users' sessions.
     let probe = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
     match session.run(probe, deadline).await {
-        // An account is dropped only after its sessions were closed.
+        // There is no account to log in to. Assume that no sessions remain, because an account is
+        // dropped only after its sessions were closed.
         Err(error) if error.is_one_of(&code::ACCESS_DENIED) && hosts.is_empty() => return Ok(()),
         Err(error) if error.is_one_of(&code::ACCESS_DENIED) => {}
         Err(error) => return Err(error),
@@ -161,7 +166,8 @@ enum IfDenied {
     Wait,
 }
 
-/// Kills the user's sessions that `session` can see, except itself, and waits until they have exited.
+/// Kills the user's sessions that `session` can see, except itself, and waits until they have
+/// exited.
 async fn kill_sessions(
     session: &mut Session,
     name: &str,

@@ -1,4 +1,5 @@
-//! Sets the password of the admin or of a static role's user.
+//! Sets the MySQL password of the admin (the user that Tenure logs in as) or of a static role's
+//! user.
 
 use tenure_backends::database::{DatabaseOutcome, DatabaseServer, Statements};
 use tenure_core::lease::credential::CreationOutcome;
@@ -58,7 +59,8 @@ async fn prepare(
             return Ok(user);
         }
         PasswordUpdate::Admin(_) => (admin_name, vec![admin_host.to_owned()]),
-        // Vault changes only the account for `%`, so other accounts stay as they are if it exists.
+        // If the user has an account for the host `%`, change only that one, as Vault does.
+        // Otherwise change all of the user's accounts.
         PasswordUpdate::StaticRole(_) => {
             let hosts = accounts::list(session, &user.name, deadline).await?;
             let hosts =

@@ -1,5 +1,5 @@
-//! An operator's SQL. It is split into statements and sent one at a time, because each takes effect
-//! on its own and Tenure must know which one failed.
+//! Runs an operator's SQL on MySQL. The SQL is split into statements that are sent one at a time,
+//! because each takes effect on its own and Tenure must know which one failed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,8 +1,8 @@
 //! A session with MySQL or MariaDB.
 //!
 //! Account statements are not transactional, and closing a session does not stop the statement that
-//! it is running. Each change to a user therefore holds a named lock, which the server releases only
-//! when the session has ended. Whoever gets that lock next sees the final outcome.
+//! it is running. Each change to a user therefore holds a named lock, which the server releases
+//! only when the session has ended. Whoever gets that lock next sees the final outcome.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use mysql_async::{Conn, Error, Opts, Row, Value, prelude::Queryable};
@@ -40,8 +40,8 @@ pub(super) enum SessionError {
     /// The server rejected a statement with this code, or Tenure did so without one. Earlier
     /// statements stay in effect.
     Rejected(Option<u16>, String),
-    /// The connection broke or the server did not respond in time. The last statement may have taken
-    /// effect, or still may.
+    /// The connection broke or the server did not respond in time. The last statement may have
+    /// taken effect, or still may.
     ConnectionLost(String),
 }
 
@@ -165,8 +165,8 @@ impl Session {
     }
 
     /// Sets the variables of a new session. The timeouts make the server give up on a blocked
-    /// statement, and on a session whose node is gone. Without autocommit, a pooled session would keep
-    /// reading an old snapshot of the accounts, and a revocation would miss newer ones.
+    /// statement, and on a session whose node is gone. Without autocommit, a pooled session would
+    /// keep reading an old snapshot of the accounts, and a revocation would miss newer ones.
     pub async fn configure(
         &mut self,
         variables: &[String],
@@ -204,7 +204,8 @@ impl Session {
         if_locked: IfLocked,
         deadline: Instant,
     ) -> Result<(), SessionError> {
-        // The connection's keyed hash keeps database users from computing the name.
+        // The lock's name includes the keyed hash of the connection's name, so that database users
+        // cannot compute it and take the lock themselves.
         let key: &[u8] = server.connection.name.as_bytes();
         let hash = hex::encode(digest(&SHA256, &[key, user.as_bytes()].concat()));
         let name = format!("tenure:{hash:.40}");
@@ -235,8 +236,8 @@ impl Session {
         }
     }
 
-    /// Tells the server to close another session. Amazon RDS and Azure offer procedures in place of
-    /// the privilege for that.
+    /// Tells the server to close another session. Amazon RDS and Azure withhold the privilege for
+    /// `KILL`, and offer stored procedures instead.
     pub async fn kill(&mut self, id: u64, deadline: Instant) -> Result<(), SessionError> {
         let denied = match self.run(&format!("KILL CONNECTION {id}"), deadline).await {
             Err(error) if error.code() == Some(code::KILL_DENIED) => error,

@@ -1,5 +1,5 @@
-//! Interprets `connection_url`. The user name and password are filled in after parsing, so they cannot change the
-//! rest of the address.
+//! Interprets `connection_url`. The user name and password are filled in after parsing, so they
+//! cannot change the rest of the address.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -16,7 +16,8 @@ const USERNAME: &str = "{{username}}";
 const PASSWORD: &str = "{{password}}";
 const DEFAULT_PORT: u16 = 5432;
 
-/// Parameters of libpq, pgx and lib/pq that tune the client and do not affect what Tenure does in the database.
+/// Parameters of libpq, pgx and lib/pq that tune the client and do not affect what Tenure does in
+/// the database.
 const IGNORED_TUNING_PARAMETERS: &[&str] = &[
     "application_name",
     "fallback_application_name",

@@ -64,7 +64,8 @@ impl LoginError {
     }
 }
 
-/// Remembers where the next search for a writable host starts, so that an unresponsive host delays only one login.
+/// Remembers where the next search for a writable host starts, so that an unresponsive host delays
+/// only one login.
 #[derive(Default)]
 pub(super) struct HostCursor {
     host: AtomicUsize,
@@ -72,7 +73,8 @@ pub(super) struct HostCursor {
 }
 
 impl HostCursor {
-    /// Moves past the address that was tried last, after the caller's deadline interrupted that attempt.
+    /// Moves past the address that was tried last, after the caller's deadline interrupted that
+    /// attempt.
     pub fn advance(&self) {
         self.host.fetch_add(1, Ordering::Relaxed);
         self.ip.fetch_add(1, Ordering::Relaxed);
@@ -136,7 +138,8 @@ pub(super) async fn open(
     Err(failures)
 }
 
-/// Verifies a new configuration. Returns `None` if it is valid, but only a read-only host accepts the login now.
+/// Verifies a new configuration. Returns `None` if it is valid, but only a read-only host accepts
+/// the login now.
 pub(super) async fn verify(server: &DatabaseServer) -> Result<Option<Session>, LoginError> {
     let target = Address::parse(server)?.target;
     if target == Target::Standby {

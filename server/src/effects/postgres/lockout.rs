@@ -1,7 +1,8 @@
-//! Keeps a new user from locking the admin out. From PostgreSQL 16 on, an admin that is not a
-//! superuser is a member of each user that it creates, and cannot give up that membership. It is
-//! therefore also a member of the user's groups, which `pg_hba.conf` may bar from password logins,
-//! as with `rds_iam`. Tenure could then revoke nothing once its open sessions are gone.
+//! Keeps a new user from locking out the admin, which is the PostgreSQL user that Tenure logs in
+//! as. From PostgreSQL 16 on, an admin that is not a superuser is a member of each user that it
+//! creates, and cannot give up that membership. The admin is therefore also a member of the user's
+//! groups, which `pg_hba.conf` may bar from password logins, as with `rds_iam`. Tenure could then
+//! revoke nothing once its open sessions are gone.
 
 use postgres_protocol::escape::escape_literal;
 use tenure_backends::database::{DatabaseServer, DatabaseUserRevocation};
@@ -29,7 +30,8 @@ pub(super) async fn check_new_user(
         Ok(Err(error)) if error.is_denied => error.problem,
         _ => return Ok(()),
     };
-    // The role's revocation statements might keep the user and its memberships.
+    // Use the default revocation, because the role's own statements might keep the user and its
+    // memberships.
     let user = DatabaseUserRevocation {
         name: name.to_owned(),
         templates: Vec::new(),

@@ -52,7 +52,8 @@ pub(super) async fn revoke(
         deadline,
         is_committed: false,
     };
-    // This runs without the advisory lock, so that no holder of the lock can extend a user's access.
+    // This runs without the advisory lock, so that no holder of the lock can extend a user's
+    // access.
     if let Err(error) = revocation.lock_out().await
         && !revocation.session.is_open()
     {
@@ -107,7 +108,8 @@ impl Revocation<'_> {
     }
 
     async fn remove_users(&mut self) -> Result<(), SessionError> {
-        // A creation or renewal that held the lock may have enabled a login since the first attempt.
+        // Disable the logins again: a creation or renewal that held the advisory lock may have
+        // enabled one since `lock_out` ran.
         let cleanup = do_block(
             &[script::marker_pattern_variable()],
             include_str!("sql/leave_revoked_users.sql"),
@@ -128,7 +130,8 @@ impl Revocation<'_> {
             return self.check_missing().await;
         }
         let user_condition = format!("usesysid = ANY ({})", array("oid", &oids));
-        // Revocation statements may call a function that has the privileges which the admin lacks.
+        // If the admin may not terminate the sessions, continue if every user has revocation
+        // statements: they may call a function that has the necessary privileges.
         let has_statements = self.users.iter().all(|user| !user.templates.is_empty());
         match self
             .close_sessions(&user_condition, Wait::IfSignalled)
@@ -164,7 +167,7 @@ impl Revocation<'_> {
         if !user.is_retry {
             return Ok(());
         }
-        // The failed attempt may have dropped the user and left its sessions. They are
+        // The earlier, failed attempt may have dropped the user and left its sessions. They are
         // indistinguishable from the sessions of other dropped users, so they are reported but not
         // terminated.
         let pids = self
@@ -262,7 +265,8 @@ fn finish_logins_sql(users: &[DatabaseUserRevocation]) -> String {
     do_block(&variables, include_str!("sql/finish_logins.sql"))
 }
 
-/// Returns a statement that signals sessions to exit, and fails if the admin may not signal all of them.
+/// Returns a statement that signals sessions to exit, and fails if the admin may not signal all of
+/// them.
 fn terminate_sessions_sql(pids: &[String]) -> String {
     let script = format!(
         "DECLARE failure text; BEGIN SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};

@@ -5,13 +5,15 @@ use postgres_protocol::escape::escape_literal;
 
 use crate::limits::{DATABASE_LOCK_ATTEMPT_MS, DATABASE_STATEMENT_MS_MAX};
 
-/// The advisory lock that serializes Tenure's changes to roles. Every release must use the same key.
+/// The advisory lock that serializes Tenure's changes to roles. Every release must use the same
+/// key.
 const LOCK_KEY: i64 = 8_389_754_676_633_367_137;
 /// Matches the marker that Tenure stores in the role comment of a leased user, for any connection
 /// and cluster.
 const MARKER_PATTERN: &str = "(^| )tenure:[0-9a-f]*:[0-9a-f]+:";
 
-/// The files that a script can name in an `-- include` line. Each one comes before the files that it includes.
+/// The files that a script can name in an `-- include` line. Each one comes before the files that
+/// it includes.
 const INCLUDES: [(&str, &str); 3] = [
     ("terminate.sql", include_str!("sql/terminate.sql")),
     ("join.sql", include_str!("sql/join.sql")),
@@ -85,8 +87,9 @@ pub(super) fn lock_limit_variables(wait_ms_max: u64) -> String {
         + &variable("lock_attempt_ms", "int4", DATABASE_LOCK_ATTEMPT_MS)
 }
 
-/// Returns a statement that takes Tenure's advisory lock until the transaction ends. Concurrent changes to the same
-/// catalog row would fail each other, and a revocation must wait for a creation that is still in progress.
+/// Returns a statement that takes Tenure's advisory lock until the transaction ends. Concurrent
+/// changes to the same catalog row would fail each other, and a revocation must wait for a creation
+/// that is still in progress.
 pub(super) fn advisory_lock_sql() -> String {
     // Gives up before the statement timeout, so that the error can name the session that holds the
     // lock.

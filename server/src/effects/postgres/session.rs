@@ -18,7 +18,8 @@ use zeroize::Zeroizing;
 use super::{TIMED_OUT, script, statements};
 use crate::{effects::driver::MarkedUser, limits::DATABASE_STATEMENT_MS_MAX};
 
-/// Advice for TLS failures, by a phrase of their message, because `tokio_postgres` has no codes for them.
+/// Advice for TLS failures. Each is matched by a phrase in the error message, because
+/// `tokio_postgres` has no error codes for them.
 const TLS_HINTS: [(&str, &str); 5] = [
     (
         "server does not support TLS",
@@ -103,8 +104,8 @@ impl Session {
         !self.is_busy && !self.client.is_closed()
     }
 
-    /// Runs statements as one transaction. No transaction depends on the session state of an earlier one, so a
-    /// pooler may run each on a different connection.
+    /// Runs statements as one transaction. No transaction depends on the session state of an
+    /// earlier one, so a pooler may run each on a different connection.
     pub async fn run(&mut self, sql: &str, deadline: Instant) -> Result<(), SessionError> {
         // PostgreSQL enforces these timeouts even if Tenure no longer waits.
         let begin = format!(
@@ -193,7 +194,8 @@ impl Session {
         }
     }
 
-    /// Creates a user and stores `marker` in its role comment, unless `is_in_time` returns false.
+    /// Creates a user, unless `is_in_time` returns false. Stores `marker`, which identifies the
+    /// user's cluster, connection and lease, in its role comment.
     pub async fn create_user(
         &mut self,
         (user, marker): (&Statements, &str),
@@ -275,7 +277,8 @@ impl Session {
 /// Returns PostgreSQL's error message, or the chain of causes of a connection error.
 pub(super) fn describe_error(error: &tokio_postgres::Error) -> String {
     if let Some(error) = error.as_db_error() {
-        // These details name the missing privilege or the blocking objects. Other details can quote row values.
+        // These details name the missing privilege or the blocking objects. Other details can quote
+        // row values.
         let has_safe_detail = [
             SqlState::INSUFFICIENT_PRIVILEGE,
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,

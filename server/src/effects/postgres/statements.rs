@@ -87,8 +87,9 @@ RAISE EXCEPTION 'the statements created no user with exactly the given name: put
 }
 
 /// Returns PL/pgSQL that executes the statement that `expression` yields: first with the role that
-/// the operator's statements left in effect, and then as the admin. A missing privilege is ignored,
-/// because an admin that manages users through functions cannot change them itself.
+/// the operator's statements left in effect, and if that role lacks the privilege, as the admin
+/// (the user that Tenure logs in as). A missing privilege is ignored, because an admin that manages
+/// users through functions cannot change them itself.
 fn execute_if_permitted(expression: &str) -> String {
     format!(
         "FOR attempt IN 1..2 LOOP BEGIN EXECUTE {expression}; EXIT;
@@ -104,7 +105,8 @@ pub(super) fn find_user_query(name: &str) -> String {
     )
 }
 
-/// Returns a statement that fails if the session's user could not revoke the existing users of a connection.
+/// Returns a statement that fails if the session's user could not revoke the existing users of a
+/// connection.
 pub(super) fn check_admin_sql(connection: &ConnectionKey) -> String {
     let connection = hex::encode(connection.name.as_bytes());
     let pattern = format!("(^| )tenure:[0-9a-f]*:{connection}:");

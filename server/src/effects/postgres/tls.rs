@@ -24,7 +24,8 @@ pub(super) async fn client_config(
         _ => server.ca_certificates.clone(),
     };
     let mut verifier = ServerVerifier::new(ca.as_bytes())?;
-    // Anyone can get a certificate from a public CA, so with the system's CAs the host name is always verified.
+    // Anyone can get a certificate from a public CA, so with the system's CAs the host name is
+    // always verified.
     if !ca.is_empty() && address.tls != TlsMode::VerifyFull {
         verifier = verifier.without_name_check();
     }
@@ -48,7 +49,8 @@ pub(super) async fn client_config(
     Ok(config)
 }
 
-/// Reads `sslrootcert`. All failures get the same error, so that API callers learn nothing about other files.
+/// Reads `sslrootcert`. All failures get the same error, so that API callers learn nothing about
+/// other files.
 async fn read_ca_file(path: &Path) -> Result<String, String> {
     let read = async {
         let metadata = tokio::fs::metadata(path).await.ok()?;

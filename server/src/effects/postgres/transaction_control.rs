@@ -25,7 +25,8 @@ pub(super) fn without_commit(sql: &str) -> String {
 /// Returns the tokens of the first statement in upper case, and the text after its semicolon.
 fn first_statement(mut rest: &str) -> (Vec<String>, &str) {
     let mut tokens: Vec<String> = Vec::new();
-    // The body of a `BEGIN ATOMIC` function has unquoted semicolons, and closes with END, as CASE does.
+    // The body of a `BEGIN ATOMIC` function has unquoted semicolons, and closes with END, as CASE
+    // does.
     let mut depth = 0_usize;
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_length(rest));

@@ -103,7 +103,8 @@ impl Attempts {
                 .filter(|a| a.collector.nonce == nonce);
             attempt.ok_or_else(no_attempt)?.plan.clone()
         };
-        // The seal was migrated after the rekey had started.
+        // The plan and the seal disagree on whether the key has shares, so the seal was migrated
+        // after the rekey started.
         if has_shares != (plan.shares > 0) {
             return Err(SealError::Stale.into());
         }
@@ -213,7 +214,7 @@ impl Attempts {
         let attempts = self.clone();
         tokio::spawn(async move {
             sleep(Duration::from_millis(REKEY_RESPONSE_RETENTION_MS)).await;
-            // Locking the slots drops the expired response.
+            // `lock_slots` drops whatever has expired, which now includes this response.
             drop(attempts.lock_slots());
         });
     }

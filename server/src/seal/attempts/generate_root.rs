@@ -43,7 +43,8 @@ impl TokenProtection {
         }
     }
 
-    /// Creates the token id. Clients decode it only if it is as long as the one-time password.
+    /// Creates the token ID. With a one-time password, the ID gets the password's length, because
+    /// clients cannot decode it otherwise.
     fn issue_token(&self) -> TokenId {
         match self {
             Self::Otp(otp) => TokenId::issue_with_length(otp.expose().len(), &mut SystemRandom),
@@ -251,7 +252,8 @@ impl Attempts {
             generated
         });
         let Ok(generated) = generated.await else {
-            // Discard the attempt, which could otherwise neither accept shares nor be cancelled.
+            // The task panicked and left the attempt marked as processing. Discard the attempt,
+            // which could otherwise neither accept shares nor be cancelled.
             let mut slots = self.lock_slots();
             slots
                 .token

@@ -240,8 +240,8 @@ impl Attempts {
             ..status
         };
         // Run in a separate task. If the caller disconnects before the commit is submitted, the
-        // rekey is aborted. After that, it runs to completion. A disconnect drops this `Arc`, which
-        // the task detects through its weak reference.
+        // rekey is aborted. Once the commit is submitted, the rekey runs to completion. A
+        // disconnect drops this `Arc`, which the task detects through its weak reference.
         let caller = Arc::new(());
         let (attempts, weak_caller) = (self.clone(), Arc::downgrade(&caller));
         let attempt = nonce.to_owned();

@@ -99,8 +99,8 @@ pub struct RekeyUpdate {
 pub(super) struct CompletedRekey {
     kind: ShareKind,
     nonce: String,
-    /// The share that reached the threshold. The original caller has it, but a client that only saw
-    /// the nonce does not.
+    /// The share that reached the threshold. A repeated request must contain it, because the
+    /// original caller has this share and a client that only saw the nonce does not.
     last_share: Share,
     response: RekeyUpdate,
     completed_at: Instant,

@@ -132,7 +132,8 @@ impl Attempts {
                 .await
         });
         let Ok(result) = result.await else {
-            // Discard the attempt, which could otherwise neither accept shares nor be cancelled.
+            // The task panicked and left the attempt marked as processing. Discard the attempt,
+            // which could otherwise neither accept shares nor be cancelled.
             let mut slots = self.lock_slots();
             let slot = slots.rekey(kind);
             slot.take_if(|slots| slots.collector.nonce == attempt);

@@ -1,7 +1,8 @@
 //! Finds a cluster's peer port from a member's API URL.
 //!
-//! The result is only a hint: the join exchange authenticates the cluster, with the join token's
-//! pinned keys or the challenge. The query therefore needs no CA, and must never send a secret.
+//! The result is only a hint: the join exchange authenticates the cluster, with either the key
+//! fingerprints in the join token or the challenge. The query to the member therefore does not
+//! verify its certificate, and must never send a secret.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,14 +25,16 @@ use crate::config::defaults::CLUSTER_PORT;
 /// The timeout for asking a member, including the connection.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the conventional peer address of the member at `api`: the next port on its host.
+/// Returns the conventional peer address of the member at `api`: the same host, with the API port
+/// plus one.
 pub(super) fn next_port(api: &ApiUrl) -> Option<HostPort> {
     let at = api.host_port();
     HostPort::new(at.host(), at.port().checked_add(1).unwrap_or(CLUSTER_PORT)).ok()
 }
 
 /// Returns the peer addresses to try for the member at `api`: the leader's, if the member reports
-/// it, and then the next port. A listener that requires client certificates cannot be asked.
+/// it, and then the member's API port plus one. A listener that requires client certificates cannot
+/// be asked.
 pub(super) async fn candidates(api: &ApiUrl) -> Vec<String> {
     let reported = tokio::time::timeout(QUERY_TIMEOUT, ask_for_leader(api)).await;
     let addresses = reported.ok().flatten().into_iter().chain(next_port(api));

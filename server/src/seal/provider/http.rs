@@ -69,7 +69,8 @@ pub async fn send(
         body,
         ca_certs: String::new(),
     };
-    // A new client reads the TLS files again, and leaves no buffer with the root key in a pool.
+    // Each request gets a new client, so that the TLS files are read again and no pooled connection
+    // keeps the root key in a buffer.
     let client = new_client(config).map_err(HttpError::NoResponse)?;
     let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
     let response = client

@@ -55,7 +55,8 @@ impl SealProvider for StaticKey {
     }
 
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
-        // An unknown key ID is an error: a node with a newer configuration may have written it.
+        // An unknown key ID is an error and does not count as outdated: a node with a newer
+        // configuration may have wrapped the root key, and rewrapping would undo that.
         self.key_source(&stored.key_id)?;
         Ok(stored.key_id != self.0.current_key_id)
     }

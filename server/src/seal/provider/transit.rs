@@ -159,7 +159,8 @@ impl Transit {
             }
             Err(error) => error,
         };
-        // Servers also report transient failures as 400, so look the token up to be sure.
+        // A 400 can mean that the token is not renewable, but servers also use it for transient
+        // failures. Look the token up to tell which.
         if matches!(error, HttpError::Status(StatusCode::BAD_REQUEST, _))
             && let Ok(response) = self.call_token_endpoint("GET", "lookup-self").await
             && !parse_response::<LookupResponse>(&response)?.data.renewable
@@ -178,7 +179,7 @@ impl SealProvider for Transit {
 
     async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
         let sealed = self.encrypt(root.expose()).await?;
-        // Only for the log: the ciphertext itself selects the key version.
+        // The key ID is only logged: the ciphertext itself selects the key version.
         let key_id = key_version(&sealed).map(|version| format!("v{version}"));
         Ok(StoredRootKey {
             provider: KIND.to_owned(),

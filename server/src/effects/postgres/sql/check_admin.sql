@@ -1,4 +1,5 @@
--- Fails if the admin cannot revoke every user that can log in and whose mark matches `connection_pattern`.
+-- Fails unless the admin can revoke every user that can log in and was created through this
+-- connection. `connection_pattern` matches the marker in the role comment of those users.
 DECLARE
   admin pg_roles := (SELECT r FROM pg_roles r WHERE rolname = current_user);
   needs_admin_option boolean := current_setting('server_version_num')::int >= 160000;

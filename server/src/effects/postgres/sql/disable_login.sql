@@ -1,6 +1,6 @@
--- Sets NOLOGIN on the users in `names`, trying for at most `wait_max`. A user can lock its own row of pg_authid by
--- changing its password in an open transaction, so each attempt terminates the user's sessions first. A user that
--- the admin may not alter is left to its revocation statements.
+-- Sets NOLOGIN on the users in `names`, trying for at most `wait_max`. A user can lock its own row
+-- of pg_authid by changing its password in an open transaction, so each attempt terminates the
+-- user's sessions first. A user that the admin may not alter is left to its revocation statements.
 DECLARE
   give_up timestamptz := clock_timestamp() + wait_max;
   pids int[];

@@ -1,6 +1,7 @@
--- Waits for logins that passed the LOGIN check before it was disabled. Their sessions do not show a user in
--- pg_stat_activity yet, and a client can prolong that with post_auth_delay. Those that are still starting after
--- `wait_max` are terminated, as far as the admin may do so with the privileges of the roles in `names`.
+-- Waits for logins that passed the LOGIN check before it was disabled. Their sessions do not show a
+-- user in pg_stat_activity yet, and a client can prolong that with post_auth_delay. Those that are
+-- still starting after `wait_max` are terminated, as far as the admin may do so with the privileges
+-- of the roles in `names`.
 DECLARE
   give_up timestamptz := clock_timestamp() + wait_max;
   starting int[];
@@ -26,7 +27,8 @@ BEGIN
           EXCEPTION WHEN insufficient_privilege THEN NULL;
           END;
         END LOOP;
-        -- Rolls back the membership. The signals have been sent.
+        -- Raising an error rolls back the membership that join.sql granted. The signals have been
+        -- sent.
         RAISE SQLSTATE 'TN002';
       EXCEPTION WHEN SQLSTATE 'TN002' THEN NULL;
       END;

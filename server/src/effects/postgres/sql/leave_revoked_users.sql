@@ -1,5 +1,6 @@
--- Earlier releases committed the admin's membership in each user that they revoked. Removes it from the users that
--- still exist, which are the marked roles that cannot log in.
+-- Earlier releases committed the admin's membership in each user that they revoked. This script
+-- removes that membership from the revoked users that still exist: the roles that cannot log in and
+-- have Tenure's marker in their comment.
 DECLARE
   roles oid[] := ARRAY(
     SELECT u.oid FROM pg_auth_members m JOIN pg_roles u ON u.oid = m.roleid

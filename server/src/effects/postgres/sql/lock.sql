@@ -1,5 +1,6 @@
--- Takes the advisory lock `lock_key` for the transaction, waiting at most `wait_max`. PostgreSQL lets any user take
--- any advisory lock, so sessions that hold or await it are terminated unless they belong to Tenure.
+-- Takes the advisory lock `lock_key` for the transaction, waiting at most `wait_max`. PostgreSQL
+-- lets any user take any advisory lock, so sessions that hold or await it are terminated unless
+-- they belong to Tenure.
 DECLARE
   original_timeout text := current_setting('lock_timeout');
   give_up timestamptz := clock_timestamp() + wait_max;
@@ -15,7 +16,9 @@ BEGIN
     EXCEPTION WHEN lock_not_available THEN
       PERFORM pg_stat_clear_snapshot();
     END;
-    -- Any client can set application_name, so it only identifies the admins of other connections.
+    -- A session belongs to Tenure if it has this session's user, or is the admin of another
+    -- connection. Any client can set application_name, so such an admin must also be able to manage
+    -- roles, and must not have a leased user's marker in its role comment.
     SELECT
       array_agg(a.pid) FILTER (WHERE a.usename IS DISTINCT FROM session_user AND (
         a.application_name = 'tenure' AND (u.rolsuper OR u.rolcreaterole)

@@ -1,6 +1,7 @@
--- Transfers the objects of the users in `names` to roles without privileges, one for each path in `sources`.
--- Functions, views and index expressions can run as their owner. The owner is therefore never the admin, and is not
--- shared with the users of another Tenure role.
+-- Transfers the objects of the users in `names` to roles without privileges, one for each path in
+-- `sources`, which lists the API path that issued each user. Functions, views and index expressions
+-- can run as their owner. The owner is therefore never the admin, and is not shared with the users
+-- of another Tenure role.
 DECLARE
   this_database oid := (SELECT oid FROM pg_database WHERE datname = current_database());
   leased record;
@@ -24,11 +25,13 @@ BEGIN
     END IF;
     schemas := NULL;
     IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
-      -- This membership stays, so that the admin can still manage the objects and grant access to them.
+      -- This membership stays, so that the admin can still manage the objects and grant access to
+      -- them.
       EXECUTE format('GRANT %I TO CURRENT_USER %s', new_owner,
         CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'WITH INHERIT TRUE, SET TRUE' END);
-      -- A new owner needs CREATE on the object's schema. It inherits that from the user until the user is dropped,
-      -- or else borrows it from the admin.
+      -- A new owner needs CREATE on the object's schema. It inherits that privilege from the user
+      -- until the user is dropped. Failing that, the admin grants it for the duration of the
+      -- transfer.
       IF pg_has_role(leased.oid, new_owner, 'MEMBER') THEN
         EXECUTE format('REVOKE %I FROM %I', new_owner, leased.rolname);
       END IF;

@@ -1,5 +1,5 @@
--- Revokes the memberships in `roles` that the admin granted to itself. Grants WITH ADMIN OPTION stay: from
--- PostgreSQL 16 on, the admin needs them to manage the role.
+-- Revokes the memberships in `roles` that the admin granted to itself. Grants WITH ADMIN OPTION
+-- stay: from PostgreSQL 16 on, the admin needs them to manage the role.
 DECLARE
   membership record;
 BEGIN

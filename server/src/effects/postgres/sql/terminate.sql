@@ -12,7 +12,8 @@ BEGIN
         -- include join.sql
       END IF;
       PERFORM pg_terminate_backend(pid) FROM unnest(sessions) pid;
-      -- Rolls back the membership. The signals have been sent.
+      -- Raising an error rolls back the membership that join.sql granted. The signals have been
+      -- sent.
       RAISE SQLSTATE 'TN002';
     EXCEPTION
       WHEN SQLSTATE 'TN002' THEN NULL;
