@@ -2,7 +2,7 @@
 //! and the node's own credentials. Leases and the revocation queue rely on the contracts stated
 //! here.
 
-use tenure_core::lease::credential::CreationOutcome;
+use tenure_core::lease::credential::ChangeOutcome;
 use tokio::time::Instant;
 
 use super::driver::{CreationResult, IsInTime};
@@ -31,7 +31,7 @@ pub trait CloudDriver: Send + Sync {
         spec: &Self::Creation,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (CreationResult, CreationOutcome);
+    ) -> (CreationResult, ChangeOutcome);
 
     /// Revokes credentials. Returns one entry per credential: `None` if it was revoked, or else the
     /// error. Trailing credentials that were not processed get no entry.

@@ -5,7 +5,7 @@
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, Statements,
 };
-use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
+use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -90,7 +90,7 @@ pub trait DatabaseDriver: Send + Sync {
         marker: (&NameChain, Option<ClusterId>),
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (DatabaseOutcome, CreationOutcome);
+    ) -> (DatabaseOutcome, ChangeOutcome);
 
     /// Extends a user's validity.
     async fn renew_user(
@@ -114,16 +114,14 @@ pub trait DatabaseDriver: Send + Sync {
 
     /// Sets a password, provided that `is_in_time` returns true when the statements are sent.
     /// Without an update, only waits for any rotation in progress. Also returns whether this
-    /// attempt may have changed the password. In that `CreationOutcome`, `NotCreated` means that
-    /// the attempt changed nothing, `Interrupted` that a change may still take effect, and
-    /// `Finished` that none can take effect later.
+    /// attempt may have changed the password.
     async fn set_password(
         &self,
         server: &DatabaseServer,
         update: Option<PasswordUpdate<'_>>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (DatabaseOutcome, CreationOutcome);
+    ) -> (DatabaseOutcome, ChangeOutcome);
 
     /// Returns whether the database accepts the configured password, or `None` if that cannot be
     /// determined.

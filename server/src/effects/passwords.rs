@@ -19,7 +19,7 @@ use tenure_backends::{
     mounts_with_passwords,
 };
 use tenure_core::{
-    lease::credential::CreationOutcome,
+    lease::credential::ChangeOutcome,
     state::{ConnectionKey, ExpirationHolds, Txn, View},
     types::limits::CREDENTIAL_ISSUE_MS_MAX,
 };
@@ -294,15 +294,14 @@ pub async fn rotate(
         DatabaseOutcome::Done | DatabaseOutcome::PartlyDone(_)
     );
     let is_partly_done = is_done && result != DatabaseOutcome::Done;
-    // Drivers report on the statements with the type that they use for creating a user: here,
-    // `NotCreated` means that the statements had no effect. `probes` is set if only logging in with
-    // the old and the new password can show which one is in effect.
+    // `probes` is set if only logging in with the old and the new password can show which one is in
+    // effect.
     let outcome = match (&rotation.probes, statement_outcome) {
-        (_, CreationOutcome::NotCreated) => RotationOutcome::NotApplied,
-        (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
-        (None, CreationOutcome::Finished) if is_done => RotationOutcome::Changed,
-        (None, CreationOutcome::Finished) => RotationOutcome::NotApplied,
-        (Some(probes), CreationOutcome::Finished) => {
+        (_, ChangeOutcome::NoEffect) => RotationOutcome::NotApplied,
+        (_, ChangeOutcome::Interrupted) => RotationOutcome::Pending,
+        (None, ChangeOutcome::Finished) if is_done => RotationOutcome::Changed,
+        (None, ChangeOutcome::Finished) => RotationOutcome::NotApplied,
+        (Some(probes), ChangeOutcome::Finished) => {
             let accepts_new = driver.accepts_password(&probes.new, attempt_deadline).await;
             let accepts_old = driver.accepts_password(&probes.old, attempt_deadline).await;
             let was_set = is_done && rotation.call.operation != DatabaseOperation::LogIn;

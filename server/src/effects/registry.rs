@@ -7,7 +7,7 @@ use tenure_backends::{
     database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
     follow_up::CreateCredential,
 };
-use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome};
+use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome};
 use tokio::time::Instant;
 
 use super::{
@@ -102,7 +102,7 @@ impl Drivers {
         marker: (&NameChain, Option<ClusterId>),
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (CreationResult, CreationOutcome) {
+    ) -> (CreationResult, ChangeOutcome) {
         let call = match spec {
             CreateCredential::Aws(spec) => {
                 return self.aws.create(spec, is_in_time, deadline).await;
@@ -116,11 +116,11 @@ impl Drivers {
             }
             (Ok(_), None) => (
                 DatabaseOutcome::Refused("the call has no creation statements".to_owned()),
-                CreationOutcome::NotCreated,
+                ChangeOutcome::NoEffect,
             ),
             (Err(problem), _) => (
                 DatabaseOutcome::Unreachable(problem),
-                CreationOutcome::NotCreated,
+                ChangeOutcome::NoEffect,
             ),
         };
         let result = match result {

@@ -13,7 +13,7 @@ use std::{
 use tenure_backends::follow_up::{AwaitedRevocation, FollowUp, PendingCredential};
 use tenure_core::{
     dedupe::SavedResponse,
-    lease::credential::{self, CreationOutcome, PendingRevocations, RevocationTarget},
+    lease::credential::{self, ChangeOutcome, PendingRevocations, RevocationTarget},
     state::View,
     types::{UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
@@ -172,7 +172,7 @@ impl IssueTask {
         let is_issued = outcome.is_ok();
         if caller.send(outcome).is_err() && is_issued && self.issue.request.is_none() {
             // The caller is gone and cannot fetch the response, so revoke the credential.
-            self.abandon(CreationOutcome::Finished).await;
+            self.abandon(ChangeOutcome::Finished).await;
         }
     }
 
@@ -221,7 +221,7 @@ impl IssueTask {
 
     /// Revokes the lease now. If that fails, the lease expires soon anyway, because it still has
     /// its short initial TTL.
-    async fn abandon(&self, created: CreationOutcome) {
+    async fn abandon(&self, created: ChangeOutcome) {
         let issue = &self.issue;
         let abandon: TxnPlanner<'_> = &|context, random| {
             let mut txn = credential::abandon(context, &issue.lease, created, random)?;

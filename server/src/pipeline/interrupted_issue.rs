@@ -6,7 +6,7 @@
 
 use tenure_core::{
     dedupe::DedupeError,
-    lease::credential::{self, CreationOutcome},
+    lease::credential::{self, ChangeOutcome},
     state::IssueAttempt,
     token,
 };
@@ -35,7 +35,7 @@ pub(super) fn replace(
     if new.is_some_and(|new| new.username.eq_ignore_ascii_case(&old.username)) {
         return Err(DedupeError::Pending.into());
     }
-    let outcome = CreationOutcome::Interrupted;
+    let outcome = ChangeOutcome::Interrupted;
     let mut txn = credential::abandon(context, &old.lease, outcome, &mut SystemRandom)?;
     txn.append(retry.txn);
     Ok(Planned {

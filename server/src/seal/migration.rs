@@ -76,7 +76,7 @@ impl Sealer {
 
     /// As [`Sealer::check_migrate_flag`], but catches up with a leader before it fails, because
     /// this node may have been down during a migration.
-    pub(super) async fn check_migrate_flag_when_current(&self, migrate: bool) -> Result<(), Error> {
+    pub(super) async fn catch_up_and_check_migrate_flag(&self, migrate: bool) -> Result<(), Error> {
         if self.check_migrate_flag(migrate).is_err() {
             self.node.is_current(Instant::now() + CATCH_UP_WAIT).await;
         }

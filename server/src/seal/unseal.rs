@@ -123,7 +123,7 @@ impl Sealer {
         migrate: bool,
     ) -> Result<SealStatus, Error> {
         if self.keys.is_sealed() {
-            self.check_migrate_flag_when_current(migrate).await?;
+            self.catch_up_and_check_migrate_flag(migrate).await?;
         } else if migrate {
             self.check_migrate_flag_when_unsealed()?;
         }

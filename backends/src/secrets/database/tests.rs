@@ -215,7 +215,7 @@ fn unconfirmed_credential_is_queued_for_revocation() {
         let txn = credential::abandon(
             context,
             &key,
-            credential::CreationOutcome::Interrupted,
+            credential::ChangeOutcome::Interrupted,
             random,
         )?;
         Ok::<_, RequestError>(Plan { txn, response: () })

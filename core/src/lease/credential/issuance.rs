@@ -156,7 +156,7 @@ pub fn confirm(
         None => None,
     };
     let Some(mut lease) = valid else {
-        let txn = abandon(context, key, CreationOutcome::Finished, random)?;
+        let txn = abandon(context, key, ChangeOutcome::Finished, random)?;
         return Ok(Plan {
             txn,
             response: false,
@@ -191,15 +191,15 @@ pub fn confirm(
     })
 }
 
-/// What is known about the external call that creates a credential.
+/// What is known about an external call that creates a credential or changes a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CreationOutcome {
-    /// The credential was not created. It must not be revoked, because an unrelated credential may
-    /// have the same name.
-    NotCreated,
+pub enum ChangeOutcome {
+    /// The call changed nothing. After a creation, there is nothing to revoke: a credential with
+    /// the same name would be an unrelated one.
+    NoEffect,
     /// The call was interrupted and may still take effect.
     Interrupted,
-    /// The call has finished. The credential may exist, but cannot appear later.
+    /// The call has finished. It may have taken effect, but cannot do so later.
     Finished,
 }
 
@@ -210,7 +210,7 @@ pub enum CreationOutcome {
 pub fn abandon(
     context: Context<'_>,
     key: &NameChain,
-    outcome: CreationOutcome,
+    outcome: ChangeOutcome,
     random: &mut dyn Random,
 ) -> Result<Txn, LeaseError> {
     let (view, barrier) = (context.view, context.view.barrier());
@@ -223,9 +223,9 @@ pub fn abandon(
         return Ok(txn);
     };
     match outcome {
-        CreationOutcome::Interrupted => {}
-        CreationOutcome::NotCreated => delete_credential(view, &mut txn, &row),
-        CreationOutcome::Finished => {
+        ChangeOutcome::Interrupted => {}
+        ChangeOutcome::NoEffect => delete_credential(view, &mut txn, &row),
+        ChangeOutcome::Finished => {
             row.value.creation_deadline = None;
             // An earlier revocation attempt may be waiting for the call to finish, so make it due
             // now.

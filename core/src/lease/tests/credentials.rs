@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    lease::credential::{self, CreationOutcome, NewCredential, RevocationResult, RevocationTarget},
+    lease::credential::{self, ChangeOutcome, NewCredential, RevocationResult, RevocationTarget},
     mount::{self, ManageMounts, MountKind, NewMount},
     quota,
     random::Random,
@@ -188,7 +188,7 @@ fn credential_with_creation_in_flight_is_revoked_again() {
     let id = cluster.issue(&root, &mount);
     let key = cluster.barrier.name_chain(id.segments());
     cluster.commit_txn(|context, random| {
-        credential::abandon(context, &key, CreationOutcome::NotCreated, random)
+        credential::abandon(context, &key, ChangeOutcome::NoEffect, random)
     });
     assert_eq!(cluster.credential_rows().1, 0);
 }
@@ -324,7 +324,7 @@ fn pending_reports_only_the_targeted_revocations() {
     let id = cluster.issue(&root, &mount);
     let key = cluster.barrier.name_chain(id.segments());
     cluster.commit_txn(|context, random| {
-        credential::abandon(context, &key, CreationOutcome::Interrupted, random)
+        credential::abandon(context, &key, ChangeOutcome::Interrupted, random)
     });
     for (wait, left) in [(0, 2), (CREDENTIAL_ISSUE_MS_MAX, 1)] {
         cluster.advance_ms(wait);

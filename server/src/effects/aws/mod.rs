@@ -13,7 +13,7 @@ use tenure_backends::aws::{
     AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsOperation, AwsOutcome,
     AwsUserRevocation, AwsValues,
 };
-use tenure_core::lease::credential::CreationOutcome;
+use tenure_core::lease::credential::ChangeOutcome;
 use tenure_outbound::aws::{keys::CredentialChain, query::AwsError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -67,7 +67,7 @@ impl CloudDriver for AwsDriver {
         spec: &AwsCredentialSteps,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (CreationResult, CreationOutcome) {
+    ) -> (CreationResult, ChangeOutcome) {
         self.run_steps(spec, is_in_time, deadline).await
     }
 

@@ -114,12 +114,12 @@ async fn user_may_exist_after_a_server_error() {
     let responders: [(Responder, _, _); 2] = [
         (
             |_| "<R><Error><Code>ServiceFailure</Code></Error></R>",
-            CreationOutcome::Interrupted,
+            ChangeOutcome::Interrupted,
             1,
         ),
         (
             |_| "<R><Error><Code>Throttling</Code></Error></R>",
-            CreationOutcome::NotCreated,
+            ChangeOutcome::NoEffect,
             3,
         ),
     ];

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 use tenure_backends::aws::{AwsAction, AwsCredentialSteps, AwsUserRevocation, AwsValues};
-use tenure_core::lease::credential::CreationOutcome;
+use tenure_core::lease::credential::ChangeOutcome;
 use tenure_outbound::{aws::query::AwsError, retry::Backoff};
 use tokio::time::{Duration, Instant};
 use zeroize::Zeroizing;
@@ -89,12 +89,12 @@ impl AwsDriver {
         spec: &AwsCredentialSteps,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (CreationResult, CreationOutcome) {
+    ) -> (CreationResult, ChangeOutcome) {
         let session = match self.session(&spec.account, deadline).await {
             Ok(session) => session,
-            Err(error) => return (error.into(), CreationOutcome::NotCreated),
+            Err(error) => return (error.into(), ChangeOutcome::NoEffect),
         };
-        let (mut created, mut last_response) = (CreationOutcome::NotCreated, None::<AwsValues>);
+        let (mut created, mut last_response) = (ChangeOutcome::NoEffect, None::<AwsValues>);
         for action in &spec.actions {
             if !is_in_time() {
                 let problem = "timed out creating the credential".to_owned();
@@ -110,10 +110,10 @@ impl AwsDriver {
                 }
             };
             match result {
-                Ok(values) => (created, last_response) = (CreationOutcome::Finished, Some(values)),
+                Ok(values) => (created, last_response) = (ChangeOutcome::Finished, Some(values)),
                 Err(error) => {
                     if error.may_have_succeeded() {
-                        created = CreationOutcome::Interrupted;
+                        created = ChangeOutcome::Interrupted;
                     }
                     return (error.into(), created);
                 }

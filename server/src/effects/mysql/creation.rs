@@ -1,7 +1,7 @@
 //! Creates a MySQL user. If a statement fails, the accounts that earlier ones created are dropped.
 
 use tenure_backends::database::{DatabaseOutcome, DatabaseServer, Statements};
-use tenure_core::lease::credential::CreationOutcome;
+use tenure_core::lease::credential::ChangeOutcome;
 use tokio::time::Instant;
 
 use super::{
@@ -35,7 +35,7 @@ pub(super) async fn create(
     (server, user): (&DatabaseServer, &Statements),
     is_in_time: IsInTime<'_>,
     deadline: Instant,
-) -> (DatabaseOutcome, CreationOutcome) {
+) -> (DatabaseOutcome, ChangeOutcome) {
     let name = user.name.as_str();
     let hosts = CreatedHosts::from_statements(&user.templates, session);
     let prepared = async {
@@ -45,12 +45,12 @@ pub(super) async fn create(
         check_name_is_free(session, name, &hosts, deadline).await
     };
     if let Err(error) = prepared.await {
-        return (error.into(), CreationOutcome::NotCreated);
+        return (error.into(), ChangeOutcome::NoEffect);
     }
     if !is_in_time() {
         return (
             DatabaseOutcome::Unreachable(TOO_LATE.to_owned()),
-            CreationOutcome::NotCreated,
+            ChangeOutcome::NoEffect,
         );
     }
     let created = async {
@@ -58,10 +58,8 @@ pub(super) async fn create(
         check_revocable(session, name, &hosts, deadline).await
     };
     match created.await {
-        Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
-        Err(error @ SessionError::ConnectionLost(_)) => {
-            (error.into(), CreationOutcome::Interrupted)
-        }
+        Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
+        Err(error @ SessionError::ConnectionLost(_)) => (error.into(), ChangeOutcome::Interrupted),
         Err(error) => {
             // Drop the accounts now, because the role's revocation statements might keep them. If
             // this fails, the lease's revocation, which follows, is the fallback.
@@ -72,7 +70,7 @@ pub(super) async fn create(
                     "failed to drop a partly created database user; will retry"
                 );
             }
-            (error.into(), CreationOutcome::Finished)
+            (error.into(), ChangeOutcome::Finished)
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, MYSQL_PLUGIN, Statements,
 };
-use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
+use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey};
 use tokio::time::Instant;
 
 use self::{
@@ -109,14 +109,14 @@ impl DatabaseDriver for MysqlDriver {
         _marker: (&NameChain, Option<ClusterId>),
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (DatabaseOutcome, CreationOutcome) {
+    ) -> (DatabaseOutcome, ChangeOutcome) {
         let pool = self.pools.get(server);
         let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
                     DatabaseOutcome::Unreachable(problem),
-                    CreationOutcome::NotCreated,
+                    ChangeOutcome::NoEffect,
                 );
             }
         };
@@ -190,14 +190,14 @@ impl DatabaseDriver for MysqlDriver {
         update: Option<PasswordUpdate<'_>>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (DatabaseOutcome, CreationOutcome) {
+    ) -> (DatabaseOutcome, ChangeOutcome) {
         let pool = self.pools.get(server);
         let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
                     DatabaseOutcome::Unreachable(problem),
-                    CreationOutcome::NotCreated,
+                    ChangeOutcome::NoEffect,
                 );
             }
         };

@@ -2,7 +2,7 @@
 //! user.
 
 use tenure_backends::database::{DatabaseOutcome, DatabaseServer, Statements};
-use tenure_core::lease::credential::CreationOutcome;
+use tenure_core::lease::credential::ChangeOutcome;
 use tokio::time::Instant;
 
 use super::{
@@ -18,22 +18,22 @@ pub(super) async fn set_password(
     (server, update): (&DatabaseServer, Option<PasswordUpdate<'_>>),
     is_in_time: IsInTime<'_>,
     deadline: Instant,
-) -> (DatabaseOutcome, CreationOutcome) {
+) -> (DatabaseOutcome, ChangeOutcome) {
     let name = update.map_or(&server.username, |update| &update.statements().name);
     let locked = session.lock_user((server, name), IfLocked::KillHolder, deadline);
     if let Err(error) = locked.await {
-        return (error.into(), CreationOutcome::Interrupted);
+        return (error.into(), ChangeOutcome::Interrupted);
     }
     let Some(update) = update else {
-        return (DatabaseOutcome::Done, CreationOutcome::Finished);
+        return (DatabaseOutcome::Done, ChangeOutcome::Finished);
     };
     match prepare(session, update, deadline).await {
         Ok(user) if is_in_time() => run(session, &user, deadline).await,
         Ok(_) => (
             DatabaseOutcome::Unreachable(TOO_LATE.to_owned()),
-            CreationOutcome::NotCreated,
+            ChangeOutcome::NoEffect,
         ),
-        Err(error) => (error.into(), CreationOutcome::NotCreated),
+        Err(error) => (error.into(), ChangeOutcome::NoEffect),
     }
 }
 
@@ -84,14 +84,11 @@ async fn run(
     session: &mut Session,
     user: &Statements,
     deadline: Instant,
-) -> (DatabaseOutcome, CreationOutcome) {
+) -> (DatabaseOutcome, ChangeOutcome) {
     let statements = script::split(&user.templates, session.has_backslash_escapes);
     if !statements.iter().any(script::Statement::has_password) {
         let problem = "the rotation statements do not contain {{password}}".to_owned();
-        return (
-            DatabaseOutcome::Refused(problem),
-            CreationOutcome::NotCreated,
-        );
+        return (DatabaseOutcome::Refused(problem), ChangeOutcome::NoEffect);
     }
     let (mut is_set, mut may_be_set) = (false, false);
     let result = async {
@@ -106,14 +103,14 @@ async fn run(
         script::commit(session, deadline).await
     };
     match result.await {
-        Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
+        Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
         Err(SessionError::Rejected(_, problem)) if is_set => (
             DatabaseOutcome::PartlyDone(problem),
-            CreationOutcome::Finished,
+            ChangeOutcome::Finished,
         ),
         Err(SessionError::Rejected(_, problem)) if !may_be_set => {
-            (DatabaseOutcome::Refused(problem), CreationOutcome::Finished)
+            (DatabaseOutcome::Refused(problem), ChangeOutcome::Finished)
         }
-        Err(error) => (error.into(), CreationOutcome::Interrupted),
+        Err(error) => (error.into(), ChangeOutcome::Interrupted),
     }
 }

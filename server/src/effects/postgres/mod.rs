@@ -16,7 +16,7 @@ use std::time::Duration;
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, POSTGRESQL_PLUGIN, Statements,
 };
-use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
+use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey};
 use tokio::time::{Instant, timeout_at};
 
 use self::{
@@ -113,14 +113,14 @@ impl DatabaseDriver for PostgresDriver {
         (lease, cluster): (&NameChain, Option<ClusterId>),
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (DatabaseOutcome, CreationOutcome) {
+    ) -> (DatabaseOutcome, ChangeOutcome) {
         let pool = self.pools.get(server);
         let mut pooled = match pool.check_out_session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
                     DatabaseOutcome::Unreachable(problem),
-                    CreationOutcome::NotCreated,
+                    ChangeOutcome::NoEffect,
                 );
             }
         };
@@ -135,24 +135,23 @@ impl DatabaseDriver for PostgresDriver {
         }
         pool.release(pooled.session);
         match result {
-            Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
+            Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
             Err(SessionError::ConnectionLost(problem)) => (
                 DatabaseOutcome::Unreachable(problem),
-                CreationOutcome::Interrupted,
+                ChangeOutcome::Interrupted,
             ),
             Err(SessionError::TimedOut(problem)) => (
                 DatabaseOutcome::Unreachable(problem),
-                CreationOutcome::Finished,
+                ChangeOutcome::Finished,
             ),
             // The existing user belongs to someone else.
-            Err(SessionError::UserExists(problem)) => (
-                DatabaseOutcome::Refused(problem),
-                CreationOutcome::NotCreated,
-            ),
+            Err(SessionError::UserExists(problem)) => {
+                (DatabaseOutcome::Refused(problem), ChangeOutcome::NoEffect)
+            }
             // Statements that end their own transaction may leave a user behind.
             Err(error) => {
                 let problem = statements::redact_password(error.into_message(), Some(user));
-                (DatabaseOutcome::Refused(problem), CreationOutcome::Finished)
+                (DatabaseOutcome::Refused(problem), ChangeOutcome::Finished)
             }
         }
     }
@@ -204,7 +203,7 @@ impl DatabaseDriver for PostgresDriver {
         update: Option<PasswordUpdate<'_>>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (DatabaseOutcome, CreationOutcome) {
+    ) -> (DatabaseOutcome, ChangeOutcome) {
         let user = update.map(defaults::rotation);
         let user = user.as_ref();
         let pool = self.pools.get(server);
@@ -213,7 +212,7 @@ impl DatabaseDriver for PostgresDriver {
             Err(problem) => {
                 return (
                     DatabaseOutcome::Unreachable(problem),
-                    CreationOutcome::NotCreated,
+                    ChangeOutcome::NoEffect,
                 );
             }
         };
@@ -223,14 +222,14 @@ impl DatabaseDriver for PostgresDriver {
             .await;
         pool.release(pooled.session);
         match result {
-            Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
+            Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
             Err(SessionError::ConnectionLost(problem)) => (
                 DatabaseOutcome::Unreachable(problem),
-                CreationOutcome::Interrupted,
+                ChangeOutcome::Interrupted,
             ),
             Err(error) => {
                 let problem = statements::redact_password(error.into_message(), user);
-                (DatabaseOutcome::Refused(problem), CreationOutcome::Finished)
+                (DatabaseOutcome::Refused(problem), ChangeOutcome::Finished)
             }
         }
     }
