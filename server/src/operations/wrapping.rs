@@ -83,16 +83,19 @@ impl Call for v1::WrapRequest {
     }
 }
 
-/// Returns the caller's token if it is the wrapping token. Returns `None` if the caller has no
-/// token, or names a different one, which needs authorization.
-fn own<'a>(named: &str, scope: &UnauthenticatedScope<'a>) -> Option<&'a TokenId> {
-    let matches_named = |presented: &&TokenId| named.is_empty() || named == presented.expose();
-    scope.token.filter(matches_named)
+/// Returns the token that the caller authenticated with, if the request acts on that same token:
+/// the request's `token` field is empty or equal to it. Acting on another token needs authorization.
+fn auth_token_if_targeted<'a>(
+    token_field: &str,
+    scope: &UnauthenticatedScope<'a>,
+) -> Option<&'a TokenId> {
+    let is_target = |token: &&TokenId| token_field.is_empty() || token_field == token.expose();
+    scope.token.filter(is_target)
 }
 
 /// Parses a wrapping token. A malformed one gets the same error as any other invalid wrapping
 /// token.
-fn named(token: &str) -> Result<TokenId, Error> {
+fn parse_wrapping_token(token: &str) -> Result<TokenId, Error> {
     TokenId::parse(token).map_err(|_| wrapping::INVALID.into())
 }
 
@@ -142,14 +145,14 @@ macro_rules! wrapping_calls {
                 permit: &Permit<'_, WrappingAction>,
                 _scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                $plan(permit.context(), &named(&self.token)?)
+                $plan(permit.context(), &parse_wrapping_token(&self.token)?)
             }
 
             fn plan_unauthenticated(
                 &self,
                 scope: &UnauthenticatedScope<'_>,
             ) -> Option<Result<Planned<Self::Answer>, Error>> {
-                own(&self.token, scope).map(|token| $plan(scope.context, token))
+                auth_token_if_targeted(&self.token, scope).map(|token| $plan(scope.context, token))
             }
         }
     )*};
@@ -175,7 +178,9 @@ impl Call for v1::LookupWrappingRequest {
     ) -> Option<Result<Planned<Self::Answer>, Error>> {
         match self.token.as_str() {
             "" => scope.token.map(|token| lookup(scope.context, token)),
-            token => Some(named(token).and_then(|token| lookup(scope.context, &token))),
+            token => {
+                Some(parse_wrapping_token(token).and_then(|token| lookup(scope.context, &token)))
+            }
         }
     }
 }

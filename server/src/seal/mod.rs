@@ -2,8 +2,8 @@
 //! proving knowledge of the root key. Submitted shares are held only in memory, and only until the
 //! threshold is reached.
 //!
-//! **Invariant:** a share that is known not to belong to the cluster is never counted, and nothing
-//! here survives a restart.
+//! **Invariant:** a share that the stored digests show to be wrong never counts towards the
+//! threshold, and no submitted share survives a restart.
 
 mod attempt;
 mod attempts;
@@ -77,15 +77,16 @@ pub struct Sealer {
     /// Set if this node was unsealed with `migrate`, until the migration is committed.
     approval: Mutex<Option<MigrationApproval>>,
     /// The submitted shares. The lock also serializes init, unseal and reset. It is not held while
-    /// unverified shares are tried.
+    /// shares that no stored digest confirms are combined and tested as a key.
     submitted_shares: tokio::sync::Mutex<UnsealAttempt>,
     /// A copy of the unseal progress, so that status requests do not wait for that lock.
     progress_snapshot: Mutex<UnsealProgress>,
-    /// The cluster that this node will join, once it has returned a challenge.
+    /// The cluster that this node will join. Set once a member has sent the challenge that this
+    /// node must answer with the root key.
     join_target: Mutex<Option<JoinTarget>>,
     /// Limits how many unseal requests may wait for this node to find the cluster to join, per
     /// client and in total.
-    early_shares: FairLimiter<ClientNetwork>,
+    join_wait_limiter: FairLimiter<ClientNetwork>,
     /// Limits concurrent unseal requests: index 1 for known shares, and index 0 for all others.
     unseal_permits: [Arc<Semaphore>; 2],
     /// The task that verifies the root key again, if this node was unsealed on a possibly stale
@@ -179,7 +180,7 @@ impl Sealer {
             submitted_shares: tokio::sync::Mutex::default(),
             progress_snapshot: Mutex::default(),
             join_target: Mutex::default(),
-            early_shares: FairLimiter::new(SlotLimits::with_total(EARLY_SHARES_MAX)),
+            join_wait_limiter: FairLimiter::new(SlotLimits::with_total(EARLY_SHARES_MAX)),
             unseal_permits: [(); 2].map(|()| Arc::new(Semaphore::new(UNSEAL_CALLS_MAX))),
             reverify_task: Mutex::default(),
         }

@@ -83,7 +83,7 @@ impl Sealer {
             return Ok(());
         }
         let slot = self
-            .early_shares
+            .join_wait_limiter
             .acquire(ClientNetwork::from_address(source), SlotClass::Common);
         let _slot = slot.map_err(|_| {
             let message = "too many key shares are waiting for this node to find its cluster; submit \
@@ -265,20 +265,20 @@ mod tests {
         let mut waiting = JoinSet::new();
         let per_client = SlotLimits::with_total(EARLY_SHARES_MAX).per_client;
         (0..per_client).for_each(|_| drop(waiting.spawn(wait(one))));
-        while sealer.early_shares.in_use() < per_client {
+        while sealer.join_wait_limiter.in_use() < per_client {
             sleep(Duration::from_millis(1)).await;
         }
         let error = wait(one).await.unwrap_err();
         assert_eq!(error.reason, "BUSY");
         waiting.spawn(wait(other));
-        while sealer.early_shares.in_use() == per_client {
+        while sealer.join_wait_limiter.in_use() == per_client {
             sleep(Duration::from_millis(1)).await;
         }
         find_cluster(&sealer);
         for waited in waiting.join_all().await {
             waited.unwrap();
         }
-        assert_eq!(sealer.early_shares.in_use(), 0);
+        assert_eq!(sealer.join_wait_limiter.in_use(), 0);
         sealer.node.shutdown().await;
     }
 
