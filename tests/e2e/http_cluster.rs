@@ -36,23 +36,26 @@ fn every_node_reports_cluster_status() {
                         && json["leader_address"] == json!(leader),
                     || response.body.clone(),
                 )?;
-                let status = http
-                    .request("GET", "sys/ha-status", "")
-                    .await?
-                    .must_be(200)?
-                    .json();
-                let nodes = status["data"]["nodes"]
-                    .as_array()
-                    .cloned()
-                    .unwrap_or_default();
-                let actives = nodes
-                    .iter()
-                    .filter(|node| node["active_node"] == true)
-                    .count();
-                ensure(
-                    nodes.len() == 3 && actives == 1 && status["nodes"].is_array(),
-                    || status.to_string(),
-                )?;
+                // A standby learns which node is active from a periodic status exchange.
+                wait_until(
+                    "one node is listed as active",
+                    CONVERGE_TIMEOUT,
+                    async || {
+                        let mut http = Http::connect(&cluster, index, root.expose()).await?;
+                        let status = http.request("GET", "sys/ha-status", "").await?;
+                        let status = status.must_be(200)?.json();
+                        let nodes = status["data"]["nodes"]
+                            .as_array()
+                            .cloned()
+                            .unwrap_or_default();
+                        let actives = nodes.iter().filter(|node| node["active_node"] == true);
+                        ensure(
+                            nodes.len() == 3 && actives.count() == 1 && status["nodes"].is_array(),
+                            || status.to_string(),
+                        )
+                    },
+                )
+                .await?;
                 wait_until("the version is recorded", CONVERGE_TIMEOUT, async || {
                     let mut http = Http::connect(&cluster, index, root.expose()).await?;
                     let path = "sys/version-history";
