@@ -47,7 +47,7 @@ test: ## the main suite: units, properties, crash tests, clusters of real proces
 test-unit: ## the unit tests only; needs neither Python nor a database
 	.ci/nextest --lib
 
-test-slow: test-setup ## the input sweeps, the MySQL crash tests and the tests that assert a speed (about 7 minutes)
+test-slow: test-setup ## the input sweeps, the MySQL crash tests and the tests that assert a speed (about 15 minutes)
 	$(CARGO) build --locked --workspace --all-targets
 	.ci/nextest --ignore-default-filter -E 'not default()' --test-threads 1
 

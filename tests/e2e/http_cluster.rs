@@ -36,7 +36,7 @@ fn every_node_reports_cluster_status() {
                         && json["leader_address"] == json!(leader),
                     || response.body.clone(),
                 )?;
-                // A standby learns which node is active from a periodic status exchange.
+                // Just after the start, a node may not know the status of the members yet.
                 wait_until(
                     "one node is listed as active",
                     CONVERGE_TIMEOUT,
