@@ -369,7 +369,7 @@ fn parameter_constraints_apply_to_older_versions() {
 fn bad_paths_are_explained_only_to_callers_with_access() {
     let cluster = &mut cluster(2);
     cluster.mount("db", &crate::secrets::database::BACKEND);
-    let (root, stranger) = (cluster.root.clone(), cluster.child());
+    let (root, unprivileged) = (cluster.root.clone(), cluster.child());
     for (mount, path, is_prefix, expected) in [
         ("kv/", "a", false, "OK"),
         ("", "kv/data/a", false, "OK"),
@@ -400,7 +400,7 @@ fn bad_paths_are_explained_only_to_callers_with_access() {
             })
         };
         assert_eq!(reason(open(&root)), expected, "{mount} {path}");
-        let error = open(&stranger).unwrap_err();
+        let error = open(&unprivileged).unwrap_err();
         assert_eq!(error.kind, ErrorKind::PermissionDenied, "{mount} {path}");
         assert!(path.contains("data") || !error.message.contains("kv/data"));
     }

@@ -2,7 +2,7 @@
 //!
 //! Account statements are not transactional, and closing a session does not stop the statement that
 //! it is running. Each change to a user therefore holds a named lock, which the server releases
-//! only when the session has ended. Whoever gets that lock next sees the final outcome.
+//! only when the session has ended. The next holder of the lock sees the final outcome.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use mysql_async::{Conn, Error, Opts, Row, Value, prelude::Queryable};

@@ -26,7 +26,7 @@ pub(super) const NAMES: [&str; PLUGINS.len()] = {
 /// The plugin of connections that have no stored `plugin_name`.
 pub(super) const DEFAULT: &Plugin = &postgres::PLUGIN;
 
-/// Stands in for a stored name that this release does not know. No driver serves it.
+/// The placeholder for a stored plugin name that this release does not know. No driver serves it.
 const UNKNOWN: &Plugin = &Plugin {
     name: "unknown",
     driver: "an unknown plugin_name",
