@@ -13,8 +13,10 @@ impl ClusterVersion {
     pub const V2: Self = Self(2);
     /// Adds the records of MySQL connections and secret change events, among others.
     pub const V3: Self = Self(3);
+    /// Adds identity groups and the records of the pki, jwt and cert backends.
+    pub const V4: Self = Self(4);
     /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V3;
+    pub const CURRENT: Self = Self::V4;
 
     /// Returns the version as a number.
     pub const fn get(self) -> u32 {
