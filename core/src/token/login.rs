@@ -48,6 +48,10 @@ pub struct TokenParams {
     pub meta: Meta,
     /// The entity alias's metadata, which policy templates can refer to.
     pub alias_meta: Meta,
+    /// The names of the user's groups in the auth method. The entity becomes a member of exactly
+    /// those external groups of this mount that have one of the names as their alias. `None` means
+    /// no groups at a login, and leaves the memberships as they are at a renewal.
+    pub group_aliases: Option<Vec<String>>,
     /// Whether the token can be renewed.
     pub renewable: bool,
 }
@@ -68,6 +72,7 @@ impl Default for TokenParams {
             login_from_any_address: false,
             meta: Meta::default(),
             alias_meta: Meta::default(),
+            group_aliases: None,
             renewable: true,
         }
     }
