@@ -128,6 +128,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.LoginUserpassRequest",
     ".tenure.v1.LoginGithubRequest",
     ".tenure.v1.LoginAwsRequest",
+    ".tenure.v1.LoginJwtRequest",
 ];
 const INTERNAL_FILES: &[&str] = &[
     "tenure/internal/v1/backup.proto",

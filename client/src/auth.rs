@@ -62,6 +62,18 @@ impl Client {
             .await
     }
 
+    /// Logs in with a JSON Web Token.
+    pub async fn login_jwt(&self, request: v1::LoginJwtRequest) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
+    /// Logs in with the client's TLS certificate.
+    pub async fn login_cert(&self, request: v1::LoginCertRequest) -> Result<Login, Error> {
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
     /// Sends a login request. `split` returns the token and the warnings of its response.
     async fn log_in<R: Rpc>(
         &self,

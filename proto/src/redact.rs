@@ -54,7 +54,7 @@ redacted_debug! {
     GetCapabilitiesRequest: (target, paths) (explain);
     ReadRequest: (data) (path, request_id);
     ReadResponse: (data) (
-        deleted, lease_id, lease_duration, renewable, warnings, token_expire_time
+        deleted, lease_id, lease_duration, renewable, warnings, token_expire_time, auth
     );
     WriteRequest: (data) (path, request_id);
     WriteResponse: (data) (
@@ -112,6 +112,7 @@ redacted_debug! {
     LoginUserpassRequest: (password) (mount, username);
     LoginGithubRequest: (token) (mount);
     LoginAwsRequest: (headers) (mount, role, url, body);
+    LoginJwtRequest: (jwt) (mount, role);
 }
 
 redacted_debug! {

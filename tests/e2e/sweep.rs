@@ -17,7 +17,7 @@ use crate::{create_token, ensure, raw, run, start, text, token_request};
 /// Methods that would change the node or the cluster itself.
 const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
 /// Methods that need no token, or no policy.
-const UNRESTRICTED_METHODS: [&str; 11] = [
+const UNRESTRICTED_METHODS: [&str; 13] = [
     "GetSealStatus",
     "Init",
     "Unseal",
@@ -28,6 +28,8 @@ const UNRESTRICTED_METHODS: [&str; 11] = [
     "LoginUserpass",
     "LoginGithub",
     "LoginAws",
+    "LoginJwt",
+    "LoginCert",
     "GetOpenApiDocument",
 ];
 

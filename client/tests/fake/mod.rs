@@ -669,6 +669,20 @@ impl v1::auth_service_server::AuthService for Fake {
         Err(Status::unimplemented("the fake server has no such call"))
     }
 
+    async fn login_jwt(
+        &self,
+        _request: Request<v1::LoginJwtRequest>,
+    ) -> Result<Response<v1::LoginJwtResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
+    async fn login_cert(
+        &self,
+        _request: Request<v1::LoginCertRequest>,
+    ) -> Result<Response<v1::LoginCertResponse>, Status> {
+        Err(Status::unimplemented("the fake server has no such call"))
+    }
+
     async fn list_locked_users(
         &self,
         _request: Request<v1::ListLockedUsersRequest>,

@@ -138,6 +138,7 @@ fn read(reply: Reply) -> v1::ReadResponse {
             .and_then(|lease| lease.token_expire_time)
             .map(timestamp),
         warnings: reply.warnings,
+        ..v1::ReadResponse::default()
     }
 }
 

@@ -40,6 +40,7 @@ pub(super) fn plan_typed(
         proto::LoginKubernetesRequest::METHOD => login!(LoginKubernetesRequest, "kubernetes"),
         proto::LoginGithubRequest::METHOD => login!(LoginGithubRequest, "github"),
         proto::LoginAwsRequest::METHOD => login!(LoginAwsRequest, "aws"),
+        proto::LoginJwtRequest::METHOD => login!(LoginJwtRequest, "jwt"),
         proto::LoginUserpassRequest::METHOD => {
             login!(LoginUserpassRequest, "userpass");
             if let Some((_, path)) = &mut plan.http_equivalent {

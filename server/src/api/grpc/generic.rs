@@ -63,7 +63,7 @@ generic! {
             lease_id,
             renewable,
             warnings: found.warnings,
-            token_expire_time: None,
+            ..v1::ReadResponse::default()
         }
     };
     WriteRequest, Write, |call, _beside| {

@@ -43,6 +43,12 @@ logins! {
         RequestData::default().optional("password", call.password.as_str());
     LoginGithubRequest -> LoginGithubResponse, "github", |call| "login",
         RequestData::default().optional("token", call.token.as_str());
+    LoginJwtRequest -> LoginJwtResponse, "jwt", |call| "login",
+        RequestData::default()
+            .optional("role", call.role.as_str())
+            .optional("jwt", call.jwt.as_str());
+    LoginCertRequest -> LoginCertResponse, "cert", |call| "login",
+        RequestData::default().optional("name", call.name.as_str());
     LoginAwsRequest -> LoginAwsResponse, "aws", |call| "login",
         RequestData::default()
             .optional("role", call.role.as_str())
