@@ -12,7 +12,8 @@ use tenure_core::types::Ttl;
 use tenure_edge::limits::RESTORE_MS_MAX;
 use tenure_proto::{
     internal::{
-        ForwardRequest, ForwardResponse, ForwardRestoreRequest, forward_restore_request,
+        ForwardBatchRequest, ForwardBatchResponse, ForwardRequest, ForwardResponse,
+        ForwardRestoreRequest, forward_restore_request,
         forward_service_server::{ForwardService, ForwardServiceServer},
     },
     v1,
@@ -82,6 +83,16 @@ impl ForwardService for ForwardReceiver {
             false => (bytes, Bytes::new()),
         };
         Ok(Response::new(ForwardResponse { body, wrap_info }))
+    }
+
+    type ForwardBatchStream =
+        futures_util::stream::BoxStream<'static, Result<ForwardBatchResponse, Status>>;
+
+    async fn forward_batch(
+        &self,
+        _request: Request<Streaming<ForwardBatchRequest>>,
+    ) -> Result<Response<Self::ForwardBatchStream>, Status> {
+        Err(Status::unimplemented("calls are forwarded one by one"))
     }
 
     async fn forward_restore(
