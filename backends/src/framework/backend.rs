@@ -115,6 +115,7 @@ impl LoginSupport {
 }
 
 /// One operation on one path pattern, relative to the mount.
+#[derive(Clone, Copy)]
 pub struct Endpoint {
     /// The pattern, such as `creds/{role}`. `{x}` matches one segment. A final `{x...}` matches one
     /// or more, or zero or more in a list request.

@@ -136,6 +136,8 @@ impl IntentRecord {
 pub struct ExternalCalls {
     completed: Vec<(ExternalCall, ExternalResult)>,
     pending: RefCell<Option<ExternalCall>>,
+    /// The values that stay the same across plans, by name.
+    pub(crate) remembered: RefCell<Vec<(&'static str, Zeroizing<Vec<u8>>)>>,
     /// The login attempt, if the request is a login with guessable credentials.
     pub(crate) login_attempt: RefCell<Option<LoginAttempt>>,
     /// The external work to run after the last plan's transaction commits.

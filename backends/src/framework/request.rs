@@ -13,7 +13,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{MountRecord, Txn},
     token::{CallerToken, Context, ErrorKind, TokenError},
-    types::{AsWritten, Cidrs, Path, Secret, Ttl},
+    types::{AsWritten, Cidrs, Path, Secret, Ttl, UnixMillis},
 };
 use zeroize::Zeroizing;
 
@@ -148,6 +148,31 @@ impl<'a> Request<'a> {
             ExternalResult::Computed(Some(output)) => Ok(output),
             _ => Err(NOT_COMPUTED),
         }
+    }
+
+    /// Returns the value that `create` returned when this request first asked for `name`. Use it
+    /// for a time or a random value in the input of a computation, which must be the same each time
+    /// the request is planned.
+    pub fn remember(
+        &self,
+        name: &'static str,
+        create: impl FnOnce() -> Option<Zeroizing<Vec<u8>>>,
+    ) -> Option<Zeroizing<Vec<u8>>> {
+        let remembered = &self.calls.remembered;
+        if let Some((_, value)) = remembered.borrow().iter().find(|(known, _)| *known == name) {
+            return Some(value.clone());
+        }
+        let value = create()?;
+        remembered.borrow_mut().push((name, value.clone()));
+        Some(value)
+    }
+
+    /// Returns the time at which this request first called this function. See [`Self::remember`].
+    pub fn stable_now(&self) -> UnixMillis {
+        let now = self.context.now;
+        let bytes = self.remember("now", || Some(now.get().to_be_bytes().to_vec().into()));
+        let bytes = bytes.and_then(|bytes| bytes.as_slice().try_into().ok());
+        bytes.map_or(now, |bytes| UnixMillis::new(u64::from_be_bytes(bytes)))
     }
 
     /// Returns the outputs of a chunked computation, in input order.

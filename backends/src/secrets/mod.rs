@@ -4,5 +4,6 @@ pub mod aws;
 pub mod cubbyhole;
 pub mod database;
 pub mod kv;
+pub mod pki;
 pub mod totp;
 pub mod transit;

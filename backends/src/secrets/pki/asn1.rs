@@ -1,0 +1,154 @@
+//! Reads and writes DER elements. Names and signed structures are handled as the bytes that they
+//! arrived in, because decoding and encoding them again can reorder or retype their attributes.
+
+use std::time::Duration;
+
+use der::{DateTime, Decode, Length, Reader, SliceReader, asn1::ObjectIdentifier};
+
+pub(super) const BOOLEAN: u8 = 0x01;
+pub(super) const INTEGER: u8 = 0x02;
+pub(super) const BIT_STRING: u8 = 0x03;
+pub(super) const OCTET_STRING: u8 = 0x04;
+pub(super) const OID: u8 = 0x06;
+pub(super) const UTF8_STRING: u8 = 0x0c;
+pub(super) const PRINTABLE_STRING: u8 = 0x13;
+pub(super) const IA5_STRING: u8 = 0x16;
+pub(super) const UTC_TIME: u8 = 0x17;
+pub(super) const GENERALIZED_TIME: u8 = 0x18;
+pub(super) const SEQUENCE: u8 = 0x30;
+pub(super) const SET: u8 = 0x31;
+pub(super) const NULL: &[u8] = &[0x05, 0];
+pub(super) const TRUE: &[u8] = &[BOOLEAN, 1, 0xff];
+
+/// Returns the tag of the context-specific primitive element `[number]`.
+pub(super) const fn primitive(number: u8) -> u8 {
+    0x80 | number
+}
+
+/// Returns the tag of the context-specific constructed element `[number]`.
+pub(super) const fn constructed(number: u8) -> u8 {
+    0xa0 | number
+}
+
+/// One element of a DER structure.
+#[derive(Clone, Copy)]
+pub(super) struct Element<'a> {
+    pub tag: u8,
+    pub content: &'a [u8],
+    /// The whole encoding: tag, length and content.
+    pub der: &'a [u8],
+}
+
+impl<'a> Element<'a> {
+    /// Parses exactly one element.
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
+        Self::split(der).and_then(|(element, rest)| rest.is_empty().then_some(element))
+    }
+
+    fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let mut reader = SliceReader::new(bytes).ok()?;
+        // X.509 has no tags of more than one byte.
+        let tag = reader.read_byte().ok().filter(|tag| tag & 0x1f != 0x1f)?;
+        let length = Length::decode(&mut reader).ok()?;
+        let content = reader.read_slice(length).ok()?;
+        let (der, rest) = bytes.split_at_checked(usize::try_from(reader.position()).ok()?)?;
+        Some((Self { tag, content, der }, rest))
+    }
+
+    /// Returns the content if the element has this tag.
+    pub fn content_of(self, tag: u8) -> Option<&'a [u8]> {
+        (self.tag == tag).then_some(self.content)
+    }
+
+    /// Returns the elements inside this one, if it has this tag.
+    pub fn children(self, tag: u8) -> Option<Vec<Self>> {
+        let (mut rest, mut children) = (self.content_of(tag)?, Vec::new());
+        while !rest.is_empty() {
+            let (child, after) = Self::split(rest)?;
+            children.push(child);
+            rest = after;
+        }
+        Some(children)
+    }
+
+    /// Returns the bytes of a bit string that has no unused bits.
+    pub fn bits(self) -> Option<&'a [u8]> {
+        self.content_of(BIT_STRING)?.strip_prefix(&[0])
+    }
+
+    pub fn oid(self) -> Option<ObjectIdentifier> {
+        ObjectIdentifier::from_bytes(self.content_of(OID)?).ok()
+    }
+}
+
+/// Returns the elements of the sequence that `der` encodes.
+pub(super) fn parse_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
+    Element::parse(der)?.children(SEQUENCE)
+}
+
+/// Encodes an element whose content is the concatenation of `parts`.
+pub(super) fn element(tag: u8, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let length: usize = parts.iter().map(|part| part.as_ref().len()).sum();
+    let bytes = length.to_be_bytes();
+    let digits = without_leading_zeros(&bytes);
+    let mut der = Vec::with_capacity(2 + digits.len() + length);
+    der.push(tag);
+    if length >= 0x80 {
+        der.push(0x80 | u8::try_from(digits.len()).unwrap_or_default());
+    }
+    der.extend_from_slice(digits);
+    for part in parts {
+        der.extend_from_slice(part.as_ref());
+    }
+    der
+}
+
+/// Encodes a sequence of encoded elements. An empty part stands for an absent optional element.
+pub(super) fn sequence(parts: &[&[u8]]) -> Vec<u8> {
+    element(SEQUENCE, parts)
+}
+
+/// Returns a big-endian number without leading zeros. Zero keeps one byte.
+pub(super) fn without_leading_zeros(mut number: &[u8]) -> &[u8] {
+    while let [0, rest @ ..] = number
+        && !rest.is_empty()
+    {
+        number = rest;
+    }
+    number
+}
+
+/// Encodes an unsigned big-endian number.
+pub(super) fn integer(number: &[u8]) -> Vec<u8> {
+    match without_leading_zeros(number) {
+        digits @ [..0x80, ..] => element(INTEGER, &[digits]),
+        digits => element(INTEGER, &[&[0], digits]),
+    }
+}
+
+pub(super) fn bit_string(bytes: &[u8]) -> Vec<u8> {
+    element(BIT_STRING, &[&[0], bytes])
+}
+
+pub(super) fn oid(oid: &ObjectIdentifier) -> Vec<u8> {
+    element(OID, &[oid.as_bytes()])
+}
+
+/// Encodes Unix seconds as RFC 5280 requires: UTCTime before 2050, and GeneralizedTime from then
+/// on. Returns `None` after the year 9999.
+pub(super) fn time(seconds: u64) -> Option<Vec<u8>> {
+    let time = DateTime::from_unix_duration(Duration::from_secs(seconds)).ok()?;
+    let (year, month, day) = (time.year(), time.month(), time.day());
+    let (hour, minutes, seconds) = (time.hour(), time.minutes(), time.seconds());
+    let text = format!("{year}{month:02}{day:02}{hour:02}{minutes:02}{seconds:02}Z");
+    Some(match year < 2050 {
+        true => element(UTC_TIME, &[text.get(2..)?]),
+        false => element(GENERALIZED_TIME, &[text]),
+    })
+}
+
+/// Encodes an X.509 extension with the given encoded value.
+pub(super) fn extension(id: &ObjectIdentifier, is_critical: bool, value: &[u8]) -> Vec<u8> {
+    let critical = if is_critical { TRUE } else { &[] };
+    sequence(&[&oid(id), critical, &element(OCTET_STRING, &[value])])
+}

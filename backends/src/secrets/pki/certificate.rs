@@ -1,0 +1,201 @@
+//! Parses certificates and certificate signing requests into slices of their encoding.
+
+use der::{Decode, asn1::ObjectIdentifier, oid::db::rfc5280};
+use x509_cert::{
+    ext::pkix::{BasicConstraints, KeyUsage},
+    time::Time,
+};
+
+use super::{
+    asn1::{self, BOOLEAN, Element, INTEGER, OCTET_STRING, SEQUENCE, SET, constructed},
+    public_key::PublicKey,
+    serial::Serial,
+};
+
+/// The attribute of a CSR that holds the requested extensions.
+pub(super) const EXTENSION_REQUEST: ObjectIdentifier =
+    ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.14");
+
+/// The outer structure of a certificate, CSR or CRL.
+#[derive(Clone, Copy)]
+pub(super) struct Signed<'a> {
+    /// The encoded structure that the signature covers.
+    pub body: &'a [u8],
+    /// The encoded algorithm identifier.
+    pub algorithm: &'a [u8],
+    pub signature: &'a [u8],
+}
+
+impl<'a> Signed<'a> {
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
+        let [body, algorithm, signature] = asn1::parse_sequence(der)?[..] else {
+            return None;
+        };
+        Some(Self {
+            body: body.der,
+            algorithm: algorithm.der,
+            signature: signature.bits()?,
+        })
+    }
+
+    /// Returns whether the key with this SubjectPublicKeyInfo made the signature.
+    pub fn is_signed_by(&self, public_key: &[u8]) -> bool {
+        PublicKey::parse(public_key).is_some_and(|key| key.verifies(self))
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Extension<'a> {
+    /// The content of the object identifier.
+    pub id: &'a [u8],
+    /// The encoded value.
+    pub value: &'a [u8],
+    /// The encoding of the whole extension.
+    pub der: &'a [u8],
+}
+
+/// The extensions of a certificate or CSR. No type occurs twice.
+#[derive(Default)]
+pub(super) struct Extensions<'a>(pub Vec<Extension<'a>>);
+
+impl<'a> Extensions<'a> {
+    fn parse(der: &'a [u8]) -> Option<Self> {
+        let mut extensions = Vec::new();
+        for extension in asn1::parse_sequence(der)? {
+            let (id, value) = match extension.children(SEQUENCE)?[..] {
+                [id, value] | [id, Element { tag: BOOLEAN, .. }, value] => (id, value),
+                _ => return None,
+            };
+            extensions.push(Extension {
+                id: id.content_of(asn1::OID)?,
+                value: value.content_of(OCTET_STRING)?,
+                der: extension.der,
+            });
+        }
+        let mut ids: Vec<_> = extensions.iter().map(|extension| extension.id).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        (ids.len() == extensions.len()).then_some(Self(extensions))
+    }
+
+    /// Returns the encoded value of an extension.
+    pub fn get(&self, id: &ObjectIdentifier) -> Option<&'a [u8]> {
+        let found = self.0.iter().find(|one| one.id == id.as_bytes());
+        found.map(|extension| extension.value)
+    }
+
+    pub fn basic_constraints(&self) -> Option<BasicConstraints> {
+        BasicConstraints::from_der(self.get(&rfc5280::ID_CE_BASIC_CONSTRAINTS)?).ok()
+    }
+
+    pub fn is_ca(&self) -> bool {
+        self.basic_constraints().is_some_and(|found| found.ca)
+    }
+
+    /// Returns the key usage, or `None` if it is unrestricted.
+    pub fn key_usage(&self) -> Option<KeyUsage> {
+        let value = self.get(&rfc5280::ID_CE_KEY_USAGE)?;
+        Some(KeyUsage::from_der(value).unwrap_or(KeyUsage(Default::default())))
+    }
+
+    /// Returns the subject key identifier.
+    pub fn key_id(&self) -> Option<&'a [u8]> {
+        let value = self.get(&rfc5280::ID_CE_SUBJECT_KEY_IDENTIFIER)?;
+        Element::parse(value)?.content_of(OCTET_STRING)
+    }
+}
+
+pub(super) struct Certificate<'a> {
+    pub signed: Signed<'a>,
+    pub serial: Serial,
+    /// The issuer's encoded name.
+    pub issuer: &'a [u8],
+    /// Unix seconds.
+    pub not_before: u64,
+    /// Unix seconds.
+    pub not_after: u64,
+    /// The subject's encoded name.
+    pub subject: &'a [u8],
+    /// The encoded SubjectPublicKeyInfo.
+    pub public_key: &'a [u8],
+    pub extensions: Extensions<'a>,
+}
+
+impl<'a> Certificate<'a> {
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
+        let signed = Signed::parse(der)?;
+        let fields = asn1::parse_sequence(signed.body)?;
+        let has_version = fields.first()?.tag == constructed(0);
+        let [serial, _, issuer, validity, subject, key, ref rest @ ..] =
+            *fields.get(usize::from(has_version)..)?
+        else {
+            return None;
+        };
+        let [not_before, not_after] = validity.children(SEQUENCE)?[..] else {
+            return None;
+        };
+        let seconds = |time: Element<'_>| {
+            let time = Time::from_der(time.der).ok()?;
+            Some(time.to_unix_duration().as_secs())
+        };
+        let extensions = rest.iter().find(|field| field.tag == constructed(3));
+        Some(Self {
+            signed,
+            serial: Serial::new(serial.content_of(INTEGER)?),
+            issuer: issuer.der,
+            // Times before 1970 are valid, but cannot be decoded.
+            not_before: seconds(not_before).unwrap_or(0),
+            not_after: seconds(not_after)?,
+            subject: subject.der,
+            public_key: key.der,
+            extensions: match extensions {
+                Some(extensions) => Extensions::parse(extensions.content)?,
+                None => Extensions::default(),
+            },
+        })
+    }
+
+    /// Returns whether this certificate names `issuer` and has its signature.
+    pub fn is_issued_by(&self, issuer: &Certificate<'_>) -> bool {
+        self.issuer == issuer.subject && self.signed.is_signed_by(issuer.public_key)
+    }
+}
+
+/// A certificate signing request (RFC 2986).
+pub(super) struct Csr<'a> {
+    pub signed: Signed<'a>,
+    /// The subject's encoded name.
+    pub subject: &'a [u8],
+    /// The encoded SubjectPublicKeyInfo.
+    pub public_key: &'a [u8],
+    pub extensions: Extensions<'a>,
+}
+
+impl<'a> Csr<'a> {
+    /// Parses a request without verifying its signature.
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
+        let signed = Signed::parse(der)?;
+        let [_, subject, key, ref rest @ ..] = asn1::parse_sequence(signed.body)?[..] else {
+            return None;
+        };
+        let attributes = match rest {
+            [] => Vec::new(),
+            [attributes] => attributes.children(constructed(0))?,
+            _ => return None,
+        };
+        let mut extensions = Extensions::default();
+        for attribute in attributes {
+            if let [id, values] = attribute.children(SEQUENCE)?[..]
+                && id.oid() == Some(EXTENSION_REQUEST)
+            {
+                extensions = Extensions::parse(values.content_of(SET)?)?;
+            }
+        }
+        Some(Self {
+            signed,
+            subject: subject.der,
+            public_key: key.der,
+            extensions,
+        })
+    }
+}
