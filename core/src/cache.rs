@@ -7,12 +7,13 @@
 )]
 
 use std::{
-    collections::BTreeMap,
     fmt,
+    hash::Hash,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use crate::{
+    sized_lru::SizedLru,
     policy::AclCache,
     state::{AuditedHeaders, Entities, Mounts, ReadError, Table, View},
     types::limits::ROW_CACHE_ENTRIES_MAX,
@@ -35,12 +36,12 @@ pub struct Cache {
 }
 
 /// Decoded rows by key, each with its modification revision.
-type Rows<T> = BTreeMap<<T as Table>::Key, (u64, Arc<<T as Table>::Value>)>;
+type Rows<T> = SizedLru<<T as Table>::Key, (u64, Arc<<T as Table>::Value>)>;
 
 /// A bounded cache of one table's decoded rows.
-pub struct RowCache<T: Table<Key: Ord>>(Mutex<Rows<T>>);
+pub struct RowCache<T: Table<Key: Hash + Eq>>(Mutex<Rows<T>>);
 
-impl<T: Table<Key: Ord>> RowCache<T> {
+impl<T: Table<Key: Hash + Eq>> RowCache<T> {
     /// Returns the row for `key` as of `view`, and adds the key to the view's read set.
     ///
     /// # Errors
@@ -56,11 +57,7 @@ impl<T: Table<Key: Ord>> RowCache<T> {
         }
         let value = view.get::<T>(key)?.map(|row| Arc::new(row.value));
         if let Some(value) = value.clone() {
-            let mut rows = self.rows();
-            if rows.len() >= ROW_CACHE_ENTRIES_MAX {
-                rows.clear();
-            }
-            rows.insert(key.clone(), (revision, value));
+            self.rows().insert(key.clone(), (revision, value), 1);
         }
         Ok(value)
     }
@@ -80,13 +77,13 @@ impl<T: Table<Key = ()>> RowCache<T> {
     }
 }
 
-impl<T: Table<Key: Ord>> Default for RowCache<T> {
+impl<T: Table<Key: Hash + Eq>> Default for RowCache<T> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self(Mutex::new(SizedLru::new(ROW_CACHE_ENTRIES_MAX)))
     }
 }
 
-impl<T: Table<Key: Ord>> fmt::Debug for RowCache<T> {
+impl<T: Table<Key: Hash + Eq>> fmt::Debug for RowCache<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RowCache(..)")
     }

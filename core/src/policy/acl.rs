@@ -1,43 +1,31 @@
 //! A token's compiled policies: an index from paths to grants. The caller's identity is applied at
 //! compile time, so evaluation does not depend on it.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::fmt;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 use super::capability::{Capability, Operation};
-use super::index::HeadIndex;
-use super::pattern::{Pattern, is_canonical};
+use super::pattern::is_canonical;
 use super::requirements::Requirements;
-use super::rule::{Grant, Policy, Rule};
+use super::rule::{Grant, Policy};
+use super::rule_set::{MergedRule, RuleSet};
 use super::template::Identity;
+use crate::types::UnixMillis;
 use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
-use crate::types::{PolicyName, UnixMillis};
 
 /// The combined permissions of a token's policies. Compiled once and queried on every request.
+/// Cheap to clone.
 ///
 /// `Debug` prints only counts.
+#[derive(Clone)]
 pub struct Acl {
     pub(super) root: bool,
-    /// Rules without wildcards, sorted by path, each with its index in `grants`.
-    exact: Vec<(Box<str>, usize)>,
-    wildcards: HeadIndex,
-    /// Each rule's grant and origin.
-    pub(super) grants: Vec<(Grant, RuleSource)>,
-    /// The names of the source policies. Unnamed policies are omitted.
-    pub(super) names: Vec<PolicyName>,
-    /// The earliest expiry time of any rule, after which the ACL must be compiled again.
-    expires: Option<UnixMillis>,
-    /// Whether any rule has parameter constraints.
-    constrains_parameters: bool,
-}
-
-/// The origin of a rule, used to explain denials.
-pub(super) struct RuleSource {
-    /// The rule's path, including wildcards.
-    pub path: Box<str>,
-    /// The policies that contain the rule, as indexes into the ACL's `names`.
-    pub policies: Vec<usize>,
+    /// The rules that are not in `shared`. One that is in both sets is complete in this one.
+    pub(super) own: Arc<RuleSet>,
+    /// The rules of large policies, which are compiled once for all ACLs that include them.
+    pub(super) shared: Option<Arc<RuleSet>>,
 }
 
 /// The capabilities that an ACL grants on one path pattern.
@@ -62,67 +50,22 @@ impl Acl {
     /// Rules that have expired by `now` are omitted. Use [`Self::is_current`] to detect later
     /// expiry.
     pub fn compile(policies: &[&Policy], identity: Option<&Identity>, now: UnixMillis) -> Self {
-        let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
-        let mut names = Vec::new();
-        let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
-        let rules = policies.iter().flat_map(|policy| &policy.rules);
-        let expires = rules
-            .filter(is_unexpired)
-            .filter_map(|rule| rule.expires)
-            .min();
-        for policy in policies {
-            let policy_index = policy.name.as_ref().map(|_| names.len());
-            names.extend(policy.name.clone());
-            for rule in policy.rules.iter().filter(is_unexpired) {
-                let Some(pattern) = rule.path.fill(identity) else {
-                    continue;
-                };
-                let (_, sources) = merged
-                    .entry(pattern)
-                    .and_modify(|(grant, _)| grant.merge(&rule.grant))
-                    .or_insert_with(|| (rule.grant.clone(), Vec::new()));
-                sources.extend(
-                    policy_index.filter(|policy_index| sources.last() != Some(policy_index)),
-                );
-            }
-        }
-        let (mut exact, mut wildcards) = (Vec::new(), Vec::new());
-        for (index, pattern) in merged.keys().enumerate() {
-            if pattern.is_exact() {
-                exact.push((Box::from(pattern.head()), index));
-            } else {
-                wildcards.push((pattern, index));
-            }
-        }
-        exact.sort();
-        let mut grants = merged.values();
-        let constrains_parameters = grants.any(|(grant, _)| !grant.constraints.is_empty());
         Self {
-            constrains_parameters,
             root: policies.iter().any(|policy| policy.root),
-            wildcards: HeadIndex::new(wildcards),
-            exact,
-            grants: merged
-                .into_iter()
-                .map(|(pattern, (grant, policies))| {
-                    let path = pattern.to_string().into();
-                    (grant, RuleSource { path, policies })
-                })
-                .collect(),
-            names,
-            expires,
+            own: Arc::new(RuleSet::compile(policies, None, identity, now)),
+            shared: None,
         }
     }
 
     /// Returns whether no rule has expired since the ACL was compiled.
     pub fn is_current(&self, now: UnixMillis) -> bool {
-        self.expires.is_none_or(|expires| now < expires)
+        self.own.is_current(now)
     }
 
     /// Returns whether any rule constrains parameters. If none does, the caller can skip collecting
     /// them.
     pub fn constrains_parameters(&self) -> bool {
-        self.constrains_parameters && !self.root
+        !self.root && self.rule_sets().any(|set| set.constrains_parameters)
     }
 
     /// Returns what `sys/capabilities` reports for a path: `["root"]`, the sorted capabilities of
@@ -144,11 +87,13 @@ impl Acl {
 
     /// Returns the merged rules, or `None` if the ACL allows everything.
     pub fn effective_rules(&self) -> Option<Vec<EffectiveRule>> {
-        let rules = self.grants.iter().enumerate();
-        let rules = rules.map(|(index, (grant, source))| EffectiveRule {
-            path: source.path.to_string(),
-            is_wildcard: self.exact(&source.path) != Some(index),
-            capabilities: capability_names(Some(grant)),
+        let rules = self.rule_sets().flat_map(|set| &set.rules);
+        let mut rules: Vec<_> = rules.filter(|rule| self.is_complete(rule)).collect();
+        rules.sort_by_key(|rule| &rule.pattern);
+        let rules = rules.into_iter().map(|rule| EffectiveRule {
+            path: rule.pattern.to_string(),
+            is_wildcard: !rule.pattern.is_exact(),
+            capabilities: capability_names(Some(&rule.grant)),
         });
         (!self.root).then(|| rules.collect())
     }
@@ -164,13 +109,9 @@ impl Acl {
         }
         let trimmed = prefix.trim_end_matches('/');
         let prefix = [trimmed, "/"].concat();
-        let grants_anything = |rule: usize| {
-            let grant = self.grants.get(rule);
-            grant.is_some_and(|(grant, _)| !grant.capabilities.grants_nothing())
-        };
-        let start = self.exact.partition_point(|(path, _)| **path < *prefix);
-        let exact = self.exact.get(start..).unwrap_or_default().iter();
-        let mut exact_under_prefix = exact.take_while(|(path, _)| path.starts_with(&*prefix));
+        let grants_anything =
+            |rule: &MergedRule| !rule.grant.capabilities.grants_nothing() && self.is_complete(rule);
+        let mut exact_under_prefix = self.rule_sets().flat_map(|set| set.exact_under(&prefix));
         let is_granted = |path: &String| {
             // A list treats a trailing slash as a directory, and other operations treat it as part
             // of the path. Check both.
@@ -181,16 +122,16 @@ impl Acl {
         };
         // Rules that grant nothing cannot make the prefix accessible, so skip them.
         let wildcards = self
-            .wildcards
-            .candidates_under(&prefix)
-            .filter(|(rule, paths)| grants_anything(*rule) && !paths.is_empty());
+            .rule_sets()
+            .flat_map(|set| set.wildcards_under(&prefix))
+            .filter(|(rule, paths)| grants_anything(rule) && !paths.is_empty());
         let mut examined = 0;
         let mut wildcards = wildcards.map(|(_, paths)| {
             examined += 1;
             examined > ACL_SHADOW_CHECKS_MAX || paths.iter().any(is_granted)
         });
         self.exact(trimmed).is_some_and(grants_anything)
-            || exact_under_prefix.any(|(_, rule)| grants_anything(*rule))
+            || exact_under_prefix.any(grants_anything)
             || wildcards.any(|reached| reached)
     }
 
@@ -211,27 +152,44 @@ impl Acl {
 
     /// Returns the grant of the deciding rule, which is the most specific rule that matches.
     pub(super) fn grant(&self, path: &str, is_list: bool) -> Option<&Grant> {
-        let (grant, _) = self.grants.get(self.find(path, is_list)?)?;
-        Some(grant)
+        self.find(path, is_list).map(|rule| &rule.grant)
     }
 
-    /// Returns the index of the deciding rule. If `is_list` is true, a path with a trailing slash
+    /// Returns the deciding rule. If `is_list` is true, a path with a trailing slash
     /// also matches rules without it. Exact rules win over wildcards, and within each kind a match
     /// with the slash wins.
-    pub(super) fn find(&self, path: &str, is_list: bool) -> Option<usize> {
+    pub(super) fn find(&self, path: &str, is_list: bool) -> Option<&MergedRule> {
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
         self.exact(path)
             .or_else(|| self.exact(trimmed?))
-            .or_else(|| self.wildcards.find(path))
-            .or_else(|| self.wildcards.find(trimmed?))
+            .or_else(|| self.wildcard(path))
+            .or_else(|| self.wildcard(trimmed?))
     }
 
-    fn exact(&self, path: &str) -> Option<usize> {
-        let found = self.exact.binary_search_by(|(key, _)| (**key).cmp(path));
-        found
-            .ok()
-            .and_then(|index| self.exact.get(index))
-            .map(|(_, rule)| *rule)
+    fn exact(&self, path: &str) -> Option<&MergedRule> {
+        self.rule_sets().find_map(|set| set.exact(path))
+    }
+
+    fn wildcard(&self, path: &str) -> Option<&MergedRule> {
+        let matches = self.rule_sets().filter_map(|set| set.wildcard(path));
+        // Of two rules with the same pattern, this returns the first, which is the complete one.
+        matches.min_by_key(|rule| {
+            let pattern = &rule.pattern;
+            let rank = (pattern.head().len(), pattern.precedence());
+            (Reverse(rank), pattern)
+        })
+    }
+
+    /// Returns the ACL's own rules, then the shared ones.
+    pub(super) fn rule_sets(&self) -> impl Iterator<Item = &RuleSet> {
+        [&*self.own].into_iter().chain(self.shared.as_deref())
+    }
+
+    /// Returns whether a rule has the grants of all policies on its pattern. That is false for a
+    /// shared rule whose pattern is also among the ACL's own rules.
+    fn is_complete(&self, rule: &MergedRule) -> bool {
+        let own = self.own.with_pattern(&rule.pattern);
+        own.is_none_or(|own| std::ptr::eq(own, rule))
     }
 }
 
@@ -289,7 +247,7 @@ impl fmt::Debug for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Acl")
             .field("root", &self.root)
-            .field("rules", &self.grants.len())
+            .field("rules", &self.rule_sets().map(|set| set.rules.len()).sum::<usize>())
             .finish_non_exhaustive()
     }
 }

@@ -1,5 +1,8 @@
 //! Loads a token's stored policies and compiles them into an ACL. Cached ACLs are checked against
 //! the revisions of their policies, so they are never stale.
+//!
+//! Large policies are compiled and cached apart from a token's other policies, so that many services
+//! with a small policy each can have a large one in common.
 
 #![expect(
     clippy::disallowed_types,
@@ -8,20 +11,21 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use super::{
     Acl, Alias, DEFAULT_POLICY_TEXT, Identity, Policy, RESPONSE_WRAPPING_POLICY_TEXT, parse,
+    rule_set::RuleSet,
 };
 use crate::{
     barrier::{Barrier, NameHash},
+    sized_lru::SizedLru,
     state::{AliasRecord, EntityRecord, Policies, ReadError, Table, View},
     types::{
         EntityId, Meta, PolicyName, PolicySet, UnixMillis,
-        limits::{ACL_CACHE_ENTRIES_MAX, ACL_CACHE_TEXT_BYTES_MAX},
+        limits::{ACL_CACHE_ENTRY_BYTES, ACL_CACHE_TEXT_BYTES_MAX, SHARED_POLICY_BYTES_MIN},
     },
 };
 
@@ -65,77 +69,50 @@ pub fn exists(view: &View<'_>, name: &PolicyName) -> Result<bool, ReadError> {
 struct CompiledSet {
     rows: Vec<NameHash>,
     revisions: Vec<Option<u64>>,
-    /// The ACL for tokens without an entity.
-    acl: Arc<Acl>,
+    /// The policies that have their own cache entry, and are omitted from the fields below.
+    shared: Option<PolicySet>,
+    /// The rules for tokens without an entity.
+    rules: Arc<RuleSet>,
+    /// Whether `rules` can be the shared rules of another set.
+    is_shareable: bool,
     /// The parsed policies if any has a template, so that they can be compiled again for each
     /// entity. Otherwise empty.
     templates: Vec<Policy>,
-    /// The total size of the policy texts in bytes.
+    /// The size of the entry in bytes of policy text.
     size: usize,
 }
 
-/// An ACL whose templates were filled for one entity.
+/// Rules whose templates were filled for one entity.
 #[derive(Clone)]
-struct EntityAcl {
+struct EntityRules {
     entity: Arc<EntityRecord>,
     source: Arc<CompiledSet>,
-    acl: Arc<Acl>,
+    rules: Arc<RuleSet>,
 }
 
-/// The cache's entries and their total size.
-#[derive(Default)]
 struct CacheEntries {
-    sets: BTreeMap<PolicySet, Arc<CompiledSet>>,
-    /// The latest ACL of each entity. One is enough, because an entity's tokens nearly always have
-    /// the same policies.
-    entities: BTreeMap<EntityId, EntityAcl>,
-    size: usize,
-}
-
-impl CacheEntries {
-    fn insert_set(&mut self, policies: &PolicySet, entry: Arc<CompiledSet>) {
-        let replaced = self.sets.remove(policies).map_or(0, |old| old.size);
-        if self.reserve(replaced, entry.size) {
-            self.sets.insert(policies.clone(), entry);
-        }
-    }
-
-    fn insert_entity_acl(&mut self, entry: EntityAcl) {
-        let replaced = self.entities.remove(&entry.entity.id);
-        let replaced = replaced.map_or(0, |old| old.source.size);
-        if self.reserve(replaced, entry.source.size) {
-            self.entities.insert(entry.entity.id, entry);
-        }
-    }
-
-    /// Accounts for a new entry of `size` bytes that replaces one of `replaced` bytes, and returns
-    /// whether it fits. When a limit is reached, the whole cache is cleared. That is rare, and
-    /// costs only recompilation.
-    fn reserve(&mut self, replaced: usize, size: usize) -> bool {
-        self.size = self.size.saturating_sub(replaced);
-        let is_full = self.sets.len() + self.entities.len() >= ACL_CACHE_ENTRIES_MAX;
-        if is_full || self.size.saturating_add(size) > ACL_CACHE_TEXT_BYTES_MAX {
-            *self = Self::default();
-        }
-        let fits = size <= ACL_CACHE_TEXT_BYTES_MAX;
-        self.size += if fits { size } else { 0 };
-        fits
-    }
+    sets: SizedLru<PolicySet, Arc<CompiledSet>>,
+    /// The latest rules of each entity. One entry is enough, because an entity's tokens nearly
+    /// always have the same policies.
+    entities: SizedLru<EntityId, EntityRules>,
 }
 
 /// A cache of recently compiled ACLs. It affects only performance: an entry is used only at the
 /// revisions that it was compiled from. It holds plaintext policies, so it is dropped when the node
 /// seals.
 pub struct AclCache {
-    root: Arc<Acl>,
+    root: Acl,
     compiled: Mutex<CacheEntries>,
 }
 
 impl Default for AclCache {
     fn default() -> Self {
         Self {
-            root: Arc::new(Acl::compile(&[&Policy::root()], None, UnixMillis::new(0))),
-            compiled: Mutex::default(),
+            root: Acl::compile(&[&Policy::root()], None, UnixMillis::new(0)),
+            compiled: Mutex::new(CacheEntries {
+                sets: SizedLru::new(ACL_CACHE_TEXT_BYTES_MAX),
+                entities: SizedLru::new(ACL_CACHE_TEXT_BYTES_MAX),
+            }),
         }
     }
 }
@@ -161,9 +138,9 @@ impl AclCache {
         policies: &PolicySet,
         entity: Option<&Arc<EntityRecord>>,
         now: UnixMillis,
-    ) -> Result<Arc<Acl>, ReadError> {
+    ) -> Result<Acl, ReadError> {
         if policies.is_root() {
-            return Ok(Arc::clone(&self.root));
+            return Ok(self.root.clone());
         }
         let entity_policies = entity.map(|entity| entity.policies.parsed());
         let policies = match entity_policies.filter(|entity_policies| !entity_policies.is_empty()) {
@@ -171,36 +148,48 @@ impl AclCache {
             None => Cow::Borrowed(policies),
         };
         let compiled = self.compiled(view, &policies, now)?;
-        Ok(match entity {
+        let shared = match &compiled.shared {
+            Some(shared) => Some(Arc::clone(&self.compiled(view, shared, now)?.rules)),
+            None => None,
+        };
+        let own = match entity {
             Some(entity) if !compiled.templates.is_empty() => {
-                self.entity_acl(entity, compiled, now)
+                self.entity_rules(entity, compiled, shared.as_deref(), now)
             }
-            _ => Arc::clone(&compiled.acl),
+            _ => Arc::clone(&compiled.rules),
+        };
+        Ok(Acl {
+            root: false,
+            own,
+            shared,
         })
     }
 
-    /// Returns the ACL with templates filled for `entity`. It must never be shared with another
+    /// Returns the rules with templates filled for `entity`. They must never be shared with another
     /// entity.
-    fn entity_acl(
+    fn entity_rules(
         &self,
         entity: &Arc<EntityRecord>,
         source: Arc<CompiledSet>,
+        shared: Option<&RuleSet>,
         now: UnixMillis,
-    ) -> Arc<Acl> {
+    ) -> Arc<RuleSet> {
         let cached = self.lock_entries().entities.get(&entity.id).cloned();
         let is_current =
-            |cached: &EntityAcl| Arc::ptr_eq(&cached.source, &source) && cached.entity == *entity;
+            |cached: &EntityRules| Arc::ptr_eq(&cached.source, &source) && cached.entity == *entity;
         if let Some(cached) = cached.filter(is_current) {
-            return cached.acl;
+            return cached.rules;
         }
         let policies: Vec<_> = source.templates.iter().collect();
-        let acl = Arc::new(Acl::compile(&policies, Some(&identity(entity)), now));
-        self.lock_entries().insert_entity_acl(EntityAcl {
+        let rules = Arc::new(RuleSet::compile(&policies, shared, Some(&identity(entity)), now));
+        let size = source.size;
+        let entry = EntityRules {
             entity: Arc::clone(entity),
             source,
-            acl: Arc::clone(&acl),
-        });
-        acl
+            rules: Arc::clone(&rules),
+        };
+        self.lock_entries().entities.insert(entity.id, entry, size);
+        rules
     }
 
     fn compiled(
@@ -210,34 +199,59 @@ impl AclCache {
         now: UnixMillis,
     ) -> Result<Arc<CompiledSet>, ReadError> {
         let cached = self.lock_entries().sets.get(policies).cloned();
-        let rows = match &cached {
-            Some(cached) => cached.rows.clone(),
-            None => policies
-                .iter()
-                .map(|name| policy_key(view.barrier(), name))
-                .collect(),
-        };
-        let revisions = rows.iter().map(|row| view.mod_revision::<Policies>(row));
-        let revisions = revisions.collect::<Result<Vec<_>, _>>()?;
-        let is_current =
-            |cached: &Arc<CompiledSet>| cached.revisions == revisions && cached.acl.is_current(now);
-        if let Some(cached) = cached.filter(is_current) {
+        if let Some(cached) = cached
+            && cached.rules.is_current(now)
+            && cached.revisions == revisions(view, &cached.rows)?
+        {
             return Ok(cached);
         }
-        let (parsed, size) = read_policies(view, policies)?;
-        let acl = Acl::compile(&parsed.iter().collect::<Vec<_>>(), None, now);
-        let entry = Arc::new(CompiledSet {
+        let entry = Arc::new(self.compile(view, policies, now)?);
+        let sets = &mut self.lock_entries().sets;
+        sets.insert(policies.clone(), Arc::clone(&entry), entry.size);
+        Ok(entry)
+    }
+
+    fn compile(
+        &self,
+        view: &View<'_>,
+        policies: &PolicySet,
+        now: UnixMillis,
+    ) -> Result<CompiledSet, ReadError> {
+        let mut texts = Vec::new();
+        for name in policies.iter() {
+            texts.extend(text(view, name)?.map(|text| (name, text)));
+        }
+        let (mut shared, mut shared_rules) = (None, None);
+        if let Some(large) = large_policies(&texts).filter(|large| large != policies) {
+            let compiled = self.compiled(view, &large, now)?;
+            if compiled.is_shareable {
+                texts.retain(|(name, _)| !large.contains(name));
+                (shared, shared_rules) = (Some(large), Some(Arc::clone(&compiled.rules)));
+            }
+        }
+        let mut parsed = Vec::new();
+        for (name, text) in &texts {
+            let policy = parse(text).map_err(|_| ReadError::Malformed {
+                table: Policies::NAME,
+            })?;
+            parsed.push(policy.named((*name).clone()));
+        }
+        let own: Vec<_> = parsed.iter().collect();
+        let rows = policies.iter().map(|name| policy_key(view.barrier(), name));
+        let rows: Vec<_> = rows.collect();
+        Ok(CompiledSet {
+            revisions: revisions(view, &rows)?,
+            size: ACL_CACHE_ENTRY_BYTES * rows.len().max(1)
+                + texts.iter().map(|(_, text)| text.len()).sum::<usize>(),
             rows,
-            revisions,
-            acl: Arc::new(acl),
+            shared,
+            rules: Arc::new(RuleSet::compile(&own, shared_rules.as_deref(), None, now)),
+            is_shareable: parsed.iter().all(Policy::is_shareable),
             templates: match parsed.iter().any(Policy::has_templates) {
                 true => parsed,
                 false => Vec::new(),
             },
-            size,
-        });
-        self.lock_entries().insert_set(policies, Arc::clone(&entry));
-        Ok(entry)
+        })
     }
 
     fn lock_entries(&self) -> MutexGuard<'_, CacheEntries> {
@@ -270,46 +284,16 @@ fn identity(entity: &EntityRecord) -> Identity {
     }
 }
 
-/// Reads and parses the policies. Also returns the total size of their texts in bytes.
-fn read_policies(view: &View<'_>, policies: &PolicySet) -> Result<(Vec<Policy>, usize), ReadError> {
-    let (mut parsed, mut size) = (Vec::new(), 0);
-    for name in policies.iter() {
-        if let Some(text) = text(view, name)? {
-            let policy = parse(&text).map_err(|_| ReadError::Malformed {
-                table: Policies::NAME,
-            })?;
-            parsed.push(policy.named(name.clone()));
-            size += text.len();
-        }
-    }
-    Ok((parsed, size))
+fn revisions(view: &View<'_>, rows: &[NameHash]) -> Result<Vec<Option<u64>>, ReadError> {
+    let revisions = rows.iter().map(|row| view.mod_revision::<Policies>(row));
+    revisions.collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cache_is_bounded_by_total_size() {
-        let set = |name: &str| PolicySet::parse([name]).unwrap();
-        let compiled = |size| {
-            Arc::new(CompiledSet {
-                rows: Vec::new(),
-                revisions: Vec::new(),
-                acl: Arc::new(Acl::compile(&[], None, UnixMillis::new(0))),
-                templates: Vec::new(),
-                size,
-            })
-        };
-        let third = ACL_CACHE_TEXT_BYTES_MAX / 3;
-        let mut cache = CacheEntries::default();
-        for name in ["a", "b", "b", "c", "c", "a"] {
-            cache.insert_set(&set(name), compiled(third));
-        }
-        assert_eq!((cache.sets.len(), cache.size), (3, third * 3));
-        cache.insert_set(&set("d"), compiled(third));
-        assert_eq!((cache.sets.len(), cache.size), (1, third));
-        cache.insert_set(&set("e"), compiled(ACL_CACHE_TEXT_BYTES_MAX + 1));
-        assert_eq!((cache.sets.len(), cache.size), (0, 0));
-    }
+/// Returns the policies that are worth sharing, as far as that is known without parsing them.
+fn large_policies(texts: &[(&PolicyName, String)]) -> Option<PolicySet> {
+    let large = texts
+        .iter()
+        .filter(|(_, text)| text.len() >= SHARED_POLICY_BYTES_MIN && !text.contains("{{"));
+    let large = PolicySet::new(large.map(|(name, _)| (*name).clone()));
+    large.ok().filter(|large| !large.is_empty())
 }

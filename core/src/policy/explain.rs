@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::{Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule::Grant};
+use super::{Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule::Grant, rule_set::MergedRule};
 use crate::types::PolicyName;
 
 /// The rule that decides on a path.
@@ -40,20 +40,16 @@ impl Acl {
 
     fn describe_rule(&self, path: &str, is_list: bool) -> DecidingRule {
         let found = self.find(path, is_list).filter(|_| !self.root);
-        let Some((grant, source)) = found.and_then(|index| self.grants.get(index)) else {
+        let Some(MergedRule { pattern, grant, .. }) = found else {
             return DecidingRule {
-                policies: self.names.clone(),
+                policies: sorted(self.rule_sets().flat_map(|set| &set.names)),
                 ..DecidingRule::default()
             };
         };
-        let names = source
-            .policies
-            .iter()
-            .filter_map(|index| self.names.get(*index));
         let constraints = &grant.constraints;
         DecidingRule {
-            path: Some(source.path.to_string()),
-            policies: names.cloned().collect(),
+            path: Some(pattern.to_string()),
+            policies: sorted(self.rule_sets().flat_map(|set| set.sources(pattern))),
             capabilities: grant.capabilities,
             allowed_parameters: constraints.allowed.keys().cloned().collect(),
             denied_parameters: constraints.denied.keys().cloned().collect(),
@@ -69,10 +65,15 @@ impl Acl {
         operation: Operation,
         parameters: &Parameters<'_>,
     ) -> Option<String> {
-        let index = self.find(path, operation.is_list())?;
-        let (grant, _) = self.grants.get(index)?;
+        let grant = self.grant(path, operation.is_list())?;
         grant.rejected_parameter(parameters)
     }
+}
+
+fn sorted<'n>(names: impl Iterator<Item = &'n PolicyName>) -> Vec<PolicyName> {
+    let mut names: Vec<_> = names.cloned().collect();
+    names.sort();
+    names
 }
 
 impl Grant {

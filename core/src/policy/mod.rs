@@ -38,6 +38,7 @@ mod parse;
 mod pattern;
 mod requirements;
 mod rule;
+mod rule_set;
 mod template;
 mod wrapping;
 

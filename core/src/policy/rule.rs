@@ -73,6 +73,13 @@ impl Policy {
         self.rules.iter().any(|rule| rule.path.has_directives())
     }
 
+    /// Returns whether the policy's rules can be compiled apart from a token's other policies and
+    /// its identity. List filters cannot, because the first one on a path wins.
+    pub(super) fn is_shareable(&self) -> bool {
+        let has_filter = |rule: &Rule| rule.grant.requirements.list_filter.is_some();
+        !self.has_templates() && !self.rules.iter().any(has_filter)
+    }
+
     /// Returns the number of rules.
     pub fn rule_count(&self) -> usize {
         self.rules.len()

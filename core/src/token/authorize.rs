@@ -3,8 +3,6 @@
 //! Every operation requires a [`Permit`], the proof that policies allow it, and only
 //! [`authorize`] creates one.
 
-use std::sync::Arc;
-
 use super::{
     Action, CallerToken, Context, Denial, MissingPrivilege, RequiredAccess, TokenEntry, TokenError,
 };
@@ -164,7 +162,7 @@ pub(crate) fn is_allowed<A: Action>(
 fn current_caller_and_acl(
     context: Context<'_>,
     caller: &CallerToken,
-) -> Result<(CallerToken, Arc<Acl>), TokenError> {
+) -> Result<(CallerToken, Acl), TokenError> {
     let caller = caller.validate_in(context)?;
     let acl = caller.entry.acl(context)?;
     Ok((caller, acl))

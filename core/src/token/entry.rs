@@ -117,7 +117,7 @@ impl TokenEntry {
     ///
     /// # Errors
     /// Fails if the state cannot be read or a stored policy cannot be parsed.
-    pub fn acl(&self, context: Context<'_>) -> Result<Arc<Acl>, ReadError> {
+    pub fn acl(&self, context: Context<'_>) -> Result<Acl, ReadError> {
         let (policies, entity) = (&self.record.policies, self.entity.as_ref());
         (context.cache.acls).acl_for(context.view, policies, entity, context.now)
     }

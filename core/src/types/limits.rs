@@ -117,12 +117,14 @@ pub const CAPABILITY_PATHS_MAX: usize = 256;
 /// that are checked for being overridden by a more specific rule. Each check may scan all rules, so
 /// further rules are assumed to grant access.
 pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
-/// Maximum number of entries in the ACL cache, counting policy sets and per-entity ACLs.
-pub const ACL_CACHE_ENTRIES_MAX: usize = 8_192;
+/// The size that each policy counts for in an ACL cache entry, in addition to its text.
+pub const ACL_CACHE_ENTRY_BYTES: usize = 256;
+/// Minimum size of a policy text whose compiled rules are shared between ACLs.
+pub const SHARED_POLICY_BYTES_MIN: usize = 4 << 10;
 /// Maximum number of decoded rows cached per table.
-pub const ROW_CACHE_ENTRIES_MAX: usize = 8_192;
-/// Maximum total size of the policy texts in the ACL cache. The compiled form is several times
-/// larger.
+pub const ROW_CACHE_ENTRIES_MAX: usize = 16_384;
+/// Maximum total size of the policy texts in each of the ACL caches, by policy set and by entity.
+/// The compiled form is several times larger.
 pub const ACL_CACHE_TEXT_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of leases that a token without `sudo` can revoke by one prefix.
 pub const LEASES_REVOKED_AT_ONCE_MAX: usize = 256;

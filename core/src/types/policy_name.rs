@@ -14,7 +14,7 @@ const RESPONSE_WRAPPING: &str = "response-wrapping";
 ///
 /// Non-ASCII characters are rejected rather than folded, so that no Unicode spelling can become
 /// `root`. As in Vault and OpenBao, a comma is not a separator: `a,b` is one policy.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PolicyName(String);
 
 /// An error from parsing a policy name.
@@ -84,7 +84,7 @@ impl fmt::Display for PolicyName {
 
 /// A token's policies, sorted and deduplicated. If the set contains `root`, it contains nothing
 /// else.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PolicySet(Vec<PolicyName>);
 
 /// An error from building a policy set.

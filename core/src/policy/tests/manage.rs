@@ -195,6 +195,42 @@ fn plan_write(
 
 /// A missing policy is in the read set too, because once created it may deny what the others grant.
 #[test]
+fn large_policy_is_compiled_once_and_follows_its_changes() {
+    let (mut cluster, root) = TestCluster::with_root(7);
+    let rule = |path: &str, capability| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
+    let large = |capability| -> String {
+        (0..200).map(|n| rule(&format!("s/{n}/*"), capability)).collect()
+    };
+    cluster.write_policy("large", &large("read"));
+    let tokens = [("a", "deny"), ("b", "update")].map(|(name, capability)| {
+        cluster.write_policy(name, &rule("s/1/*", capability));
+        let request = CreateRequest {
+            policies: policies(&["large", name]),
+            ..Default::default()
+        };
+        cluster.create(&root, request).unwrap().id
+    });
+    let acls = |cluster: &TestCluster| {
+        tokens.each_ref().map(|token| {
+            let acl = cluster.read(|context| -> Result<_, TokenError> {
+                Ok(identify(context, token)?.entry().acl(context)?)
+            });
+            acl.unwrap()
+        })
+    };
+    let [a, b] = acls(&cluster);
+    assert!(std::sync::Arc::ptr_eq(a.shared.as_ref().unwrap(), b.shared.as_ref().unwrap()));
+    assert_eq!(a.capabilities("s/1/x"), ["deny"]);
+    assert_eq!(a.capabilities("s/2/x"), ["read"]);
+    assert_eq!(b.capabilities("s/1/x"), ["read", "update"]);
+
+    cluster.write_policy("large", &large("list"));
+    let [a, b] = acls(&cluster);
+    assert_eq!(a.capabilities("s/2/x"), ["list"]);
+    assert_eq!(b.capabilities("s/1/x"), ["list", "update"]);
+}
+
+#[test]
 fn creating_a_policy_conflicts_with_older_plans() {
     let (mut cluster, root) = TestCluster::with_root(6);
     let token = cluster.child(&root, "later");

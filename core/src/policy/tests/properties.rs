@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::reference::{Model, granted, to_hcl};
 use super::*;
-use crate::policy::pattern::is_canonical;
+use crate::policy::{pattern::is_canonical, rule_set::RuleSet};
 use crate::types::{Path, PolicyName};
 
 /// Segments of the request paths. Every path of up to four segments is tested, with and without a
@@ -154,6 +154,33 @@ fn spellings(path: &str) -> Vec<String> {
         format!("{path}\n"),
         format!("{path}\u{85}"),
     ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn sharing_a_policy_changes_no_result(models in models()) {
+        let named = |(number, model)| {
+            let name = PolicyName::parse(&format!("p{number}")).unwrap();
+            parse(&to_hcl(model)).unwrap().named(name)
+        };
+        let policies: Vec<_> = models.iter().enumerate().map(named).collect();
+        let policies: Vec<_> = policies.iter().collect();
+        let now = UnixMillis::new(0);
+        let whole = Acl::compile(&policies, None, now);
+        let shared = RuleSet::compile(&policies[..1], None, None, now);
+        let split = Acl {
+            root: false,
+            own: RuleSet::compile(&policies[1..], Some(&shared), None, now).into(),
+            shared: Some(shared.into()),
+        };
+        prop_assert_eq!(split.effective_rules(), whole.effective_rules());
+        for path in paths().iter().step_by(3) {
+            prop_assert_eq!(split.deciding_rule(path), whole.deciding_rule(path), "{}", path);
+            prop_assert_eq!(split.allows_any_under(path), whole.allows_any_under(path), "{}", path);
+        }
+    }
 }
 
 proptest! {

@@ -1,0 +1,146 @@
+//! The merged and indexed rules of several policies.
+
+use std::collections::BTreeMap;
+
+use super::index::HeadIndex;
+use super::pattern::Pattern;
+use super::rule::{Grant, Policy, Rule};
+use super::template::Identity;
+use crate::types::{PolicyName, UnixMillis};
+
+/// All rules on one path pattern, merged.
+pub(super) struct MergedRule {
+    pub pattern: Pattern,
+    pub grant: Grant,
+    /// The policies that contain the rule, as indexes into its rule set's `names`.
+    policies: Vec<usize>,
+}
+
+/// The rules of some policies, with an index from paths to rules.
+pub(super) struct RuleSet {
+    /// Sorted by pattern.
+    pub rules: Vec<MergedRule>,
+    /// The indexes of the rules without wildcards, sorted by path.
+    exact: Vec<usize>,
+    wildcards: HeadIndex,
+    /// The names of the source policies. Unnamed policies are omitted.
+    pub names: Vec<PolicyName>,
+    /// The earliest expiry time of any rule, after which the set must be compiled again.
+    expires: Option<UnixMillis>,
+    /// Whether any rule has parameter constraints.
+    pub constrains_parameters: bool,
+}
+
+impl RuleSet {
+    /// Merges the rules of `policies`; see [`super::Acl::compile`]. A rule whose pattern is also in
+    /// `shared` includes the grant that it has there.
+    pub fn compile(
+        policies: &[&Policy],
+        shared: Option<&Self>,
+        identity: Option<&Identity>,
+        now: UnixMillis,
+    ) -> Self {
+        let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
+        let mut names = Vec::new();
+        let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
+        for policy in policies {
+            let policy_index = policy.name.as_ref().map(|_| names.len());
+            names.extend(policy.name.clone());
+            for rule in policy.rules.iter().filter(is_unexpired) {
+                let Some(pattern) = rule.path.fill(identity) else {
+                    continue;
+                };
+                let (_, sources) = merged
+                    .entry(pattern)
+                    .and_modify(|(grant, _)| grant.merge(&rule.grant))
+                    .or_insert_with(|| (rule.grant.clone(), Vec::new()));
+                sources.extend(
+                    policy_index.filter(|policy_index| sources.last() != Some(policy_index)),
+                );
+            }
+        }
+        let mut rules = Vec::with_capacity(merged.len());
+        for (pattern, (mut grant, policies)) in merged {
+            if let Some(same) = shared.and_then(|shared| shared.with_pattern(&pattern)) {
+                grant.merge(&same.grant);
+            }
+            rules.push(MergedRule {
+                pattern,
+                grant,
+                policies,
+            });
+        }
+        let patterns = rules.iter().map(|rule| &rule.pattern).zip(0..);
+        let (exact, wildcards): (Vec<_>, _) = patterns.partition(|(pattern, _)| pattern.is_exact());
+        let source_rules = policies.iter().flat_map(|policy| &policy.rules);
+        let expiry_times = source_rules
+            .filter(is_unexpired)
+            .filter_map(|rule| rule.expires);
+        Self {
+            // Patterns sort by their text first.
+            exact: exact.into_iter().map(|(_, index)| index).collect(),
+            wildcards: HeadIndex::new(wildcards),
+            names,
+            expires: expiry_times
+                .chain(shared.and_then(|shared| shared.expires))
+                .min(),
+            constrains_parameters: rules.iter().any(|rule| !rule.grant.constraints.is_empty()),
+            rules,
+        }
+    }
+
+    /// Returns whether no rule has expired since the set was compiled.
+    pub fn is_current(&self, now: UnixMillis) -> bool {
+        self.expires.is_none_or(|expires| now < expires)
+    }
+
+    /// Returns the rule with exactly this pattern.
+    pub fn with_pattern(&self, pattern: &Pattern) -> Option<&MergedRule> {
+        let found = self
+            .rules
+            .binary_search_by(|rule| rule.pattern.cmp(pattern));
+        self.rules.get(found.ok()?)
+    }
+
+    /// Returns the names of the policies that have a rule with this pattern.
+    pub fn sources(&self, pattern: &Pattern) -> impl Iterator<Item = &PolicyName> {
+        let rule = self.with_pattern(pattern);
+        let indexes = rule.into_iter().flat_map(|rule| &rule.policies);
+        indexes.filter_map(|index| self.names.get(*index))
+    }
+
+    /// Returns the rule without wildcards for `path`.
+    pub fn exact(&self, path: &str) -> Option<&MergedRule> {
+        let first = self.exact_from(path).next();
+        first.filter(|rule| rule.pattern.head() == path)
+    }
+
+    /// Returns the rules without wildcards whose path starts with `prefix`.
+    pub fn exact_under(&self, prefix: &str) -> impl Iterator<Item = &MergedRule> {
+        self.exact_from(prefix)
+            .take_while(move |rule| rule.pattern.head().starts_with(prefix))
+    }
+
+    /// Returns the rules without wildcards whose path is not less than `path`, in order.
+    fn exact_from(&self, path: &str) -> impl Iterator<Item = &MergedRule> + use<'_> {
+        let rule = |index: &usize| self.rules.get(*index);
+        let is_before = |index: &usize| rule(index).is_some_and(|rule| rule.pattern.head() < path);
+        let start = self.exact.partition_point(is_before);
+        self.exact.iter().skip(start).filter_map(rule)
+    }
+
+    /// Returns the highest-precedence wildcard rule that matches `path`.
+    pub fn wildcard(&self, path: &str) -> Option<&MergedRule> {
+        self.rules.get(self.wildcards.find(path)?)
+    }
+
+    /// Returns the wildcard rules that may match at or under `prefix`, each with sample paths that
+    /// it matches there. `prefix` must end in a slash.
+    pub fn wildcards_under<'s>(
+        &'s self,
+        prefix: &'s str,
+    ) -> impl Iterator<Item = (&'s MergedRule, Vec<String>)> {
+        let candidates = self.wildcards.candidates_under(prefix);
+        candidates.filter_map(|(index, paths)| Some((self.rules.get(index)?, paths)))
+    }
+}
