@@ -44,6 +44,12 @@ pub(crate) fn match_pattern<'p>(
     pattern: &'static str,
     relative_path: &[&'p str],
 ) -> Option<(Vec<SegmentMatch>, Vec<Capture<'p>>)> {
+    // Reject most patterns by their first segment, without splitting them.
+    if !pattern.starts_with('{')
+        && relative_path.first().is_some_and(|first| !pattern.starts_with(first))
+    {
+        return None;
+    }
     let (mut rank, mut captures, mut rest) = (Vec::new(), Vec::new(), relative_path);
     for part in pattern.split('/').filter(|part| !part.is_empty()) {
         let variable = part.strip_prefix('{');

@@ -27,6 +27,7 @@ mod reply;
 mod rotate;
 mod route;
 mod route_table;
+mod route_tree;
 mod sys;
 mod token;
 mod token_roles;
@@ -114,14 +115,13 @@ async fn reject(services: &Services, caller: &HttpCaller, call: Refused) -> Resu
 pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> Response<Body> {
     let id = request.extensions().get::<RequestId>().copied();
     let is_head = request.method() == Method::HEAD;
-    let pattern = pattern_of(request.uri().path());
     let uri = request.uri().clone();
     let reply = match dispatch(Arc::clone(&services), request).await {
         Ok(reply) => reply,
         Err(status) => {
             match error::needs_redirect(&status).then(|| redirect_to_active(&services, &uri)) {
                 Some(Some(reply)) => reply,
-                _ => error_reply(&status, leases::current_pattern(pattern)),
+                _ => error_reply(&status, leases::current_pattern(pattern_of(uri.path()))),
             }
         }
     };
@@ -184,7 +184,8 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         path: path.strip_prefix("/v1/").unwrap_or(&path).to_owned(),
         raw_parameters: None,
     };
-    if let RouteMatch::Route(entry, _) = route_table::find(operation, &path)
+    let found = route_table::find(operation, &path);
+    if let RouteMatch::Route(entry, _) = &found
         && let Handler::Streamed(handler) = entry.handler
     {
         return handler(services, caller, body).await;
@@ -199,7 +200,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         let error = Error::invalid_argument("cannot write to a path that ends in a slash");
         return reject(&services, &caller, Refused::from_error(&error)).await;
     }
-    let (entry, captures) = match route_table::find(operation, &path) {
+    let (entry, captures) = match found {
         RouteMatch::Route(entry, captures) => (entry, captures),
         RouteMatch::UnsupportedOperation if operation == Operation::Head => {
             return Ok(unsupported_method(&parts.method));

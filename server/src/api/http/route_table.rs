@@ -13,6 +13,7 @@ use super::{
     body::Input,
     caller::HttpCaller,
     route::{LOGICAL, Operation, Route, canonical, captures, is_api_path},
+    route_tree::RouteTree,
     sys,
 };
 use crate::api::Services;
@@ -65,6 +66,12 @@ pub(super) fn table() -> &'static [RouteEntry] {
     })
 }
 
+/// Returns the routes of each pattern, indexed by path.
+fn tree() -> &'static RouteTree<&'static RouteEntry> {
+    static TREE: OnceLock<RouteTree<&RouteEntry>> = OnceLock::new();
+    TREE.get_or_init(|| RouteTree::new(table().iter().map(|entry| (entry.route.pattern, entry))))
+}
+
 /// Returns the pattern of every route.
 pub fn patterns() -> impl Iterator<Item = &'static str> {
     table().iter().map(|entry| entry.route.pattern)
@@ -80,10 +87,7 @@ pub fn pattern_of(raw: &str) -> &'static str {
         return LOGICAL;
     };
     let path = path.strip_suffix('/').unwrap_or(&path);
-    let found = table()
-        .iter()
-        .find(|entry| captures(entry.route.pattern, path).is_some());
-    found.map_or(LOGICAL, |entry| entry.route.pattern)
+    tree().find(path).map_or(LOGICAL, |(pattern, _)| pattern)
 }
 
 /// Finds the route of a canonical path.
@@ -93,21 +97,19 @@ pub fn find(operation: Operation, path: &str) -> RouteMatch {
         Operation::List | Operation::Scan => path.strip_suffix('/').unwrap_or(path),
         _ => path,
     };
-    // The most specific pattern wins, even if it does not support the operation.
-    let patterns = table().iter().map(|entry| entry.route.pattern);
-    // One call serves the help of every path.
-    let mut patterns =
-        patterns.filter(|pattern| operation != Operation::Help || *pattern == LOGICAL);
-    let found = patterns.find_map(|pattern| Some((pattern, captures(pattern, path)?)));
-    let Some((pattern, captured)) = found else {
+    // The most specific pattern wins, even if it does not support the operation. One call serves
+    // the help of every path.
+    let found = match operation {
+        Operation::Help => tree().find("/v1/help"),
+        _ => tree().find(path),
+    };
+    let Some((captured, entries)) =
+        found.and_then(|(pattern, entries)| Some((captures(pattern, path)?, entries)))
+    else {
         return RouteMatch::NoRoute;
     };
-    let mut entries = table().iter();
-    let entry = entries.find(|entry| {
-        let route = entry.route;
-        route.pattern == pattern && route.operation == operation
-    });
-    match entry {
+    let mut entries = entries.iter();
+    match entries.find(|entry| entry.route.operation == operation) {
         Some(entry) => RouteMatch::Route(entry, captured),
         None => RouteMatch::UnsupportedOperation,
     }
@@ -232,6 +234,22 @@ mod tests {
         }
         assert_eq!(pattern_of("/canary"), "");
         assert_eq!(pattern_of("/v1/sys/health"), "/v1/sys/health");
+    }
+
+    #[test]
+    fn tree_agrees_with_a_scan_of_the_table() {
+        let scan = |path: &str| patterns().find(|pattern| captures(pattern, path).is_some());
+        for pattern in patterns() {
+            for filler in ["x", "tune", "x/tune", "x/y/z", ""] {
+                let fill = |part| if str::starts_with(part, '{') { filler } else { part };
+                let path = pattern.split('/').map(fill).collect::<Vec<_>>().join("/");
+                let parent = path.rsplit_once('/').unwrap().0;
+                for path in [&path, parent, &format!("{path}/"), &format!("{path}/x")] {
+                    let found = tree().find(path).map(|(pattern, _)| pattern);
+                    assert_eq!(found, scan(path), "{path}");
+                }
+            }
+        }
     }
 
     #[test]
