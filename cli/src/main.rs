@@ -2,6 +2,9 @@
 
 use std::io::Write;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() {
     let code = tenure_cli::main(std::env::args_os());
     let _ = std::io::stdout().flush();

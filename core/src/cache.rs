@@ -13,8 +13,8 @@ use std::{
 };
 
 use crate::{
-    sized_lru::SizedLru,
     policy::AclCache,
+    sized_lru::SizedLru,
     state::{AuditedHeaders, Entities, Mounts, ReadError, Table, View},
     types::limits::ROW_CACHE_ENTRIES_MAX,
 };

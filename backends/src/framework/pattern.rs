@@ -46,7 +46,9 @@ pub(crate) fn match_pattern<'p>(
 ) -> Option<(Vec<SegmentMatch>, Vec<Capture<'p>>)> {
     // Reject most patterns by their first segment, without splitting them.
     if !pattern.starts_with('{')
-        && relative_path.first().is_some_and(|first| !pattern.starts_with(first))
+        && relative_path
+            .first()
+            .is_some_and(|first| !pattern.starts_with(first))
     {
         return None;
     }

@@ -247,7 +247,10 @@ impl fmt::Debug for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Acl")
             .field("root", &self.root)
-            .field("rules", &self.rule_sets().map(|set| set.rules.len()).sum::<usize>())
+            .field(
+                "rules",
+                &self.rule_sets().map(|set| set.rules.len()).sum::<usize>(),
+            )
             .finish_non_exhaustive()
     }
 }

@@ -181,7 +181,12 @@ impl AclCache {
             return cached.rules;
         }
         let policies: Vec<_> = source.templates.iter().collect();
-        let rules = Arc::new(RuleSet::compile(&policies, shared, Some(&identity(entity)), now));
+        let rules = Arc::new(RuleSet::compile(
+            &policies,
+            shared,
+            Some(&identity(entity)),
+            now,
+        ));
         let size = source.size;
         let entry = EntityRules {
             entity: Arc::clone(entity),

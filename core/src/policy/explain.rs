@@ -4,7 +4,10 @@
 
 use std::fmt;
 
-use super::{Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule::Grant, rule_set::MergedRule};
+use super::{
+    Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule::Grant,
+    rule_set::MergedRule,
+};
 use crate::types::PolicyName;
 
 /// The rule that decides on a path.

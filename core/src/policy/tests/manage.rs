@@ -197,9 +197,12 @@ fn plan_write(
 #[test]
 fn large_policy_is_compiled_once_and_follows_its_changes() {
     let (mut cluster, root) = TestCluster::with_root(7);
-    let rule = |path: &str, capability| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
+    let rule =
+        |path: &str, capability| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
     let large = |capability| -> String {
-        (0..200).map(|n| rule(&format!("s/{n}/*"), capability)).collect()
+        (0..200)
+            .map(|n| rule(&format!("s/{n}/*"), capability))
+            .collect()
     };
     cluster.write_policy("large", &large("read"));
     let tokens = [("a", "deny"), ("b", "update")].map(|(name, capability)| {
@@ -219,7 +222,10 @@ fn large_policy_is_compiled_once_and_follows_its_changes() {
         })
     };
     let [a, b] = acls(&cluster);
-    assert!(std::sync::Arc::ptr_eq(a.shared.as_ref().unwrap(), b.shared.as_ref().unwrap()));
+    assert!(std::sync::Arc::ptr_eq(
+        a.shared.as_ref().unwrap(),
+        b.shared.as_ref().unwrap()
+    ));
     assert_eq!(a.capabilities("s/1/x"), ["deny"]);
     assert_eq!(a.capabilities("s/2/x"), ["read"]);
     assert_eq!(b.capabilities("s/1/x"), ["read", "update"]);

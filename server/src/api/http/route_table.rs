@@ -241,7 +241,13 @@ mod tests {
         let scan = |path: &str| patterns().find(|pattern| captures(pattern, path).is_some());
         for pattern in patterns() {
             for filler in ["x", "tune", "x/tune", "x/y/z", ""] {
-                let fill = |part| if str::starts_with(part, '{') { filler } else { part };
+                let fill = |part| {
+                    if str::starts_with(part, '{') {
+                        filler
+                    } else {
+                        part
+                    }
+                };
                 let path = pattern.split('/').map(fill).collect::<Vec<_>>().join("/");
                 let parent = path.rsplit_once('/').unwrap().0;
                 for path in [&path, parent, &format!("{path}/"), &format!("{path}/x")] {
