@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
 .PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
-	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
+	bench-compare bench-growth bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
@@ -124,6 +124,13 @@ check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
 	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
 	cargo deny check
+
+bench-compare: bench-build ## common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (about 15 minutes)
+	$(BENCH) compare --page docs/benchmarks.md --openbao "$$(.ci/bao)" \
+	  $(addprefix --vault=,$(shell command -v vault)) $(addprefix --etcd=,$(shell command -v etcd))
+
+bench-growth: bench-build ## a million tokens: throughput, memory, disk, recovery; rewrites docs/operations/sizing.md (about 5 minutes)
+	$(BENCH) growth --page docs/operations/sizing.md
 
 bench: bench-build ## operations a second: Tenure, the bare stack under it, OpenBao (about 40 minutes)
 	$(BENCH) operations --openbao "$$(.ci/bao)"

@@ -34,6 +34,15 @@ pub trait Worker: 'static {
     fn step(&mut self) -> impl Future<Output = Result<StepResult, String>>;
 }
 
+/// A worker that calls a function for each request.
+pub struct Repeat<F>(pub F);
+
+impl<F: AsyncFnMut() -> Result<(), String> + 'static> Worker for Repeat<F> {
+    async fn step(&mut self) -> Result<StepResult, String> {
+        self.0().await.map(|()| StepResult::Served)
+    }
+}
+
 /// The durations of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
@@ -66,6 +75,12 @@ impl Sample {
     /// Returns whether the generator, rather than the system under test, limited the rate.
     pub fn is_generator_bound(&self) -> bool {
         self.generator_cpu > GENERATOR_CPU_FRACTION_MAX
+    }
+
+    /// Converts the rate of requests to a rate of items, with `items` in each request.
+    pub fn times(self, items: usize) -> Self {
+        let rate = self.rate * items as f64;
+        Self { rate, ..self }
     }
 
     /// Returns the sample with the median rate.

@@ -1,15 +1,75 @@
 //! An HTTP/1.1 client on one keep-alive connection, like OpenBao's own clients.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use http::{Method, Request, header::HOST};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::Value;
-use tenure_tests::server_cluster::Outcome;
-use tokio::net::TcpStream;
+use tenure_tests::server_cluster::{Outcome, TestCa};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
+use tokio_rustls::TlsConnector;
+
+/// The address of an HTTP server, and the settings for TLS if it requires that.
+#[derive(Clone)]
+pub struct HttpEndpoint {
+    /// The server's address.
+    pub address: SocketAddr,
+    /// The result of [`tls_config`].
+    pub tls: Option<Arc<ClientConfig>>,
+}
+
+/// Returns TLS settings that trust `ca`.
+///
+/// # Errors
+/// Fails if its certificate is invalid.
+pub fn tls_config(ca: &TestCa) -> Outcome<Arc<ClientConfig>> {
+    let certificate = CertificateDer::from_pem_slice(ca.pem().as_bytes());
+    let mut roots = RootCertStore::empty();
+    let added = roots.add(certificate.map_err(|error| error.to_string())?);
+    added.map_err(|error| error.to_string())?;
+    let config = ClientConfig::builder().with_root_certificates(roots);
+    Ok(Arc::new(config.with_no_client_auth()))
+}
+
+impl HttpEndpoint {
+    /// Opens a connection.
+    ///
+    /// # Errors
+    /// Fails if the connection cannot be established.
+    pub async fn connect(&self) -> Outcome<HttpClient> {
+        let address = self.address;
+        let connect = async || -> Result<_, Box<dyn std::error::Error>> {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            let Some(tls) = self.tls.clone() else {
+                return Ok(start(stream).await?);
+            };
+            let stream = TlsConnector::from(tls).connect(address.ip().into(), stream);
+            Ok(start(stream.await?).await?)
+        };
+        let send = connect().await;
+        Ok(HttpClient {
+            send: send.map_err(|error| format!("failed to connect to {address}: {error}"))?,
+            host: address.to_string(),
+        })
+    }
+}
+
+async fn start(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> hyper::Result<SendRequest<Full<Bytes>>> {
+    let (send, connection) = handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(send)
+}
 
 /// An HTTP connection.
 pub struct HttpClient {
@@ -18,25 +78,12 @@ pub struct HttpClient {
 }
 
 impl HttpClient {
-    /// Opens a connection.
+    /// Opens a connection without TLS.
     ///
     /// # Errors
     /// Fails if the connection cannot be established.
     pub async fn connect(address: SocketAddr) -> Outcome<Self> {
-        let failed =
-            |error: &dyn std::fmt::Display| format!("failed to connect to {address}: {error}");
-        let stream = TcpStream::connect(address).await;
-        let stream = stream.map_err(|error| failed(&error))?;
-        stream.set_nodelay(true).map_err(|error| failed(&error))?;
-        let opened = handshake(TokioIo::new(stream)).await;
-        let (send, connection) = opened.map_err(|error| failed(&error))?;
-        tokio::spawn(async move {
-            let _ = connection.await;
-        });
-        Ok(Self {
-            send,
-            host: address.to_string(),
-        })
+        HttpEndpoint { address, tls: None }.connect().await
     }
 
     /// Sends a request, and returns the response's status and body.

@@ -13,6 +13,10 @@ pub const FOREGROUND_CLIENTS: usize = 24;
 pub const CHANNELS_MAX: usize = 8;
 /// Number of tokens used for lookups and renewals.
 pub const POOL_TOKENS: usize = 1_000;
+/// Number of streams that renew leases.
+pub const KEEP_ALIVE_STREAMS: usize = 8;
+/// Number of leases that each stream renews at a time.
+pub const KEEP_ALIVE_LEASES: usize = 256;
 /// Number of clients that create test data.
 pub const FILL_CLIENTS: usize = 64;
 /// Maximum attempts to create a database user while the active node or the database is unavailable.

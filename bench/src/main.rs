@@ -9,6 +9,7 @@ mod client;
 mod closed_loop;
 mod creator;
 mod data_dir;
+mod etcd;
 mod foreground;
 mod http_client;
 mod limits;
@@ -16,10 +17,12 @@ mod memory;
 mod metrics;
 mod openbao;
 mod operation;
+mod report;
 mod runs;
 mod system;
 mod table;
 mod tenure;
+mod workload;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -29,6 +32,10 @@ use tokio::{
     runtime::{Builder, Runtime},
     task::LocalSet,
 };
+
+// The same allocator as the server's, so that the bare stack is a fair baseline.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Benchmark Tenure on this machine, and compare it with its bare stack and with OpenBao
 #[derive(Debug, Parser)]
@@ -52,6 +59,10 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum Run {
+    /// Compare Tenure with OpenBao, Vault, the bare stack and etcd on common workloads
+    Compare(runs::compare::Arguments),
+    /// Measure throughput, memory, disk and recovery with a million tokens
+    Growth(runs::growth::Arguments),
     /// Measure the throughput of Tenure, the bare stack and OpenBao
     Operations(runs::operations::Arguments),
     /// Measure the pause in writes when the active node is killed
@@ -107,6 +118,8 @@ fn run_until_interrupted(runtime: &Runtime, run: Run, dir: Option<PathBuf>) -> E
 async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
     let dir = data_dir::choose(dir)?;
     match run {
+        Run::Compare(arguments) => runs::compare::run(arguments, &dir).await,
+        Run::Growth(arguments) => runs::growth::run(arguments, &dir).await,
         Run::Operations(arguments) => runs::operations::run(arguments, &dir).await,
         Run::Failover(arguments) => runs::failover::run(arguments, &dir).await,
         Run::Ready(arguments) => runs::ready::run(arguments, &dir).await,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::Outcome;
 
-use self::cluster::Cluster;
+pub use self::cluster::{Cluster, Options, Product};
 use crate::{
     client::{
         Pool, SystemClient, create_pool, create_revocable_tokens, creator_count, measure_operation,

@@ -1,9 +1,11 @@
 //! The benchmarks, one per module.
 
 pub mod agent;
+pub mod compare;
 pub mod database;
 pub mod expiry;
 pub mod failover;
+pub mod growth;
 pub mod operations;
 pub mod ready;
 pub mod steady;

@@ -25,7 +25,8 @@ use crate::{
     system::CREATOR_POLICY,
 };
 
-fn bearer(token: &str) -> Outcome<MetadataValue<Ascii>> {
+/// Returns the value of the authorization header for a token.
+pub fn bearer(token: &str) -> Outcome<MetadataValue<Ascii>> {
     let mut value = MetadataValue::try_from(format!("Bearer {token}"))
         .map_err(|_| "the token is not a valid header value".to_owned())?;
     value.set_sensitive(true);
@@ -55,7 +56,8 @@ fn duration(value: Duration) -> Option<prost_types::Duration> {
     prost_types::Duration::try_from(value).ok()
 }
 
-fn with_token<T>(message: T, token: &MetadataValue<Ascii>) -> Request<T> {
+/// Returns a request with an authorization header.
+pub fn with_token<T>(message: T, token: &MetadataValue<Ascii>) -> Request<T> {
     let mut request = Request::new(message);
     request
         .metadata_mut()
@@ -63,7 +65,8 @@ fn with_token<T>(message: T, token: &MetadataValue<Ascii>) -> Request<T> {
     request
 }
 
-fn describe_status(status: Status) -> String {
+/// Formats a status as an error message.
+pub fn describe_status(status: Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 

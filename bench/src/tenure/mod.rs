@@ -2,6 +2,7 @@
 //! as a third-party client would.
 
 mod client;
+mod keep_alive;
 
 use std::{path::Path, rc::Rc, time::Duration};
 
@@ -9,11 +10,13 @@ use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
 pub use self::client::{
-    Client, DatabaseUserCreator, LeaseCreator, Token, lease_request, token_request,
+    Client, DatabaseUserCreator, LeaseCreator, Token, bearer, describe_status, lease_request,
+    token_request, with_token,
 };
 use crate::{
     client::{Pool, create_pool, create_revocable_tokens, creator_count, measure_operation},
     closed_loop::{Sample, Window},
+    http_client::HttpEndpoint,
     limits::CHANNELS_MAX,
     metrics::{self, WriteStats, value},
     operation::{Operation, TargetNode},
@@ -99,6 +102,32 @@ impl Tenure {
     /// # Errors
     /// Fails if a connection cannot be established.
     pub async fn clients(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {
+        let client = |channel: &Channel| Client::new(channel, self.keys.root.expose());
+        self.channels(node, clients)
+            .await?
+            .iter()
+            .map(client)
+            .collect()
+    }
+
+    /// Returns the HTTP endpoint of the active node or of a standby.
+    ///
+    /// # Errors
+    /// Fails if there is no such node.
+    pub async fn http_endpoint(&mut self, target_node: TargetNode) -> Outcome<HttpEndpoint> {
+        let node = self.node_index(target_node).await?;
+        let ca = self.tls.then_some(&self.cluster.ca);
+        Ok(HttpEndpoint {
+            address: self.cluster.node(node)?.api,
+            tls: ca.map(crate::http_client::tls_config).transpose()?,
+        })
+    }
+
+    /// Returns one channel to a node for each of `clients` clients, which share the connections.
+    ///
+    /// # Errors
+    /// Fails if a connection cannot be established.
+    pub async fn channels(&self, node: usize, clients: usize) -> Outcome<Vec<Channel>> {
         let mut endpoint = Endpoint::from_shared(self.cluster.node(node)?.url())
             .map_err(|error| error.to_string())?
             .tcp_nodelay(true);
@@ -110,8 +139,7 @@ impl Tenure {
                 .map_err(|error| error.to_string())?;
         }
         let channels = connect(&endpoint, clients).await?;
-        let client = |channel: &Channel| Client::new(channel, self.keys.root.expose());
-        channels.iter().cycle().take(clients).map(client).collect()
+        Ok(channels.into_iter().cycle().take(clients).collect())
     }
 
     async fn scrape_active(&mut self) -> Outcome<metrics::MetricValues> {

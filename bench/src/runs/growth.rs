@@ -1,0 +1,234 @@
+//! Fills a cluster with tokens by logging in, and compares it with the same cluster when empty.
+
+use std::{
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use tenure_tests::server_cluster::{Outcome, Traffic, wait_until};
+
+use super::{format_millis, median, temp_dir};
+use crate::{
+    closed_loop::{Sample, Window},
+    limits::FILL_CLIENTS,
+    memory,
+    operation::TargetNode,
+    report::{Report, format_count},
+    tenure::Tenure,
+    workload::{Fixture, Workload},
+};
+
+/// The logins are measured in slices of this length.
+const SLICE: Window = Window {
+    warm_up: Duration::ZERO,
+    measured: Duration::from_secs(2),
+};
+/// How often reads and failovers are measured; the median is reported.
+const ROUNDS: usize = 3;
+/// The least share of the empty cluster's throughput that the full one should have.
+const THROUGHPUT_TARGET: f64 = 0.9;
+const MEMORY_TARGET_MIB: u64 = 400;
+const DISK_TARGET_MIB: u64 = 1_000;
+/// How long a restarted or new node may take to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Options of the growth benchmark.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// Number of tokens to create
+    #[arg(long, default_value_t = 1_000_000)]
+    tokens: u32,
+    /// Markdown page in which to replace the table
+    #[arg(long)]
+    page: Option<PathBuf>,
+}
+
+/// The figures of a cluster at one size.
+struct Figures {
+    reads_per_second: f64,
+    memory_mib: u64,
+    disk_mib: u64,
+    failover: Duration,
+    restart: Duration,
+}
+
+/// Runs the benchmark.
+///
+/// # Errors
+/// Fails if a request fails or a target is missed.
+pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
+    let temp = temp_dir(dir)?;
+    let mut tenure = Tenure::start(temp.path(), 3, false).await?;
+    let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
+    let fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
+    let empty = measure(&mut tenure, &fixture).await?;
+    let (mut rates, mut created) = (Vec::new(), 0.0);
+    while created < f64::from(arguments.tokens) {
+        let rate = run_slice(&mut tenure, &fixture, Workload::Login)
+            .await?
+            .rate;
+        created += rate * SLICE.measured.as_secs_f64();
+        rates.push(rate);
+        eprintln!(
+            "{} tokens, {rate:.0} logins per second",
+            format_count(created)
+        );
+    }
+    let full = measure(&mut tenure, &fixture).await?;
+    let catch_up = add_node(&mut tenure).await?;
+
+    let mut report = Report::default();
+    let tokens = format!("{} tokens", format_count(arguments.tokens.into()));
+    report.start_table(
+        "growth",
+        &["Measurement", "Nearly empty", &tokens, "Target"],
+    );
+    let mut row = |name: &str, [empty, full]: [String; 2], target: &str, is_met: bool| {
+        let target = report.target(name, target, is_met);
+        report.add_row(&[name, &empty, &full, &target]);
+    };
+    let fifth = rates.len().div_ceil(5);
+    let mean = |rates: &[f64]| rates.iter().sum::<f64>() / fifth as f64;
+    let logins = [mean(&rates[..fifth]), mean(&rates[rates.len() - fifth..])];
+    let reads = [empty.reads_per_second, full.reads_per_second];
+    for (name, rates) in [
+        ("Logins per second", logins),
+        ("kv reads per second", reads),
+    ] {
+        let is_met = rates[1] >= rates[0] * THROUGHPUT_TARGET;
+        let target = format!("{:.0}% of empty", THROUGHPUT_TARGET * 100.0);
+        row(name, rates.map(format_count), &target, is_met);
+    }
+    for (name, sizes, target) in [
+        (
+            "Memory of the active node",
+            [empty.memory_mib, full.memory_mib],
+            MEMORY_TARGET_MIB,
+        ),
+        (
+            "Disk of the active node",
+            [empty.disk_mib, full.disk_mib],
+            DISK_TARGET_MIB,
+        ),
+    ] {
+        let format_mib = |mib: u64| format!("{} MiB", format_count(mib as f64));
+        row(
+            name,
+            sizes.map(format_mib),
+            &format_mib(target),
+            sizes[1] <= target,
+        );
+    }
+    for (name, times, factor) in [
+        (
+            "Pause in writes after a kill",
+            [empty.failover, full.failover],
+            1.5,
+        ),
+        ("Restart until ready", [empty.restart, full.restart], 2.0),
+    ] {
+        let is_met = times[1] <= times[0].mul_f64(factor);
+        row(
+            name,
+            times.map(format_millis),
+            &format!("{factor}× empty"),
+            is_met,
+        );
+    }
+    let catch_up = format!("{:.0} s", catch_up.as_secs_f64());
+    row(
+        "A new node becomes a voter",
+        ["–".to_owned(), catch_up],
+        "–",
+        true,
+    );
+    report.finish(arguments.page.as_deref())
+}
+
+async fn run_slice(tenure: &mut Tenure, fixture: &Fixture, workload: Workload) -> Outcome<Sample> {
+    let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
+    let sample = fixture
+        .measure_http(workload, &endpoint, FILL_CLIENTS, SLICE)
+        .await?;
+    match sample.first_failure {
+        Some(error) => Err(format!("{workload}: {error}")),
+        None => Ok(sample),
+    }
+}
+
+async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
+    let mut reads = Vec::new();
+    for _ in 0..ROUNDS {
+        reads.push(run_slice(tenure, fixture, Workload::KvRead).await?);
+    }
+    let active = tenure.node_index(TargetNode::Active).await?;
+    let node = tenure.cluster.node_mut(active)?;
+    let memory_mib = memory::mib(node.process()?.pid(), memory::RESIDENT)?;
+    let disk_mib = disk_usage(&node.data)? >> 20;
+    let (mut failovers, mut restarts) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        let (failover, restart) = kill_and_restart(tenure).await?;
+        failovers.push(failover);
+        restarts.push(restart);
+    }
+    Ok(Figures {
+        reads_per_second: Sample::median(reads).map_or(0.0, |sample| sample.rate),
+        memory_mib,
+        disk_mib,
+        failover: median(&mut failovers),
+        restart: median(&mut restarts),
+    })
+}
+
+/// Returns the bytes in use under `dir`. Snapshots are hard links, which `du` counts once.
+fn disk_usage(dir: &Path) -> Outcome<u64> {
+    let output = std::process::Command::new("du")
+        .arg("-sk")
+        .arg(dir)
+        .output();
+    let output = output.map_err(|error| format!("failed to run du: {error}"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let kib = text
+        .split_whitespace()
+        .next()
+        .and_then(|kib| kib.parse::<u64>().ok());
+    Ok(kib.ok_or("du printed no size")? << 10)
+}
+
+/// Kills the active node. Returns the pause in writes, and the time that the node then takes from
+/// its start until it serves a read.
+async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
+    let active = tenure.node_index(TargetNode::Active).await?;
+    let cluster = &mut tenure.cluster;
+    let others: Vec<usize> = (0..3).filter(|index| *index != active).collect();
+    let traffic = Traffic::start(cluster, &others, 1)?;
+    traffic.wait_acked(20).await?;
+    let killed = Instant::now();
+    cluster.node_mut(active)?.kill();
+    cluster.wait_active_except(&[active]).await?;
+    traffic.wait_acked(20).await?;
+    let pause = traffic.longest_gap(killed);
+    traffic.finish().await?.verify(cluster, &others).await?;
+    let started = Instant::now();
+    cluster.restart(active).await?;
+    cluster.unseal(active).await?;
+    cluster
+        .node(active)?
+        .ensure_accepts(&cluster.root())
+        .await?;
+    let restart = started.elapsed();
+    cluster.wait_converged().await?;
+    Ok((pause, restart))
+}
+
+/// Adds a node, and returns the time until it is an unsealed voter.
+async fn add_node(tenure: &mut Tenure) -> Outcome<Duration> {
+    let (cluster, started) = (&mut tenure.cluster, Instant::now());
+    let index = cluster.add_node().await?;
+    wait_until("the new node is a voter", CATCH_UP_TIMEOUT, async || {
+        cluster.unseal(index).await?;
+        cluster.wait_converged().await
+    })
+    .await?;
+    Ok(started.elapsed())
+}

@@ -1,0 +1,83 @@
+//! Workloads that applications run against a secrets server. Each is a request of Vault's HTTP API,
+//! which is sent unchanged to every server, and has an equivalent in Tenure's gRPC API.
+
+mod fixture;
+mod grpc;
+mod http;
+
+use std::fmt;
+
+pub use self::fixture::Fixture;
+
+/// The number of secrets that reads cycle through.
+const SECRETS: usize = 200;
+/// The size of a secret's value or a plaintext.
+const VALUE_BYTES: usize = 200;
+
+/// A request that all clients repeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Workload {
+    /// Read one of 200 kv version 2 secrets.
+    KvRead,
+    /// Look up the caller's token.
+    TokenLookup,
+    /// Encrypt 200 bytes.
+    TransitEncrypt,
+    /// Create a child token.
+    TokenCreate,
+    /// Log in with AppRole.
+    Login,
+    /// Write a secret that does not exist yet.
+    KvWriteNew,
+    /// Write the same secret.
+    KvWriteOneKey,
+    /// Renew the same token.
+    RenewOneToken,
+    /// Log in with a secret ID that counts its uses.
+    LoginCounted,
+    /// Log in under a lease-count quota. Only Tenure has one; the others serve a plain login.
+    LoginUnderQuota,
+}
+
+impl Workload {
+    /// All workloads, in the order of the results table.
+    pub const ALL: [Self; 10] = [
+        Self::KvRead,
+        Self::TokenLookup,
+        Self::TransitEncrypt,
+        Self::TokenCreate,
+        Self::Login,
+        Self::KvWriteNew,
+        Self::KvWriteOneKey,
+        Self::RenewOneToken,
+        Self::LoginCounted,
+        Self::LoginUnderQuota,
+    ];
+
+    /// Returns the target throughput without TLS and auditing, as a multiple of the faster of
+    /// OpenBao and Vault.
+    pub fn target(self) -> f64 {
+        match self {
+            Self::TokenCreate | Self::Login => 12.0,
+            Self::KvWriteNew => 6.0,
+            _ => 8.0,
+        }
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::KvRead => "kv read",
+            Self::TokenLookup => "token lookup",
+            Self::TransitEncrypt => "transit encrypt",
+            Self::TokenCreate => "token create",
+            Self::Login => "AppRole login",
+            Self::KvWriteNew => "kv write, new keys",
+            Self::KvWriteOneKey => "kv write, one key",
+            Self::RenewOneToken => "renew one token",
+            Self::LoginCounted => "login, use-counted secret ID",
+            Self::LoginUnderQuota => "login under a lease-count quota",
+        })
+    }
+}
