@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use prost::bytes::Bytes;
 pub use serde_json::{Value, json};
 use tenure_core::{
     barrier::{Barrier, Keyring},
@@ -23,7 +24,9 @@ use crate::{
     Backend, FailedLogins, Login, Page, Reply, Target, Verb,
     aws::{AwsCall, AwsOutcome},
     database::DatabaseOutcome,
-    external_call::{ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount},
+    external_call::{
+        Download, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
+    },
     lock, renew_login, run_periodic,
     secrets::kv::{V1, V2},
 };
@@ -122,6 +125,10 @@ pub struct TestCluster {
     pub stores_events: bool,
     /// The client address of requests.
     pub remote: Option<IpAddr>,
+    /// The client's TLS certificates.
+    pub client_certificates: Vec<Bytes>,
+    /// The mock for downloads.
+    pub downloads: DownloadMock,
     /// The result of every database call.
     pub database: DatabaseOutcome,
     /// The mock for HTTPS calls.
@@ -134,6 +141,9 @@ pub struct TestCluster {
 
 /// A mock HTTPS server. Returns a status and body, or `None` if it is unreachable.
 pub type HttpsMock = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
+
+/// A mock server of public documents. Returns the document, or why it is unavailable.
+pub type DownloadMock = Box<dyn Fn(&Download) -> Result<Vec<u8>, String>>;
 
 impl TestCluster {
     pub fn new(seed: u64) -> Self {
@@ -151,6 +161,8 @@ impl TestCluster {
             failed_logins: Arc::default(),
             stores_events: false,
             remote: None,
+            client_certificates: Vec::new(),
+            downloads: Box::new(|_| Err("connection refused".to_owned())),
             database: DatabaseOutcome::Done,
             https_mock: Box::new(|_| None),
             service_account: None,
@@ -182,6 +194,7 @@ impl TestCluster {
             now: self.now,
             parameters: &(),
             remote: self.remote,
+            client_certificates: &self.client_certificates,
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
@@ -280,6 +293,9 @@ impl TestCluster {
                         }
                         None => ExternalResult::Unreachable,
                     },
+                    ExternalCall::Download(request) => {
+                        ExternalResult::Downloaded((self.downloads)(request))
+                    }
                     ExternalCall::ServiceAccount => {
                         ExternalResult::ServiceAccount(self.service_account.clone())
                     }

@@ -41,6 +41,8 @@ pub enum ExternalCall {
     },
     /// An HTTPS request to an external system. It is retried, so it must be harmless to repeat.
     Https(HttpsRequest),
+    /// Downloads a public document.
+    Download(Download),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
@@ -71,6 +73,24 @@ impl ExternalCall {
             _ => self == other,
         }
     }
+}
+
+/// A request for a public document, such as a CRL. It carries no credentials, so it may use plain
+/// HTTP.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Download {
+    /// Names the document in logs, such as "a CRL".
+    pub description: &'static str,
+    /// The HTTP or HTTPS URL.
+    pub url: String,
+    /// The content type and body of a POST request, or `None` for a GET request.
+    pub post: Option<(&'static str, Vec<u8>)>,
+    /// The maximum size of the document.
+    pub bytes_max: usize,
+    /// The maximum number of retries.
+    pub retries: u32,
+    /// The time limit for all attempts together.
+    pub time_limit_ms: u64,
 }
 
 /// A named function. The name lets two external calls be compared.
@@ -111,6 +131,8 @@ pub enum ExternalResult {
     ComputedParts(Vec<Output>),
     /// The status and body of an HTTPS response.
     Https(u16, Zeroizing<Vec<u8>>),
+    /// The downloaded document, or why the download failed.
+    Downloaded(Result<Vec<u8>, String>),
     /// The result of a database call.
     Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.

@@ -22,7 +22,8 @@ use super::{
     database::{DatabaseCall, DatabaseOutcome},
     errors::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
     external_call::{
-        Computation, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
+        Computation, Download, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest,
+        ServiceAccount,
     },
     fields::{Body, Field, is_negative},
     follow_up::{CreateCredential, FollowUp, PendingCredential},
@@ -205,6 +206,17 @@ impl<'a> Request<'a> {
     pub fn call_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), RequestError> {
         match self.call_external(ExternalCall::Https(request))? {
             ExternalResult::Https(status, body) => Ok((*status, body)),
+            _ => Err(UNREACHABLE),
+        }
+    }
+
+    /// Returns a downloaded document, or why the download failed.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]).
+    pub fn download(&self, request: Download) -> Result<Result<&'a [u8], &'a str>, RequestError> {
+        match self.call_external(ExternalCall::Download(request))? {
+            ExternalResult::Downloaded(result) => Ok(result.as_deref().map_err(String::as_str)),
             _ => Err(UNREACHABLE),
         }
     }

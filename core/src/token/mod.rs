@@ -76,6 +76,8 @@ pub use tuning::{TuneTokens, TuningChange, TuningInfo, show_tuning, tune};
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
+
 use crate::{
     cache::Cache,
     policy::RequestParameters,
@@ -100,6 +102,9 @@ pub struct Context<'a> {
     pub parameters: &'a dyn RequestParameters,
     /// The client's address, if known, for tokens that are bound to CIDRs.
     pub remote: Option<IpAddr>,
+    /// The DER certificates from the client's TLS handshake, its own first. The client holds that
+    /// one's private key, but nothing else about them has been verified.
+    pub client_certificates: &'a [Bytes],
     /// The TTL of the wrapping token, if the response is to be wrapped. A policy may require
     /// wrapping.
     pub wrap_ttl: Option<Ttl>,

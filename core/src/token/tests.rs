@@ -100,6 +100,7 @@ impl TestCluster {
             now,
             parameters: &(),
             remote: self.remote,
+            client_certificates: &[],
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
@@ -140,6 +141,7 @@ impl TestCluster {
             now: self.now,
             parameters: &(),
             remote: self.remote,
+            client_certificates: &[],
             wrap_ttl: None,
         }
     }

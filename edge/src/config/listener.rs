@@ -154,6 +154,9 @@ fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls
         .map(|setting| setting.value)
         .filter(|_| !client_certs_disabled);
     files.require_client_cert = require;
+    // Only the server has a use for certificates from any issuer. Its listeners never default to
+    // plaintext, unlike the agent's.
+    files.request_client_cert = !client_certs_disabled && !allows_plaintext;
     files.cipher_suites = cipher_suites;
     if let Some(setting) = min_version {
         files.min_version = setting.value;

@@ -83,6 +83,8 @@ pub struct TlsFiles {
     pub client_ca_file: Option<PathBuf>,
     /// `tls_require_and_verify_client_cert`: reject clients without a certificate.
     pub require_client_cert: bool,
+    /// Whether to request a client certificate from any issuer if there is no `client_ca_file`.
+    pub request_client_cert: bool,
     /// `tls_min_version`: "tls12" (default) or "tls13".
     pub min_version: TlsVersion,
     /// `tls_max_version`: "tls12" or "tls13" (default).
@@ -101,6 +103,7 @@ impl TlsFiles {
             key_file: key_file.into(),
             client_ca_file: None,
             require_client_cert: false,
+            request_client_cert: false,
             min_version: TlsVersion::Tls12,
             max_version: TlsVersion::Tls13,
             cipher_suites: None,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{Request, Response};
 use tenure_admission::{AdmissionError, ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -270,7 +271,13 @@ where
                         return;
                     }
                 };
-                info.client_certificates = stream.get_ref().1.peer_certificates().map(Into::into);
+                let chain = stream.get_ref().1.peer_certificates();
+                info.client_certificates = chain.map(|chain| {
+                    chain
+                        .iter()
+                        .map(|der| Bytes::copy_from_slice(der))
+                        .collect()
+                });
                 self.serve(stream, info).await
             }
         };

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use rustls_pki_types::CertificateDer;
 use tenure_admission::{Preemptible, PreemptionPriority};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -45,8 +45,9 @@ pub struct ConnInfo {
     pub local: Option<SocketAddr>,
     /// Whether the connection uses TLS.
     pub tls: bool,
-    /// The client's certificates, verified against `tls_client_ca_file`.
-    pub client_certificates: Option<Arc<[CertificateDer<'static>]>>,
+    /// The DER certificates that the client presented, its own first. The handshake has proved that
+    /// it holds that one's key. Their issuer is verified only if `tls_client_ca_file` is set.
+    pub client_certificates: Option<Arc<[Bytes]>>,
     pub(super) activity: Arc<Activity>,
 }
 

@@ -2,6 +2,7 @@
 //! any handler sees it. They make no authorization decisions.
 
 mod accept;
+mod client_certificate;
 mod conn;
 mod layers;
 mod methods;

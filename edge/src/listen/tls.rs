@@ -14,6 +14,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
 use x509_cert::{Certificate, der::Decode};
 
+use super::client_certificate::AnyIssuer;
 use crate::config::{TlsFiles, TlsVersion, suite_has_name};
 use crate::limits::FILE_BYTES_MAX;
 
@@ -230,6 +231,10 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
     let builder =
         ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions)?;
     let builder = match &files.client_ca_file {
+        None if files.request_client_cert => {
+            let algorithms = provider.signature_verification_algorithms;
+            builder.with_client_cert_verifier(Arc::new(AnyIssuer(algorithms)))
+        }
         None => builder.with_no_client_auth(),
         Some(path) => {
             let problem = |problem: String| TlsError::Content {

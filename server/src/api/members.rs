@@ -177,6 +177,8 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
         hashed: header.hashed,
     });
     context.audit = AuditCollector::forwarded(headers.collect());
+    let chain = std::mem::take(&mut request.client_certificates);
+    context.client_certificates = (!chain.is_empty()).then(|| chain.into());
     context.expected_mount = request.expected_mount.take().map(Into::into);
     if let Some(wrap) = request.wrap.take() {
         let ttl = Ttl::from_seconds(wrap.ttl_seconds);

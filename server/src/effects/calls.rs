@@ -4,7 +4,7 @@ use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, 
 use tokio::{task::spawn_blocking, time::Instant};
 use zeroize::Zeroizing;
 
-use super::{credentials::commit, https, registry::Drivers, service_account};
+use super::{credentials::commit, download, https, registry::Drivers, service_account};
 use crate::{error::Error, state::State};
 
 /// Executes an external call. Here, a computation uses a single thread and starts at once, with no
@@ -35,6 +35,7 @@ pub async fn execute(
             ExternalResult::ComputedParts(outputs)
         }
         ExternalCall::Https(request) => https::send(request, deadline).await,
+        ExternalCall::Download(request) => download::execute(request, deadline).await,
         ExternalCall::ServiceAccount => {
             ExternalResult::ServiceAccount(service_account::read().await)
         }

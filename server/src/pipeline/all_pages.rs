@@ -389,6 +389,7 @@ mod tests {
                 now,
                 parameters: &(),
                 remote: None,
+                client_certificates: &[],
                 wrap_ttl: None,
             };
             token::create_root(context, None, &mut random).unwrap()
@@ -403,6 +404,7 @@ mod tests {
             now,
             parameters: &(),
             remote: None,
+            client_certificates: &[],
             wrap_ttl: None,
         };
         let caller = token::identify(context, &root.response.id).unwrap();

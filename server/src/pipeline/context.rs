@@ -1,11 +1,11 @@
 //! The context of a request: its token, origin, deadline and options. The token is the caller's
-//! only identity.
+//! only identity, except that the cert auth method reads the TLS client certificates.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 use tenure_core::types::TokenId;
-use tenure_edge::listen::{Deadline, RequestId};
+use tenure_edge::listen::{ConnInfo, Deadline, RequestId};
 use tenure_raft::node::{Node, Quorum};
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
@@ -27,6 +27,8 @@ pub struct Context {
     /// The client's address and port, even if a standby forwarded the request. Used for auditing
     /// and for CIDR-bound tokens.
     pub remote: String,
+    /// The certificates from the client's TLS handshake, even if a standby forwarded the request.
+    pub client_certificates: Option<Arc<[Bytes]>>,
     /// The request ID, as it appears in logs.
     pub trace_id: String,
     /// Whether a standby forwarded the request. It is never forwarded a second time.
@@ -77,6 +79,9 @@ impl Context {
                 .get::<Deadline>()
                 .map_or_else(Instant::now, |deadline| deadline.0),
             remote,
+            client_certificates: extensions
+                .get::<ConnInfo>()
+                .and_then(|connection| connection.client_certificates.clone()),
             trace_id,
             forwarded: false,
             options,
@@ -89,8 +94,8 @@ impl Context {
         })
     }
 
-    /// Builds the context of a request that a standby forwarded. The caller sets `wrap` and
-    /// `expected_mount` afterwards.
+    /// Builds the context of a request that a standby forwarded. The caller sets `wrap`,
+    /// `expected_mount` and `client_certificates` afterwards.
     ///
     /// # Errors
     /// The token is malformed.
@@ -113,6 +118,7 @@ impl Context {
             token,
             deadline,
             remote,
+            client_certificates: None,
             trace_id,
             forwarded: true,
             options,
@@ -133,6 +139,7 @@ impl Context {
             token: self.token.clone(),
             deadline: self.deadline,
             remote: self.remote.clone(),
+            client_certificates: None,
             trace_id: self.trace_id.clone(),
             forwarded: false,
             unauthenticated_access: self.unauthenticated_access,
@@ -156,6 +163,11 @@ impl Context {
     /// Returns the client's IP address, for CIDR-bound tokens, or `None` if it has none.
     pub fn address(&self) -> Option<IpAddr> {
         parse_client_ip(&self.remote)
+    }
+
+    /// Returns the client's DER certificates, its own first.
+    pub fn client_certificates(&self) -> &[Bytes] {
+        self.client_certificates.as_deref().unwrap_or_default()
     }
 
     /// Returns whether the listener allows this endpoint without a token.

@@ -70,6 +70,7 @@ impl Pipeline {
         let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
         let ttl_config = self.state.ttl.load();
         let token_context = token::Context {
+            client_certificates: context.client_certificates(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(&view, keys, &ttl_config, &parameters, context.address())
         };

@@ -119,6 +119,7 @@ pub fn prepare_forward(
         body,
         token: context.token_bytes(),
         remote_address: context.remote.clone(),
+        client_certificates: context.client_certificates().to_vec(),
         timeout_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
         trace_id: context.trace_id.clone(),
         all_pages: context.options.list.all_pages,

@@ -71,6 +71,7 @@ mod tests {
             now,
             parameters: &(),
             remote: None,
+            client_certificates: &[],
             wrap_ttl: None,
         };
         let attempt = |username: &str| IssueAttempt {

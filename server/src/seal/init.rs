@@ -264,6 +264,7 @@ impl Sealer {
                 now,
                 parameters: &(),
                 remote: None,
+                client_certificates: &[],
                 wrap_ttl: None,
             };
             let created = token::create_root(context, root_token, &mut SystemRandom)?;

@@ -92,6 +92,7 @@ impl Pinned {
             now: self.now,
             parameters,
             remote,
+            client_certificates: &[],
             wrap_ttl: None,
         }
     }

@@ -463,6 +463,7 @@ fn only_grants_under_one_quota_contend() {
             now: sim.cluster.now,
             parameters: &(),
             remote: None,
+            client_certificates: &[],
             wrap_ttl: None,
         };
         let caller = identify(context, &sim.root).unwrap();

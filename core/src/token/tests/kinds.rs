@@ -990,6 +990,7 @@ fn request_conflicts_with_revocation_of_its_source_path() {
         now: cluster.now,
         parameters: &(),
         remote: None,
+        client_certificates: &[],
         wrap_ttl: None,
     };
     identify(context, &token).unwrap();

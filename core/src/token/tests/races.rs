@@ -39,6 +39,7 @@ pub(crate) fn plan<T, E: std::fmt::Debug>(
         now,
         parameters: &(),
         remote: None,
+        client_certificates: &[],
         wrap_ttl: None,
     };
     let txn = operation(context, &mut cluster.random).unwrap().txn;
@@ -316,6 +317,7 @@ fn caller_is_revalidated_when_time_advances() {
         now,
         parameters: &(),
         remote: None,
+        client_certificates: &[],
         wrap_ttl: None,
     };
     let caller = identify(context_at(cluster.now), &token).unwrap();

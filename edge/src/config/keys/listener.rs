@@ -123,7 +123,8 @@ const TCP: &[ConfigKey] = &[
         "tls_disable_client_certs",
         ValueType::Flag,
         default_false,
-        "Do not request client certificates, even if `tls_client_ca_file` is set.",
+        "Do not request client certificates, even if `tls_client_ca_file` is set. On a server, \
+         this prevents logins with the cert auth method.",
     ),
     key(
         "tls_min_version",
