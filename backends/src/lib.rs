@@ -23,7 +23,7 @@ mod tests;
 
 pub use dispatch::{
     audit::{AuditVisibility, AuditedFields},
-    credentials::{credential_revocation, renew_credential},
+    credentials::{credential_revocation, renew_credential, revoke_local_credentials},
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
     periodic::{periodic_mounts, run_periodic},
     rotation::{
@@ -34,7 +34,9 @@ pub use dispatch::{
 };
 pub use framework::{
     aws, backend,
-    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
+    backend::{
+        Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, RawBody, Reply, Verb,
+    },
     database, external_call,
     failed_logins::{FailedLogins, LoginAttempt},
     fields, follow_up, help, hooks,
@@ -49,4 +51,4 @@ pub use framework::{
 use framework::{
     aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, watch,
 };
-pub use registry::{ALL, check_mount};
+pub use registry::{ALL, check_cluster_version, check_mount};

@@ -3,7 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use tenure_core::{request_error::RequestError, state::MountRecord};
+use tenure_core::{
+    cluster_version,
+    request_error::RequestError,
+    state::{MountRecord, View},
+};
 
 use crate::{
     auth,
@@ -110,6 +114,22 @@ pub fn check_mount(
         _ => return Ok(()),
     };
     Err(RequestError::argument("options", problem))
+}
+
+/// Checks that every node of the cluster can serve a mount of this type.
+///
+/// # Errors
+/// Fails if the cluster version is below the backend's [`Backend::min_cluster_version`].
+pub fn check_cluster_version(
+    view: &View<'_>,
+    kind: MountKind,
+    name: &str,
+) -> Result<(), RequestError> {
+    let backends = ALL.iter();
+    for backend in backends.filter(|backend| backend.kind == kind && backend.name == name) {
+        cluster_version::require(view, backend.min_cluster_version, backend.name)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -168,10 +168,13 @@ fn tables_are_well_formed() {
                 is_sentence(field.help);
             }
             if endpoint.caller == EndpointAuth::Unauthenticated {
-                assert_eq!(
-                    backend.kind,
-                    MountKind::Auth,
-                    "{name} {path}: only logins need no token"
+                assert!(
+                    matches!(endpoint.verb, Verb::Read | Verb::List | Verb::Write),
+                    "{name} {path}: this verb always needs a token"
+                );
+                assert!(
+                    backend.kind == MountKind::Auth || name == "pki",
+                    "{name} {path}: only logins and public certificate data need no token"
                 );
             }
             assert!(endpoint.exists.is_none() || endpoint.verb == Verb::Write);
@@ -305,7 +308,7 @@ fn missing_or_invalid_field_is_rejected_by_name() {
 /// nothing.
 #[test]
 fn invalid_login_is_rejected_and_writes_nothing() {
-    for backend in ALL {
+    for backend in ALL.iter().filter(|backend| backend.kind == MountKind::Auth) {
         let endpoints = backend.endpoints.iter();
         for endpoint in
             endpoints.filter(|endpoint| endpoint.caller == EndpointAuth::Unauthenticated)

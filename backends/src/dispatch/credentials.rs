@@ -2,8 +2,10 @@
 //! them. The mount is looked up by ID, so it may have moved since.
 
 use tenure_core::{
+    lease::credential::{self, RevocationResult},
+    random::Random,
     request_error::RequestError,
-    state::{CredentialRecord, MountRecord},
+    state::{CredentialRecord, Credentials, MountRecord, QueuedCredential, Txn},
     token::Context,
     types::{MountId, Ttl},
 };
@@ -11,8 +13,9 @@ use tenure_core::{
 use crate::framework::{
     backend::Backend,
     external_call::ExternalCalls,
-    hooks::{CredentialHooks, CredentialRevocation},
-    request::Scope,
+    fields::Body,
+    hooks::{CredentialHooks, CredentialRevocation, LocalRevokeHook},
+    request::{Page, Request, Scope},
 };
 
 /// Updates a credential's expiry time in the external system when its lease is renewed.
@@ -43,6 +46,45 @@ pub fn credential_revocation(
     with_issuer(context, record, |hooks, scope| {
         (hooks.revoke)(scope, record)
     })
+}
+
+/// Plans the revocation of queued [local](CredentialRevocation::Local) credentials, and their
+/// removal from the queue. A credential whose hook fails stays queued for a retry.
+///
+/// # Errors
+/// Fails if the state cannot be read or a record cannot be encrypted.
+pub fn revoke_local_credentials(
+    context: Context<'_>,
+    credentials: &[(QueuedCredential, LocalRevokeHook)],
+    random: &mut dyn Random,
+) -> Result<Txn, RequestError> {
+    let (mut txn, mut results) = (Txn::default(), Vec::with_capacity(credentials.len()));
+    let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
+    for (queued, revoke) in credentials {
+        let revoked = match context.view.get::<Credentials>(&queued.lease)? {
+            None => Ok(()),
+            Some(row) => with_issuer(context, &row.value, |_, scope| {
+                let mut request = Request {
+                    scope: *scope,
+                    page: Page::default(),
+                    txn: Txn::default(),
+                    random: &mut *random,
+                    body: &body,
+                    calls: &calls,
+                };
+                revoke(&mut request, &row.value)?;
+                txn.append(request.txn);
+                Ok(())
+            }),
+        };
+        let result = match revoked {
+            Ok(()) => RevocationResult::Revoked(context.now),
+            Err(error) => RevocationResult::Failed(error.to_string()),
+        };
+        results.push((queued.clone(), result));
+    }
+    txn.append(credential::record_results(context, &results, random)?);
+    Ok(txn)
 }
 
 fn with_issuer<T>(

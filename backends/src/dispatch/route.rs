@@ -88,7 +88,14 @@ impl<'a> Target<'a> {
         verb: Verb,
         data: &'a [u8],
     ) -> Option<Self> {
-        let target = Self::route(context, path, verb, data).ok()?;
+        let mut target = Self::parse(path, verb, data).ok()?;
+        // Every read passes through here, so match patterns only if one can be unauthenticated.
+        let backend = Backend::for_mount(&route(context, &target.action.path).ok()?.mount)?;
+        let mut endpoints = backend.endpoints.iter();
+        endpoints.find(|endpoint| {
+            endpoint.verb == verb && endpoint.caller == backend::EndpointAuth::Unauthenticated
+        })?;
+        target.resolve(context, path);
         target.is_unauthenticated().then_some(target)
     }
 
@@ -209,7 +216,7 @@ impl<'a> Target<'a> {
         self.plan(permit.context(), caller, page, random, calls)
     }
 
-    /// Plans a request that needs no token.
+    /// Plans a request that needs no token. A list returns its first page.
     ///
     /// # Errors
     /// See [`Self::run`]. Also fails if the endpoint requires a token.
@@ -219,9 +226,23 @@ impl<'a> Target<'a> {
         random: &mut dyn Random,
         calls: &ExternalCalls,
     ) -> Result<Planned, RequestError> {
+        self.run_unauthenticated_page(context, Page::default(), random, calls)
+    }
+
+    /// Like [`Self::run_unauthenticated`], for a given page of a list.
+    ///
+    /// # Errors
+    /// See [`Self::run_unauthenticated`].
+    pub fn run_unauthenticated_page(
+        &self,
+        context: Context<'_>,
+        page: Page<'_>,
+        random: &mut dyn Random,
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
         match self.is_unauthenticated() {
             true => {
-                let planned = self.plan(context, None, Page::default(), random, calls);
+                let planned = self.plan(context, None, page, random, calls);
                 planned.map_err(|error| self.login_error(error))
             }
             false => Err(TokenError::InvalidToken.into()),

@@ -8,7 +8,7 @@ use tenure_core::{
     policy::Operation,
     request_error::RequestError,
     token::TokenParams,
-    types::{Ttl, limits::SECRET_DATA_BYTES_MAX},
+    types::{ClusterVersion, Ttl, limits::SECRET_DATA_BYTES_MAX},
 };
 use zeroize::Zeroizing;
 
@@ -50,9 +50,11 @@ pub struct Backend {
     /// A task that the active node runs on each mount about once a minute, without a caller. It is
     /// paginated like a list.
     pub periodic: Option<EndpointHandler>,
-    /// Renews, revokes and rotates credentials. Set only for engines that create them in an
-    /// external system.
+    /// Renews, revokes and rotates credentials. Set only for engines that must act when a lease
+    /// ends.
     pub credentials: Option<CredentialHooks>,
+    /// The cluster version from which the backend can be mounted, because every node then has it.
+    pub min_cluster_version: ClusterVersion,
 }
 
 impl Backend {
@@ -235,7 +237,8 @@ pub enum EndpointAuth {
     Token,
     /// A token that also has `sudo` on the path.
     Sudo,
-    /// No token. Intended for logins; any other use needs a good reason.
+    /// No token. For logins and for public data, such as a CA certificate. A read, a list or a
+    /// write can be unauthenticated.
     Unauthenticated,
 }
 
@@ -262,6 +265,8 @@ pub struct Reply {
     pub partial_status: Option<u16>,
     /// The authenticated user, for whom a token is created in the same transaction.
     pub login: Option<Login>,
+    /// The response of a read or write that is not JSON. `data` is then empty.
+    pub raw: Option<RawBody>,
 }
 
 impl Reply {
@@ -272,6 +277,33 @@ impl Reply {
             ..Self::default()
         }
     }
+
+    /// Creates a successful reply that is not JSON.
+    pub fn raw(content_type: &'static str, body: Vec<u8>) -> Self {
+        Self::raw_with_status(200, content_type, body)
+    }
+
+    /// Like [`Self::raw`], with another HTTP status.
+    pub fn raw_with_status(http_status: u16, content_type: &'static str, body: Vec<u8>) -> Self {
+        Self {
+            raw: Some(RawBody {
+                content_type,
+                body,
+                http_status,
+            }),
+            ..Self::default()
+        }
+    }
+}
+
+/// A response that is not JSON. Over HTTP, it is the whole body, so it cannot carry warnings.
+pub struct RawBody {
+    /// The media type.
+    pub content_type: &'static str,
+    /// The content.
+    pub body: Vec<u8>,
+    /// The HTTP status.
+    pub http_status: u16,
 }
 
 /// A successful login.

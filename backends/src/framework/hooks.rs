@@ -14,7 +14,7 @@ use super::{
     database::{DatabaseServer, DatabaseUserRevocation},
     external_call::ExternalCalls,
     follow_up::{Rotation, RotationOutcome, RotationTarget},
-    request::Scope,
+    request::{Request, Scope},
 };
 
 /// The hooks of a backend that issues credentials in an external system.
@@ -47,6 +47,8 @@ pub type RenewHook =
 /// See [`CredentialHooks::revoke`].
 pub type RevokeHook =
     fn(&Scope<'_>, &CredentialRecord) -> Result<CredentialRevocation, RequestError>;
+/// See [`CredentialRevocation::Local`].
+pub type LocalRevokeHook = fn(&mut Request<'_>, &CredentialRecord) -> Result<(), RequestError>;
 /// Scans one page of a mount's records, starting after the given key.
 pub type ScanHook<T> = fn(&Scope<'_>, Option<BackendKey>) -> Result<ScanPage<T>, RequestError>;
 /// The items found in one page of records, and the cursor for the next page, if any.
@@ -65,12 +67,16 @@ pub type FinishRotationHook = fn(
     &mut dyn Random,
 ) -> Result<Option<Txn>, RequestError>;
 
-/// Describes how to revoke an external credential.
+/// Describes how to revoke a credential.
 pub enum CredentialRevocation {
     /// A database user.
     Database(DatabaseServer, DatabaseUserRevocation),
     /// An IAM user.
     Aws(AwsUserRevocation),
+    /// A credential that the backend revokes in its own records, such as a certificate. The hook's
+    /// writes commit together with the credential's removal from the revocation queue. Several
+    /// calls may share that transaction, and they do not see each other's writes.
+    Local(LocalRevokeHook),
 }
 
 /// Passwords that are due for rotation, in rotation order.

@@ -7,7 +7,7 @@ use tenure_core::{
     cluster_version,
     lease::{
         GrantedLease, LeaseInfo,
-        credential::{self, NewCredential},
+        credential::{self, LocalCredential, NewCredential},
     },
     random::Random,
     request_error::RequestError,
@@ -269,6 +269,29 @@ impl<'a> Request<'a> {
     ) -> Result<GrantedLease, RequestError> {
         let caller = self.caller.ok_or(TokenError::InvalidToken)?;
         let plan = credential::grant_self_expiring(self.context, caller, path, ttl, self.random)?;
+        self.txn.append(plan.txn);
+        Ok(plan.response)
+    }
+
+    /// Creates a non-renewable lease of exactly `ttl` for a credential that exists once this
+    /// request commits. When the lease ends, the backend's revoke hook receives `data`.
+    ///
+    /// # Errors
+    /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
+    pub fn issue_local_lease(
+        &mut self,
+        path: Path,
+        ttl: Ttl,
+        data: Vec<u8>,
+    ) -> Result<GrantedLease, RequestError> {
+        let caller = self.caller.ok_or(TokenError::InvalidToken)?;
+        let new = LocalCredential {
+            path,
+            mount: self.mount.id,
+            data: Secret::new(data),
+            ttl,
+        };
+        let plan = credential::issue_local(self.context, caller, new, self.random)?;
         self.txn.append(plan.txn);
         Ok(plan.response)
     }

@@ -11,7 +11,7 @@ use tenure_core::{
     identity::{self, EntityChange, EntityLookup},
     request_error::RequestError,
     state::EntityRecord,
-    types::{AliasId, AsWritten, EntityId, Meta},
+    types::{AliasId, AsWritten, ClusterVersion, EntityId, Meta},
 };
 
 use crate::{
@@ -193,6 +193,7 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 /// Returns a string field, treating an empty string as absent.

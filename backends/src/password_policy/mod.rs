@@ -10,6 +10,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{BackendKey, BackendRows},
     token::Context,
+    types::ClusterVersion,
 };
 
 pub(crate) use self::policy::Policy;
@@ -74,6 +75,7 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 /// A stored policy, as its original text.

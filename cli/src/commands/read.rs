@@ -31,6 +31,9 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
         .read(args.path.trim_matches('/'), parameters.as_bytes())
         .await
         .map_err(|error| Failure::call("reading", &error))?;
+    if let Some(raw) = &read.raw {
+        return (args.common.output).show_raw(raw, read.warnings, context.env, context.console);
+    }
     let id = client.last_request_id();
     let deleted = read.deleted;
     let report = match read.lease_id.as_str() {

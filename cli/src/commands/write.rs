@@ -88,6 +88,9 @@ pub(super) fn print_write_result(
     common: &CommonArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
+    if let Some(raw) = &written.raw {
+        return (common.output).show_raw(raw, written.warnings, context.env, context.console);
+    }
     let is_empty = written.data.is_empty()
         && written.lease_id.is_empty()
         && written.auth.is_none()

@@ -8,6 +8,7 @@ mod lease;
 mod lines;
 mod policy;
 mod quota;
+mod raw;
 mod role;
 mod secret;
 mod table;

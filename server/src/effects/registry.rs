@@ -147,6 +147,9 @@ impl Drivers {
                     users.push(user.clone());
                 }
                 CredentialRevocation::Aws(user) => aws_users.push(user.clone()),
+                CredentialRevocation::Local(_) => {
+                    return Err("a local credential has no external system".to_owned());
+                }
             }
         }
         match servers.last() {

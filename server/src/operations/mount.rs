@@ -46,6 +46,7 @@ impl Call for v1::MountRequest {
         let config = self.config.unwrap_or_default();
         let kind = MountKind::for_path(&path);
         let (backend, options) = resolve_backend(kind, self)?;
+        tenure_backends::check_cluster_version(permit.context().view, kind, &backend)?;
         let new = NewMount {
             path,
             kind,

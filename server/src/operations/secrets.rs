@@ -1,11 +1,11 @@
 //! `SecretsService` calls on logical paths. The mounted backend defines each path's fields and
 //! behaviour.
 
-use tenure_backends::{Login, Page, Planned as Run, Reply, Target, Verb};
+use tenure_backends::{Login, Page, Planned as Run, RawBody, Reply, Target, Verb};
 use tenure_core::{
     mount::UseSecrets,
     token::{self, Permit, TokenError, allowed, authorize_with},
-    types::Path,
+    types::{Path, limits::PAGE_ROWS_MAX},
 };
 use tenure_proto::v1;
 
@@ -115,6 +115,15 @@ path_calls! {
         fn complete(answer: &mut v1::ReadResponse, drawn: Vec<u8>) {
             answer.data = drawn;
         }
+
+        fn plan_unauthenticated(
+            &self,
+            scope: &UnauthenticatedScope<'_>,
+        ) -> Option<Result<Planned<Self::Answer>, Error>> {
+            let target =
+                Target::find_unauthenticated(scope.context, &self.path, Verb::Read, &self.data)?;
+            Some(read_unauthenticated(scope, &target))
+        }
     };
     PatchRequest, Write, Patch, |call| &call.data, |call| &call.request_id, |reply| v1::PatchResponse {
         data: reply.data.to_vec(),
@@ -125,11 +134,56 @@ path_calls! {
     };
 }
 
+/// Plans a read that needs no token.
+fn read_unauthenticated(
+    scope: &UnauthenticatedScope<'_>,
+    target: &Target<'_>,
+) -> Result<Planned<v1::ReadResponse>, Error> {
+    let run =
+        target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
+    Ok(Planned {
+        txn: run.txn,
+        response: read(run.reply),
+    })
+}
+
+/// Returns all names of a list that needs no token, and its warnings. Such a list is short, so it
+/// is not paginated.
+fn list_unauthenticated(
+    scope: &UnauthenticatedScope<'_>,
+    target: &Target<'_>,
+) -> Result<Reply, Error> {
+    let read_page = |after: &str| {
+        let page = Page {
+            after,
+            limit: PAGE_ROWS_MAX,
+        };
+        let calls = scope.external_results;
+        target.run_unauthenticated_page(scope.context, page, &mut SystemRandom, calls)
+    };
+    let mut list = read_page("")?.reply;
+    while !list.next_page.is_empty() {
+        let page = read_page(&list.next_page)?.reply;
+        list.keys.extend(page.keys);
+        list.next_page = page.next_page;
+    }
+    Ok(list)
+}
+
+fn raw_body(raw: RawBody) -> v1::RawBody {
+    v1::RawBody {
+        content_type: raw.content_type.to_owned(),
+        body: raw.body,
+        http_status: raw.http_status.into(),
+    }
+}
+
 fn read(reply: Reply) -> v1::ReadResponse {
     let lease = reply.lease.as_ref();
     let lease_ttl = lease.and_then(|lease| lease.ttl);
     v1::ReadResponse {
         data: reply.data.to_vec(),
+        raw: reply.raw.map(raw_body),
         deleted: reply.deleted,
         lease_id: lease.map_or_else(String::new, |lease| lease.id.text()),
         lease_duration: lease_ttl.or(reply.lease_duration).map(duration),
@@ -227,6 +281,7 @@ fn write_response(reply: Reply) -> v1::WriteResponse {
         data: reply.data.to_vec(),
         warnings: reply.warnings,
         accessor: reply.accessor,
+        raw: reply.raw.map(raw_body),
         partial_status: reply.partial_status.unwrap_or_default().into(),
         ..v1::WriteResponse::default()
     }
@@ -283,7 +338,7 @@ pub(super) fn log_in(
 
 /// Implements a call that returns a page of names.
 macro_rules! lists {
-    ($($request:ident -> $response:ident, $verb:ident;)*) => {$(
+    ($($request:ident, $verb:ident, $convert:ident;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Read;
             type Action = UseSecrets;
@@ -311,11 +366,16 @@ macro_rules! lists {
                 };
                 let at = (self.path.as_str(), Verb::$verb);
                 let reply = run(permit, scope, at, &[], page)?.reply;
-                Ok(Planned::read_only(v1::$response {
-                    keys: reply.keys,
-                    next_page_token: reply.next_page,
-                    warnings: reply.warnings,
-                }))
+                Ok(Planned::read_only($convert(reply)))
+            }
+
+            fn plan_unauthenticated(
+                &self,
+                scope: &UnauthenticatedScope<'_>,
+            ) -> Option<Result<Planned<Self::Answer>, Error>> {
+                let target =
+                    Target::find_unauthenticated(scope.context, &self.path, Verb::$verb, &[])?;
+                Some(list_unauthenticated(scope, &target).map($convert).map(Planned::read_only))
             }
 
             pagination!(keys, String::clone);
@@ -324,6 +384,22 @@ macro_rules! lists {
 }
 
 lists! {
-    ListRequest -> ListResponse, List;
-    ScanRequest -> ScanResponse, Scan;
+    ListRequest, List, list_response;
+    ScanRequest, Scan, scan_response;
+}
+
+fn list_response(reply: Reply) -> v1::ListResponse {
+    v1::ListResponse {
+        keys: reply.keys,
+        next_page_token: reply.next_page,
+        warnings: reply.warnings,
+    }
+}
+
+fn scan_response(reply: Reply) -> v1::ScanResponse {
+    v1::ScanResponse {
+        keys: reply.keys,
+        next_page_token: reply.next_page,
+        warnings: reply.warnings,
+    }
 }

@@ -97,7 +97,11 @@ impl Pipeline {
         };
         if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
             if audit_is_enabled {
-                context.audit.set_unauthenticated(Operation::Update);
+                let operation = match call.operation() {
+                    Some(operation @ (Operation::Read | Operation::List)) => operation,
+                    _ => Operation::Update,
+                };
+                context.audit.set_unauthenticated(operation);
             }
             // An unauthenticated read cannot be wrapped. Otherwise the holder of a wrapping token
             // could use lookups to create any number of new wrapping tokens without spending the

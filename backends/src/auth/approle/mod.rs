@@ -9,6 +9,8 @@ mod setting;
 #[cfg(test)]
 mod tests;
 
+use tenure_core::types::ClusterVersion;
+
 use self::{
     secret_id::{ACCESSOR, CUSTOM_FIELDS, GENERATE_FIELDS, LOOKUP_FIELDS},
     setting::{read as reads, reset as resets, write as writes},
@@ -181,4 +183,5 @@ pub static BACKEND: Backend = Backend {
     }),
     periodic: Some(secret_id::delete_expired),
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };

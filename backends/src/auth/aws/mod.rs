@@ -11,6 +11,8 @@ mod sts_role;
 #[cfg(test)]
 mod tests;
 
+use tenure_core::types::ClusterVersion;
+
 use crate::{
     auth::token_fields,
     aws_unsupported::{
@@ -169,4 +171,5 @@ pub static BACKEND: Backend = Backend {
     }),
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };

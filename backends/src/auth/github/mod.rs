@@ -12,7 +12,7 @@ use prost::Message;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::Meta,
+    types::{ClusterVersion, Meta},
 };
 use zeroize::Zeroizing;
 
@@ -133,6 +133,7 @@ pub static BACKEND: Backend = Backend {
     logins: Some(LOGINS),
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 const LOGINS: LoginSupport = LoginSupport {

@@ -14,7 +14,7 @@ use prost::Message;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::Meta,
+    types::{ClusterVersion, Meta},
 };
 use zeroize::Zeroizing;
 
@@ -113,6 +113,7 @@ pub static BACKEND: Backend = Backend {
     }),
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 /// The data stored with a token for renewal. The service account token may expire long before a

@@ -8,7 +8,7 @@ mod tests;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::{Meta, Secret},
+    types::{ClusterVersion, Meta, Secret},
 };
 
 use self::password::PasswordHash;
@@ -102,6 +102,7 @@ pub static BACKEND: Backend = Backend {
     logins: Some(LOGINS),
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 const LOGINS: LoginSupport = LoginSupport {

@@ -10,6 +10,8 @@ mod stored_config;
 #[cfg(test)]
 mod tests;
 
+use tenure_core::types::ClusterVersion;
+
 use crate::{
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
@@ -158,4 +160,5 @@ pub static BACKEND: Backend = Backend {
         // the periodic task rotate the key instead.
         rotate: None,
     }),
+    min_cluster_version: ClusterVersion::V1,
 };

@@ -18,7 +18,7 @@ use tenure_core::{
     },
     token::{CallerToken, ErrorKind, TokenEntry, TokenError},
     types::{
-        Secret,
+        ClusterVersion, Secret,
         limits::{CUBBYHOLE_BYTES_MAX, CUBBYHOLE_SECRETS_MAX, PAGE_ROWS_MAX},
     },
 };
@@ -72,6 +72,7 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 /// Batch tokens have no stored state.

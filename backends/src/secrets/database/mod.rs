@@ -25,7 +25,7 @@ use tenure_core::{
     lease::credential::NewCredential,
     request_error::RequestError,
     state::{BackendKey, CredentialRecord, Credentials, ReadError, Table},
-    types::{Path, Secret, Ttl, TtlRequest},
+    types::{ClusterVersion, Path, Secret, Ttl, TtlRequest},
 };
 
 pub(crate) use self::watch::WATCH;
@@ -179,6 +179,7 @@ pub static BACKEND: Backend = Backend {
             finish: rotation::finish_attempt,
         }),
     }),
+    min_cluster_version: ClusterVersion::V1,
 };
 
 /// The data needed to renew and revoke a user, even if its role is changed or deleted.

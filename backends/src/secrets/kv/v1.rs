@@ -4,7 +4,7 @@
 use tenure_core::{
     request_error::RequestError,
     state::{SecretOperation, SecretRecord, Secrets},
-    types::{Secret, Ttl},
+    types::{ClusterVersion, Secret, Ttl},
 };
 
 use super::{list, record_change, scan, secret_path};
@@ -55,6 +55,7 @@ pub static V1: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 pub(crate) static V1_WATCH: WatchSupport = WatchSupport {

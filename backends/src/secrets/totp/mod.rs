@@ -9,6 +9,8 @@ mod url;
 #[cfg(test)]
 mod tests;
 
+use tenure_core::types::ClusterVersion;
+
 use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
     errors::NO_SUCH_PATH,
@@ -61,4 +63,5 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };

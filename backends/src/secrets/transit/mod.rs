@@ -27,6 +27,8 @@ mod unsupported;
 #[cfg(test)]
 mod tests;
 
+use tenure_core::types::ClusterVersion;
+
 use self::{
     backup::{BACKUP, FORCE, NAME, backup, restore},
     batch::{BATCH_INPUT, CONTEXT, INPUT, KEY_VERSION, PARTIAL_STATUS},
@@ -344,4 +346,5 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: Some(rotate_due),
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };

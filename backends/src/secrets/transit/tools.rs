@@ -1,6 +1,8 @@
 //! Hashing and random bytes, the endpoints that need no key. Every transit mount has them, and so
 //! does the built-in mount `sys/tools`.
 
+use tenure_core::types::ClusterVersion;
+
 use super::{
     batch::INPUT,
     crypto_endpoint,
@@ -31,6 +33,7 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 pub(super) const HASH: Endpoint = hash_endpoint("hash", "Compute the hash of an input.");

@@ -20,7 +20,7 @@ use crate::{
         Leases, MountRecord, QueuedCredential, ReadError, RevocationStage, TimeIndex, Txn,
     },
     token::{CallerToken, Context, Plan, TtlConfig},
-    types::{Path, Secret, Ttl, TtlRequest, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
+    types::{MountId, Path, Secret, Ttl, TtlRequest, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
 /// Parameters of a credential to create in an external system.
@@ -52,8 +52,7 @@ pub fn issue(
     new: NewCredential<'_>,
     random: &mut dyn Random,
 ) -> Result<Plan<GrantedLease>, LeaseError> {
-    let (view, barrier) = (context.view, context.view.barrier());
-    let connection = connection_key(view, new.mount.id, new.connection);
+    let connection = connection_key(context.view, new.mount.id, new.connection);
     let leased = LeasedCredential {
         mount: new.mount.id,
         connection: connection.name,
@@ -82,15 +81,82 @@ pub fn issue(
         last_failure: None,
         queued: None,
     };
-    let key = barrier.name_chain(record.lease.segments());
-    (plan.txn).insert::<Credentials>(barrier, &key, &record, random)?;
-    plan.txn.insert_key::<CredentialQueue>(&QueuedCredential {
+    insert_credential(context, &mut plan.txn, &record, random)?;
+    Ok(plan)
+}
+
+/// Parameters of a credential that its backend creates and revokes in its own records.
+pub struct LocalCredential {
+    /// The path of the lease.
+    pub path: Path,
+    /// The mount that issues the credential.
+    pub mount: MountId,
+    /// Data that the backend needs to revoke the credential.
+    pub data: Secret<Vec<u8>>,
+    /// The credential's lifetime, which the backend has already limited.
+    pub ttl: Ttl,
+}
+
+/// Grants a non-renewable lease on a credential that needs no external call, and so no second
+/// commit. When the lease terminates, the credential is queued for revocation like any other.
+///
+/// # Errors
+/// Fails if the caller's token is on its last use, or a quota is exceeded.
+pub fn issue_local(
+    context: Context<'_>,
+    caller: &CallerToken,
+    new: LocalCredential,
+    random: &mut dyn Random,
+) -> Result<Plan<GrantedLease>, LeaseError> {
+    // A mount's local credentials share one queue, as if they had a connection without a name.
+    let connection = String::new();
+    let lease = NewLease {
+        path: new.path,
+        payload: Secret::new(Vec::new()),
+        ttl: new.ttl.into(),
+        bounds: TtlConfig::new(new.ttl, new.ttl).unwrap_or(*context.ttl),
+        renewable: false,
+        credential: Some(LeasedCredential {
+            mount: new.mount,
+            connection: connection_key(context.view, new.mount, &connection).name,
+            issuing: false,
+            max_ttl: Some(new.ttl),
+        }),
+    };
+    let mut plan = create_lease(context, caller, lease, random)?;
+    let record = CredentialRecord {
+        lease: plan.response.info.id.clone(),
+        mount: new.mount,
         connection,
+        token: *caller.entry().hash(),
+        created: context.now,
+        data: new.data,
+        creation_deadline: None,
+        failures: 0,
+        last_failure: None,
+        queued: None,
+    };
+    insert_credential(context, &mut plan.txn, &record, random)?;
+    Ok(plan)
+}
+
+/// Stores a credential whose lease is live.
+fn insert_credential(
+    context: Context<'_>,
+    txn: &mut Txn,
+    record: &CredentialRecord,
+    random: &mut dyn Random,
+) -> Result<(), LeaseError> {
+    let barrier = context.view.barrier();
+    let key = barrier.name_chain(record.lease.segments());
+    txn.insert::<Credentials>(barrier, &key, record, random)?;
+    txn.insert_key::<CredentialQueue>(&QueuedCredential {
+        connection: connection_key(context.view, record.mount, &record.connection),
         stage: RevocationStage::Live,
         at: UnixMillis::new(0),
         lease: key,
     });
-    Ok(plan)
+    Ok(())
 }
 
 /// Grants a lease on a credential that the external system expires by itself after `ttl`. The lease

@@ -12,7 +12,10 @@ mod revocation_queue;
 mod waiting;
 
 pub(super) use issuance::max_ttl;
-pub use issuance::{ChangeOutcome, NewCredential, abandon, confirm, grant_self_expiring, issue};
+pub use issuance::{
+    ChangeOutcome, LocalCredential, NewCredential, abandon, confirm, grant_self_expiring, issue,
+    issue_local,
+};
 pub(crate) use revocation_queue::mount_has_credentials;
 pub(super) use revocation_queue::queue;
 pub use revocation_queue::{

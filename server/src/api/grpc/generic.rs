@@ -58,6 +58,7 @@ generic! {
         let (lease_id, renewable, seconds) = found.lease.unwrap_or_default();
         v1::ReadResponse {
             data: found.data,
+            raw: None,
             deleted: false,
             lease_duration: lease_duration(&lease_id, seconds),
             lease_id,
@@ -77,6 +78,7 @@ generic! {
             renewable,
             auth: found.auth,
             warnings: found.warnings,
+            raw: None,
             partial_status: 0,
             accessor: String::new(),
             wrap_info: found.wrap_info,

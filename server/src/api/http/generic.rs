@@ -173,7 +173,9 @@ fn response_from_reply(reply: Reply) -> Result<GenericResponse, Error> {
             data: serde_json::json!({ "text": text }).to_string().into_bytes(),
             ..GenericResponse::default()
         },
-        Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => return Err(not_found()),
+        Content::Enveloped(_) | Content::Bare(_) | Content::File(_) | Content::Raw(_) => {
+            return Err(not_found());
+        }
     };
     if let Ok(Value::Object(mut data)) = serde_json::from_slice(&response.data)
         && let Some(Value::Array(keys)) = data.remove("keys")

@@ -12,6 +12,7 @@ use tonic::Code;
 use super::{
     HttpCall,
     body::{Input, OPERATION_PARAMETERS, QueryParams, json_text},
+    ocsp,
     reply::Reply,
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
     seconds, token, unsupported,
@@ -63,6 +64,9 @@ impl HttpCall for v1::ReadRequest {
     }
 
     fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
+        if let Some(raw) = response.raw.take() {
+            return Reply::raw(raw);
+        }
         let data = std::mem::take(&mut response.data);
         let ttl_seconds = seconds(response.lease_duration.as_ref());
         let lease = std::mem::take(&mut response.lease_id);
@@ -128,14 +132,22 @@ impl HttpCall for v1::WriteRequest {
     const TAKES_BYTES: bool = true;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
+        let (path, content_type) = (path(input), input.content_type.as_ref());
+        let data = match ocsp::post_data(&path, content_type, &input.bytes) {
+            Some(data) => data,
+            None => json_text(content_type, &input.bytes)?.to_vec(),
+        };
         Ok(Self {
-            path: path(input),
-            data: json_text(input.content_type.as_ref(), &input.bytes)?.to_vec(),
+            path,
+            data,
             request_id: std::mem::take(&mut input.request_id),
         })
     }
 
     fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
+        if let Some(raw) = response.raw.take() {
+            return Reply::raw(raw);
+        }
         let warnings = std::mem::take(&mut response.warnings);
         if let Some(auth) = response.auth.take() {
             return token::login_reply(auth, warnings);

@@ -21,6 +21,7 @@ mod locked_users;
 mod logical;
 mod metrics;
 mod mounts;
+mod ocsp;
 mod policies;
 mod quotas;
 mod reply;
@@ -157,7 +158,8 @@ pub fn logical_path(raw: &str) -> String {
 
 async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Reply, Status> {
     let (parts, body) = request.into_parts();
-    let uri = &parts.uri;
+    let ocsp_uri = ocsp::rewrite_get(&parts.method, &parts.uri);
+    let uri = ocsp_uri.as_ref().unwrap_or(&parts.uri);
     if let Some(location) = with_single_slashes(uri) {
         // Read the body before responding, because many clients send all of it before they read the
         // response.

@@ -1,6 +1,7 @@
 //! HTTP responses: a status, headers and a body. The body is Vault's response envelope, bare JSON,
-//! plain text, a file, or nothing.
+//! plain text, a backend's raw body, a file, or nothing.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Map, Value, json};
@@ -43,6 +44,8 @@ pub(super) enum Content {
     File(Body),
     /// Text that is not JSON, with its media type.
     Plain(String, &'static str),
+    /// A backend's response that is not JSON. It is sent byte for byte.
+    Raw(v1::RawBody),
 }
 
 impl Reply {
@@ -172,6 +175,15 @@ impl Reply {
                 let value = json!({ "text": text });
                 (value.to_string().into_bytes(), String::new())
             }
+            // Vault's audit records have the same fields.
+            Content::Raw(raw) => {
+                let data = json!({
+                    "http_content_type": raw.content_type,
+                    "http_raw_body": STANDARD.encode(raw.body),
+                    "http_status_code": raw.http_status,
+                });
+                return Self::data(data).into_rendered();
+            }
             Content::Empty | Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => {
                 return None;
             }
@@ -276,6 +288,16 @@ impl Reply {
         }
     }
 
+    /// Creates a response from a backend's raw body.
+    pub fn raw(raw: v1::RawBody) -> Self {
+        let status = u16::try_from(raw.http_status).ok();
+        let status = status.and_then(|status| StatusCode::from_u16(status).ok());
+        Self {
+            content: Content::Raw(raw),
+            ..Self::bare(status.unwrap_or(StatusCode::OK), Value::Null)
+        }
+    }
+
     /// Creates an error response.
     pub fn error(status: StatusCode, code: Code, message: &str) -> Self {
         let body = match message {
@@ -309,7 +331,7 @@ impl Reply {
                     warnings.push(warning.into());
                 }
             }
-            Content::Bare(_) | Content::Plain(..) | Content::File(_) => {}
+            Content::Bare(_) | Content::Plain(..) | Content::File(_) | Content::Raw(_) => {}
         }
     }
 
@@ -363,17 +385,25 @@ impl Reply {
             // The memory limit for unread responses counts the length, not the capacity.
             text.shrink_to_fit();
             let full_body = http_body_util::Full::new(Bytes::from(text));
-            (Body::new(full_body), content_type)
+            (
+                Body::new(full_body),
+                Some(HeaderValue::from_static(content_type)),
+            )
         };
         let (body, content_type) = match self.content {
-            Content::Empty => (Body::empty(), ""),
+            Content::Empty => (Body::empty(), None),
             Content::Plain(plain, content_type) => text(plain.into_bytes(), content_type),
             Content::Bare(value) => text(value.to_string().into_bytes(), JSON),
             Content::Enveloped(envelope) => {
                 let id = id.map_or_else(String::new, |id| id.to_string());
                 text(envelope.into_json(id), JSON)
             }
-            Content::File(body) => (body, FILE),
+            Content::File(body) => (body, Some(HeaderValue::from_static(FILE))),
+            Content::Raw(mut raw) => {
+                raw.body.shrink_to_fit();
+                let body = Body::new(http_body_util::Full::new(Bytes::from(raw.body)));
+                (body, HeaderValue::from_str(&raw.content_type).ok())
+            }
         };
         let mut response = Response::new(body);
         *response.status_mut() = self.status;
@@ -383,8 +413,8 @@ impl Reply {
         for (name, value) in self.headers {
             headers.insert(name, value);
         }
-        if !content_type.is_empty() {
-            headers.insert(header::CONTENT_TYPE, static_value(content_type));
+        if let Some(content_type) = content_type {
+            headers.insert(header::CONTENT_TYPE, content_type);
         }
         if let Some(location) = self.location {
             headers.insert(header::LOCATION, location);

@@ -5,7 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_backends::{CredentialRevocation, credential_revocation};
+use tenure_backends::{
+    CredentialRevocation, credential_revocation, hooks::LocalRevokeHook, revoke_local_credentials,
+};
 use tenure_core::{
     lease::credential::{self, RevocationResult},
     mount,
@@ -218,6 +220,8 @@ struct RevocationBatch {
     results: Vec<(QueuedCredential, RevocationResult)>,
     to_revoke: Vec<CredentialRevocation>,
     queued: Vec<QueuedCredential>,
+    /// The credentials that their backend revokes in its own records.
+    local: Vec<(QueuedCredential, LocalRevokeHook)>,
     /// Whether to pause after this batch, to leave capacity for client requests.
     pause_after: bool,
 }
@@ -286,9 +290,12 @@ impl RevocationDeps {
                 );
             }
         }
-        let results = batch.results;
-        let record_results: TxnPlanner<'_> =
-            &|context, random| Ok(credential::record_results(context, &results, random)?);
+        let (results, local) = (batch.results, batch.local);
+        let record_results: TxnPlanner<'_> = &|context, random| {
+            let mut txn = credential::record_results(context, &results, random)?;
+            txn.append(revoke_local_credentials(context, &local, random)?);
+            Ok(txn)
+        };
         let committed = commit(&self.state, record_results);
         committed.await.map_err(|error| error.message)?;
         self.credentials.outages().remove(connection);
@@ -330,6 +337,7 @@ impl RevocationDeps {
                 continue;
             };
             match credential_revocation(context, &row.value) {
+                Ok(CredentialRevocation::Local(hook)) => batch.local.push((queued, hook)),
                 Ok(target) => {
                     batch.to_revoke.push(target);
                     batch.queued.push(queued);

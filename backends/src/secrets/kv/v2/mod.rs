@@ -14,7 +14,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{KvConfigRecord, KvConfigs},
     token::ErrorKind,
-    types::limits::KV_VERSIONS_MAX,
+    types::{ClusterVersion, limits::KV_VERSIONS_MAX},
 };
 
 use self::secret::VersionedSecret;
@@ -183,6 +183,7 @@ pub static V2: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V1,
 };
 
 pub(crate) static V2_WATCH: WatchSupport = WatchSupport {
