@@ -11,7 +11,7 @@ mod public_key;
 mod serial;
 mod store;
 
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, types::ClusterVersion};
 
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
@@ -38,6 +38,7 @@ pub static BACKEND: Backend = Backend {
     logins: None,
     periodic: None,
     credentials: None,
+    min_cluster_version: ClusterVersion::V4,
 };
 
 const LIST_CERTIFICATES: Endpoint = Endpoint::new(
