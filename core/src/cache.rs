@@ -56,7 +56,7 @@ impl<T: Table<Key: Hash + Eq>> RowCache<T> {
             return Ok(Some(value));
         }
         let value = view.get::<T>(key)?.map(|row| Arc::new(row.value));
-        if let Some(value) = value.clone() {
+        if let Some(value) = value.clone().filter(|_| view.is_committed(revision)) {
             self.rows().insert(key.clone(), (revision, value), 1);
         }
         Ok(value)
@@ -94,10 +94,36 @@ mod tests {
     use super::*;
     use crate::{
         barrier::{Barrier, Keyring},
-        state::{TokenTuning, TokenTunings, Txn},
+        state::{Store, StoreError, StoredRecord, TokenTuning, TokenTunings, Txn},
         testing::{MemoryStore, TestRandom},
         types::{Ttl, UnixMillis},
     };
+
+    /// A state whose last transaction is not committed.
+    struct LastUncommitted(MemoryStore);
+
+    impl Store for LastUncommitted {
+        fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
+            self.0.get(key)
+        }
+
+        fn scan(
+            &self,
+            start: &[u8],
+            end: &[u8],
+            limit: usize,
+        ) -> Result<Vec<(bytes::Bytes, StoredRecord)>, StoreError> {
+            self.0.scan(start, end, limit)
+        }
+
+        fn revision(&self) -> u64 {
+            self.0.revision()
+        }
+
+        fn committed_revision(&self) -> u64 {
+            self.revision() - 1
+        }
+    }
 
     #[test]
     fn row_is_decoded_once_per_revision() {
@@ -125,5 +151,13 @@ mod tests {
         assert_eq!(*read(&store).unwrap(), tuning(2));
         // A view from before the change still sees the old value.
         assert_eq!(*read(&before).unwrap(), tuning(1));
+
+        // A write that does not commit leaves its revision to another.
+        let mut discarded = store.clone();
+        write(&mut discarded, 3);
+        let uncommitted = cache.singleton(&View::new(&LastUncommitted(discarded), &barrier));
+        assert_eq!(*uncommitted.unwrap().unwrap(), tuning(3));
+        write(&mut store, 4);
+        assert_eq!(*read(&store).unwrap(), tuning(4));
     }
 }

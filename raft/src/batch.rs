@@ -1,34 +1,43 @@
 //! The active node's sequencer. It orders transactions, rejects those whose reads are stale, and
-//! puts the queued ones into one log entry (group commit, without waiting for a batch to fill).
+//! puts the queued ones into one log entry (group commit). A transaction may be planned on the
+//! [uncommitted](crate::uncommitted) writes of earlier ones, and then commits only if they do.
 //! Raft accepts an entry only in the term that the sequencer was started for, so a deposed leader
 //! cannot commit transactions that it prepared earlier.
 //!
 //! **Invariant:** a transaction is proposed at most once. If the outcome of its entry is unknown,
 //! the submitter gets [`SubmitError::MaybeApplied`] and nothing here retries.
 
+mod queue;
 mod task;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicU64, Ordering},
+};
 
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::FuturesOrdered;
 use openraft::Raft;
 use tenure_proto::internal as wire;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{Notify, oneshot},
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 
 pub use self::task::propose;
-use self::task::{Batch, SequencerTask};
-pub(crate) use self::task::{encode, first_restored_revision};
+pub(crate) use self::{
+    queue::Proposal,
+    task::{encode, first_restored_revision},
+};
+use self::{queue::Queue, task::SequencerTask};
 use crate::{
     clock::ClusterClock,
     limits::TRANSACTION_BYTES_MAX,
-    resolver::Resolver,
+    resolver::Conflict,
     state::StateMachine,
-    txn::{ReadSet, Txn},
+    txn::{Op, ReadSet},
     types::{LeaderId, Revision, TypeConfig},
+    uncommitted::Uncommitted,
 };
 
 /// Maximum entries proposed but not yet applied. Two keep the disk busy while the next batch fills.
@@ -78,13 +87,13 @@ pub(crate) struct ActivateRestore {
     pub staged: (Revision, ReadSet),
 }
 
-/// The sequencer's reason for not committing a transaction.
+/// The sequencer's reason for not accepting a transaction. Nothing was applied.
 #[derive(Debug)]
-pub(crate) enum Rejection {
-    /// The read set is stale. `changed` is the revision of the newest conflicting write, which may
-    /// not be applied yet; a retry that reads a state older than that would conflict again.
-    /// `staged` means that a restore's staged chunks changed, so a retry does not help.
-    Conflict { changed: Revision, staged: bool },
+pub enum Rejection {
+    /// The read set is stale.
+    Conflict(Conflict),
+    /// The staged chunks of a restore have changed, so a retry does not help.
+    StagedChanged,
     /// Any other error.
     Other(SubmitError),
 }
@@ -92,6 +101,15 @@ pub(crate) enum Rejection {
 impl From<SubmitError> for Rejection {
     fn from(error: SubmitError) -> Self {
         Self::Other(error)
+    }
+}
+
+impl From<Rejection> for SubmitError {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::Conflict(_) | Rejection::StagedChanged => Self::Conflict,
+            Rejection::Other(error) => error,
+        }
     }
 }
 
@@ -109,13 +127,11 @@ pub struct ProposedCounts {
 }
 
 impl ProposedCounts {
-    fn add_batch(&mut self, batch: &Batch) {
+    fn add_transaction(&mut self, ops: &[Op]) {
         let to_u64 = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
-        let operations = batch.transactions.iter().map(|txn| txn.operations.len());
-        self.entries += 1;
-        self.transactions += to_u64(batch.transactions.len());
-        self.operations += to_u64(operations.sum());
-        self.bytes += to_u64(batch.bytes);
+        self.transactions += 1;
+        self.operations += to_u64(ops.len());
+        self.bytes += to_u64(ops.iter().map(Op::size_bytes).sum());
     }
 }
 
@@ -126,21 +142,26 @@ pub(crate) fn lock(proposed: &SharedProposedCounts) -> MutexGuard<'_, ProposedCo
     proposed.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-type Reply = oneshot::Sender<Result<Revision, Rejection>>;
+/// Receives a transaction's revision once it is applied locally. If the sender is dropped, the
+/// outcome is unknown.
+pub(crate) type Outcome = oneshot::Receiver<Result<Revision, SubmitError>>;
 
-struct Proposal {
-    txn: Txn,
-    /// If set, the proposal gets its own entry and stops the sequencer, because transactions that
-    /// read the old state must not be applied to the restored one.
-    restore: Option<ActivateRestore>,
-    deadline: Instant,
-    reply: Reply,
+/// The queue, shared by the submitters and the task.
+struct SharedQueue {
+    queue: Mutex<Queue>,
+    wakeup: Notify,
+}
+
+impl SharedQueue {
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A handle to a sequencer. A new one is started each time the node becomes active.
 #[derive(Clone)]
 pub struct Sequencer {
-    queue: mpsc::Sender<Proposal>,
+    queue: Arc<SharedQueue>,
     stop: CancellationToken,
     quiesced: CancellationToken,
     done: CancellationToken,
@@ -156,9 +177,13 @@ impl Sequencer {
         clock: Arc<ClusterClock>,
         proposed: SharedProposedCounts,
     ) -> Self {
-        let (queue, proposals) = mpsc::channel(QUEUED_MAX);
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let queue = Arc::new(SharedQueue {
+            queue: Mutex::new(Queue::new(NEXT_ID.fetch_add(1, Ordering::Relaxed), applied)),
+            wakeup: Notify::new(),
+        });
         let sequencer = Self {
-            queue,
+            queue: Arc::clone(&queue),
             stop: CancellationToken::new(),
             quiesced: CancellationToken::new(),
             done: CancellationToken::new(),
@@ -168,61 +193,31 @@ impl Sequencer {
             leader,
             clock,
             proposed,
-            resolver: Resolver::new(applied),
-            next_revision: applied + 1,
-            in_flight: FuturesUnordered::new(),
+            queue,
+            in_flight: FuturesOrdered::new(),
         };
         let (stop, done) = (sequencer.stop.clone(), sequencer.done.clone());
         let quiesced = sequencer.quiesced.clone().drop_guard();
         tokio::spawn(async move {
             let _finished = done.drop_guard();
-            task.run(proposals, stop, quiesced).await;
+            task.run(stop, quiesced).await;
         });
         sequencer
     }
 
-    /// Commits a transaction and returns its revision once it is applied locally.
-    ///
-    /// # Errors
-    /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
-    pub(crate) async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, Rejection> {
-        self.submit_with(txn, None, deadline).await
+    /// Gives a transaction its place in the commit order, or rejects it.
+    pub(crate) fn sequence(&self, proposal: Proposal) -> Result<Outcome, Rejection> {
+        let ((reply, outcome), now) = (oneshot::channel(), Instant::now());
+        let wakes_task = self.queue.lock().push(proposal, reply, now)?;
+        if wakes_task {
+            self.queue.wakeup.notify_one();
+        }
+        Ok(outcome)
     }
 
-    /// Like [`Self::submit`], but if `restore` is set, the staged backup replaces the state before
-    /// the transaction is applied, and the sequencer then stops.
-    ///
-    /// # Errors
-    /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
-    pub(crate) async fn submit_with(
-        &self,
-        txn: Txn,
-        restore: Option<ActivateRestore>,
-        deadline: Instant,
-    ) -> Result<Revision, Rejection> {
-        let bytes = txn.size_bytes();
-        if bytes > TRANSACTION_BYTES_MAX {
-            return Err(SubmitError::TooLarge { bytes }.into());
-        }
-        let (reply, response) = oneshot::channel();
-        let proposal = Proposal {
-            txn,
-            restore,
-            deadline,
-            reply,
-        };
-        match self.queue.try_send(proposal) {
-            Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(_)) => return Err(SubmitError::Overloaded.into()),
-            Err(mpsc::error::TrySendError::Closed(_)) => {
-                return Err(SubmitError::NotActive.into());
-            }
-        }
-        // After a timeout, or if the task died, the entry may still be in flight.
-        match tokio::time::timeout_at(deadline, response).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) | Err(_) => Err(SubmitError::MaybeApplied.into()),
-        }
+    /// Returns the writes that are not known to be applied, unless the sequencer has stopped.
+    pub(crate) fn uncommitted(&self) -> Option<Uncommitted> {
+        self.queue.lock().uncommitted()
     }
 
     /// Stops proposing, rejects queued transactions as not applied, and waits until all in-flight

@@ -28,4 +28,5 @@ pub mod state;
 pub mod tls;
 pub mod txn;
 pub mod types;
+pub mod uncommitted;
 pub mod view;

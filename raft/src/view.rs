@@ -1,7 +1,7 @@
 //! Immutable views of the state, each pinned at one applied index. A view belongs to one generation
 //! (state database), and all its reads fail after a snapshot install replaces that generation.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use rocksdb::{DB, ReadOptions, Snapshot};
@@ -13,6 +13,7 @@ use crate::{
     state::{AppliedInfo, AppliedRecord, Generation, read_applied},
     txn::Record,
     types::Revision,
+    uncommitted::{Basis, Uncommitted},
 };
 
 /// Format version of a record's header.
@@ -24,7 +25,7 @@ pub const SCAN_BYTES_MAX: usize = 16 << 20;
 
 /// The state at one applied index. Cheap to clone; reads may touch the disk.
 #[derive(Clone)]
-pub struct View(Arc<Pinned>);
+pub struct View(Arc<Pinned>, Option<Arc<Uncommitted>>);
 
 /// Field order matters: the snapshot is released before the generation it reads.
 struct Pinned {
@@ -46,11 +47,26 @@ impl View {
         let db: &'static DB = unsafe { &*db };
         let snapshot = db.snapshot();
         let applied = read_applied(|key| snapshot.get(key))?;
-        Ok(Self(Arc::new(Pinned {
+        let pinned = Pinned {
             snapshot,
             applied,
             generation,
-        })))
+        };
+        Ok(Self(Arc::new(pinned), None))
+    }
+
+    /// Layers uncommitted writes over this view. They must have been obtained before the view was,
+    /// or they may be ignored. They affect only [`Self::get`], [`Self::mod_revision`],
+    /// [`Self::scan`], [`Self::scan_bounded`] and [`Self::revision`].
+    #[must_use]
+    pub fn with(self, uncommitted: Uncommitted) -> Self {
+        let uncommitted = uncommitted.after(self.applied_revision());
+        Self(self.0, uncommitted.map(Arc::new))
+    }
+
+    /// Returns what this view has read so far, if it has uncommitted writes.
+    pub fn basis(&self) -> Option<Basis> {
+        self.1.as_deref().map(Uncommitted::basis)
     }
 
     pub(crate) fn generation(&self) -> &Arc<Generation> {
@@ -65,8 +81,14 @@ impl View {
         self.0.applied.info()
     }
 
-    /// Returns the revision of the last applied transaction.
+    /// Returns the revision of the last transaction in this view.
     pub fn revision(&self) -> Revision {
+        let uncommitted = self.1.as_deref();
+        uncommitted.map_or(self.applied_revision(), Uncommitted::revision)
+    }
+
+    /// Returns the revision of the last applied transaction.
+    pub fn applied_revision(&self) -> Revision {
         self.0.applied.revision
     }
 
@@ -99,6 +121,9 @@ impl View {
     pub fn get(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
         self.check_not_replaced()?;
         self.count_rows_read(1);
+        if let Some(written) = self.1.as_ref().and_then(|rows| rows.get(key)) {
+            return Ok(written);
+        }
         match self.0.snapshot.get_pinned(key)? {
             Some(value) => Ok(Some(decode_record(&value)?)),
             None => Ok(None),
@@ -109,6 +134,9 @@ impl View {
     pub fn mod_revision(&self, key: &[u8]) -> Result<Option<Revision>, ViewError> {
         self.check_not_replaced()?;
         self.count_rows_read(1);
+        if let Some(written) = self.1.as_ref().and_then(|rows| rows.get(key)) {
+            return Ok(written.map(|record| record.mod_revision));
+        }
         let Some(stored) = self.0.snapshot.get_pinned(key)? else {
             return Ok(None);
         };
@@ -130,6 +158,46 @@ impl View {
     /// Like [`Self::scan`], but stops once keys and payloads reach `bytes_max`, and reports whether
     /// the range has more rows.
     pub fn scan_bounded(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<Scan, ViewError> {
+        let written = self.1.as_ref().map(|rows| rows.range(start, end));
+        let Some(mut written) = written.filter(|written| !written.is_empty()) else {
+            return self.scan_applied(start, end, limit, bytes_max);
+        };
+        let (mut scan, mut bytes) = (Scan::default(), 0);
+        let mut from = start.to_vec();
+        // Uncommitted deletions can empty a page of applied rows, so this may take several.
+        loop {
+            let page_rows = limit.saturating_add(written.len()).max(1);
+            let page = self.scan_applied(&from, end, page_rows, bytes_max.max(1))?;
+            let mut later = BTreeMap::new();
+            if let Some((last, _)) = page.rows.last().filter(|_| page.more) {
+                from = [last.as_ref(), &[0]].concat();
+                later = written.split_off(from.as_slice());
+            }
+            let applied = page.rows.into_iter();
+            let mut rows: BTreeMap<_, _> = applied.map(|(key, row)| (key, Some(row))).collect();
+            rows.extend(std::mem::replace(&mut written, later));
+            for (key, record) in rows {
+                let Some(record) = record else { continue };
+                if scan.rows.len() >= limit || bytes >= bytes_max {
+                    scan.more = true;
+                    return Ok(scan);
+                }
+                bytes += key.len() + record.value.len();
+                scan.rows.push((key, record));
+            }
+            if !page.more {
+                return Ok(scan);
+            }
+        }
+    }
+
+    fn scan_applied(
         &self,
         start: &[u8],
         end: &[u8],

@@ -92,7 +92,12 @@ async fn run_page(
         let (known_results, next_page) = (&mut results, &mut next);
         let committed = state.commit(Instant::now() + STEP_TIMEOUT, move |pinned, view, keys| {
             let context = pinned.context(view, keys, &bounds, &(), None);
-            let planned = run_periodic(context, mount, page, &mut SystemRandom, known_results)?;
+            let planned = run_periodic(context, mount, page, &mut SystemRandom, known_results);
+            // An external call must not be based on uncommitted writes. The plan runs again.
+            if !view.is_committed(view.revision()) {
+                known_results.take_pending();
+            }
+            let planned = planned?;
             *next_page = planned.reply.next_page;
             Ok(Some(planned.txn).filter(|txn| !txn.is_empty()))
         });

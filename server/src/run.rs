@@ -187,6 +187,7 @@ async fn run_server(
         revoked,
         ttl: Arc::new(ArcSwap::from_pointee(ttl)),
         waiting: Arc::default(),
+        contention: Arc::default(),
     };
     let sealer = Arc::new(Sealer::new(
         node.clone(),

@@ -13,6 +13,7 @@ mod backup;
 mod clock;
 mod commands;
 mod compression;
+mod contention;
 mod crowds;
 mod database;
 mod denials;

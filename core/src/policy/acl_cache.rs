@@ -22,7 +22,7 @@ use super::{
 use crate::{
     barrier::{Barrier, NameHash},
     sized_lru::SizedLru,
-    state::{AliasRecord, EntityRecord, Policies, ReadError, Table, View},
+    state::{AliasRecord, Entities, EntityRecord, Policies, ReadError, Table, View},
     types::{
         EntityId, Meta, PolicyName, PolicySet, UnixMillis,
         limits::{ACL_CACHE_ENTRY_BYTES, ACL_CACHE_TEXT_BYTES_MAX, SHARED_POLICY_BYTES_MIN},
@@ -154,7 +154,7 @@ impl AclCache {
         };
         let own = match entity {
             Some(entity) if !compiled.templates.is_empty() => {
-                self.entity_rules(entity, compiled, shared.as_deref(), now)
+                self.entity_rules(view, entity, compiled, shared.as_deref(), now)?
             }
             _ => Arc::clone(&compiled.rules),
         };
@@ -169,16 +169,17 @@ impl AclCache {
     /// entity.
     fn entity_rules(
         &self,
+        view: &View<'_>,
         entity: &Arc<EntityRecord>,
         source: Arc<CompiledSet>,
         shared: Option<&RuleSet>,
         now: UnixMillis,
-    ) -> Arc<RuleSet> {
+    ) -> Result<Arc<RuleSet>, ReadError> {
         let cached = self.lock_entries().entities.get(&entity.id).cloned();
         let is_current =
             |cached: &EntityRules| Arc::ptr_eq(&cached.source, &source) && cached.entity == *entity;
         if let Some(cached) = cached.filter(is_current) {
-            return cached.rules;
+            return Ok(cached.rules);
         }
         let policies: Vec<_> = source.templates.iter().collect();
         let rules = Arc::new(RuleSet::compile(
@@ -193,8 +194,11 @@ impl AclCache {
             source,
             rules: Arc::clone(&rules),
         };
-        self.lock_entries().entities.insert(entity.id, entry, size);
-        rules
+        let revision = view.peek_revision::<Entities>(&entity.id)?;
+        if revision.is_none_or(|revision| view.is_committed(revision)) {
+            self.lock_entries().entities.insert(entity.id, entry, size);
+        }
+        Ok(rules)
     }
 
     fn compiled(

@@ -117,6 +117,7 @@ mod token_tuning;
 mod tombstone;
 mod txn;
 mod view;
+mod visibility;
 
 pub use accessor::{AccessorRecord, Accessors};
 pub use audited_headers::AuditedHeaders;

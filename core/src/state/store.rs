@@ -52,6 +52,12 @@ pub trait Store: Send + Sync {
     /// Returns the revision of this state.
     fn revision(&self) -> u64;
 
+    /// Returns the revision up to which this state is committed. On the active node, a state can
+    /// include later writes.
+    fn committed_revision(&self) -> u64 {
+        self.revision()
+    }
+
     /// Returns the cluster version of this state. The default implementation, meant for stores that
     /// hold only a few rows, returns version 1, which enables no version-gated features.
     fn cluster_version(&self) -> u32 {

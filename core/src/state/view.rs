@@ -101,6 +101,12 @@ impl<'a> View<'a> {
         self.store.revision()
     }
 
+    /// Returns whether the write at `revision` is committed. If not, it may be discarded and its
+    /// revision reused, so nothing derived from it may enter a shared cache.
+    pub fn is_committed(&self, revision: u64) -> bool {
+        revision <= self.store.committed_revision()
+    }
+
     /// Returns the cluster version; see [`crate::cluster_version`].
     pub(crate) fn cluster_version(&self) -> u32 {
         self.store.cluster_version()

@@ -16,10 +16,9 @@ use tokio::time::Instant;
 
 use super::{Active, Core, Node};
 use crate::{
-    batch::{Rejection, Sequencer, SubmitError, propose},
+    batch::{Sequencer, propose},
     limits::FORMAT,
-    txn::Txn,
-    types::{LeaderId, NodeId, Revision},
+    types::{LeaderId, NodeId},
 };
 
 /// Timeout for committing the opening entry.
@@ -162,63 +161,6 @@ impl Node {
             active.sequencer.abandon();
         }
     }
-
-    /// Commits a transaction on the active node and waits until it is applied locally. On a
-    /// conflict, waits until the conflicting write is applied, so that a new view includes it.
-    ///
-    /// # Errors
-    /// See [`SubmitError`].
-    pub async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, SubmitError> {
-        let active = self.shared.active.load_full();
-        let (Some(active), Some(core)) = (active, self.core()) else {
-            return Err(SubmitError::NotActive);
-        };
-        let outcome = tokio::select! {
-            biased;
-            outcome = active.sequencer.submit(txn, deadline) => outcome,
-            // The entry stays in the log, and a later leader may still commit it.
-            () = self.unable_to_commit() => return Err(SubmitError::MaybeApplied),
-        };
-        match outcome {
-            Ok(revision) => Ok(revision),
-            Err(Rejection::Other(error)) => Err(error),
-            Err(Rejection::Conflict {
-                changed: conflict_revision,
-                ..
-            }) => Err(self
-                .wait_for_conflicting_write(core, &active, conflict_revision, deadline)
-                .await),
-        }
-    }
-
-    /// Resolves once this node is no longer active. The first check is after one leader lease
-    /// period.
-    async fn unable_to_commit(&self) {
-        let lease = self.shared.config.timing.lease();
-        tokio::time::sleep(lease).await;
-        while self.is_active() {
-            tokio::time::sleep(lease / 4).await;
-        }
-    }
-
-    /// Waits until the conflicting write is applied, and returns the error for the submitter. Gives
-    /// up if the leader loses its quorum, because the write would never be applied.
-    pub(super) async fn wait_for_conflicting_write(
-        &self,
-        core: &Core,
-        active: &Active,
-        conflict_revision: Revision,
-        deadline: Instant,
-    ) -> SubmitError {
-        let mut applied = core.state.watch_applied();
-        tokio::select! {
-            biased;
-            _ = applied.wait_for(|position| position.revision >= conflict_revision) => SubmitError::Conflict,
-            () = active.sequencer.stopping() => SubmitError::NotActive,
-            () = tokio::time::sleep_until(deadline) => SubmitError::Expired,
-            () = self.unable_to_commit() => SubmitError::NotActive,
-        }
-    }
 }
 
 impl Core {
@@ -253,6 +195,10 @@ impl Core {
 
     /// Returns whether this node is the only voter.
     pub(super) fn is_single_voter(&self) -> bool {
-        self.voters().into_iter().eq([self.identity.node_id])
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let configs = metrics.membership_config.membership().get_joint_config();
+        let mut voters = configs.iter().flatten().peekable();
+        voters.peek().is_some() && voters.all(|id| *id == self.identity.node_id)
     }
 }

@@ -24,6 +24,7 @@ mod sample;
 mod start;
 mod status;
 mod watchdog;
+mod writer;
 
 use std::{
     collections::BTreeMap,
@@ -53,6 +54,7 @@ pub use self::{
     restore::{Restore, RestoreError, VerifiedBackup},
     sample::SAMPLE_AGE_MAX,
     status::{MemberStatus, NodeStatus},
+    writer::{Sequenced, Writer},
 };
 pub use crate::files::DiskSpace;
 use crate::{

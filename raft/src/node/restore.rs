@@ -18,10 +18,11 @@ use crate::{
         BackupFrame, FormatError, Summary,
         staging::{self, RestoreId, StagedError},
     },
-    batch::{ActivateRestore, Rejection, SubmitError},
+    batch::{ActivateRestore, Proposal, Rejection, SubmitError},
     limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES, RESTORE_DISK_FREE_BYTES},
     txn::{Op, ReadSet, Txn},
     types::Revision,
+    uncommitted::Visibility,
     view::View,
 };
 
@@ -299,10 +300,7 @@ impl Restore {
         txn: Txn,
         deadline: Instant,
     ) -> Result<Revision, RestoreError> {
-        let active = self.node.shared.active.load_full();
-        let (Some(active), Some(core)) = (active, self.node.core()) else {
-            return Err(RestoreError::NotActive);
-        };
+        let writer = self.node.writer().ok_or(RestoreError::NotActive)?;
         let start = staging::key(&self.id, 0);
         let end = staging::key(&self.id, u64::MAX);
         let chunks = ReadSet {
@@ -319,28 +317,30 @@ impl Restore {
             // The chunks must be unchanged since they were verified.
             staged: (verified.read_revision, chunks),
         };
-        let submitted = active
-            .sequencer
-            .submit_with(txn, Some(activation), deadline);
-        match submitted.await {
-            Ok(revision) => {
+        let proposal = Proposal {
+            txn,
+            basis: None,
+            visibility: Visibility::AfterCommit,
+            restore: Some(activation),
+            deadline,
+        };
+        match writer.active.sequencer.sequence(proposal) {
+            Ok(outcome) => {
+                // After a timeout, or if the task died, the entry may still be in flight.
+                let outcome = tokio::time::timeout_at(deadline, outcome).await;
+                let outcome = outcome.ok().and_then(Result::ok);
+                let revision = outcome.unwrap_or(Err(SubmitError::MaybeApplied))?;
                 // The chunks were discarded with the old state, so no cleanup is needed.
                 self.guard = None;
                 Ok(revision)
             }
-            Err(Rejection::Conflict { staged: true, .. }) => {
+            Err(Rejection::StagedChanged) => {
                 let reason = "the staged chunks may have changed since they were verified";
                 Err(RestoreError::Lost(reason.to_owned()))
             }
-            Err(Rejection::Conflict { changed, .. }) => {
-                let node = &self.node;
-                match node
-                    .wait_for_conflicting_write(core, &active, changed, deadline)
-                    .await
-                {
-                    SubmitError::Conflict => Err(RestoreError::Changed),
-                    error => Err(error.into()),
-                }
+            Err(Rejection::Conflict(conflict)) => {
+                writer.wait_until_applied(conflict.newest, deadline).await?;
+                Err(RestoreError::Changed)
             }
             Err(Rejection::Other(error)) => Err(error.into()),
         }

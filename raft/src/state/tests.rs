@@ -24,6 +24,7 @@ use crate::{
 
 mod cluster_version;
 mod swap;
+mod uncommitted;
 
 const CLUSTER: [u8; 16] = [7; 16];
 

@@ -24,7 +24,7 @@ use crate::{
     limits::CLEANUP_STEP_BYTES_MAX,
     pace,
     random::SystemRandom,
-    state::{Pinned, Unsealed, transaction},
+    state::{Pinned, Prepared, State, Submitter, Unsealed},
 };
 
 /// The delay after a failed step.
@@ -34,6 +34,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason for rejecting a step whose transaction is too large.
 const TOO_LARGE: &str = "TOO_LARGE";
+/// The reason for rejecting a step whose reads have changed.
+const CONFLICT: &str = "CONFLICT";
 
 pub(super) struct Manager {
     scheduler: Scheduler,
@@ -69,6 +71,8 @@ enum Attempt {
     Committed {
         bytes: usize,
     },
+    /// A row that the step read has changed.
+    Conflict,
     /// The step was rejected for a reason that is not the fault of any one row.
     Rejected(&'static str),
     /// The step could not be planned or stored, possibly because of one of its rows.
@@ -91,9 +95,10 @@ impl Manager {
 
     /// Runs steps until the future is dropped.
     pub(super) async fn run(mut self) {
+        let state = self.shared.deps.state.clone();
         loop {
             let started = Instant::now();
-            match self.step().await {
+            match self.step(&state).await {
                 Ok(StepOutcome::Progress(kind)) => {
                     self.reporter.record_progress();
                     if self.jobs.get(kind).is_paced() {
@@ -118,7 +123,7 @@ impl Manager {
     }
 
     /// Runs one bounded step of the next job that has work, or returns how long to sleep.
-    async fn step(&mut self) -> Result<StepOutcome, Error> {
+    async fn step(&mut self, state: &State) -> Result<StepOutcome, Error> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         self.retry_deferred();
         let pinned = self.pin_state(deadline).await?;
@@ -134,8 +139,19 @@ impl Manager {
             }
             let is_paced = self.jobs.get(kind).is_paced();
             let rows = self.scheduler.rows_max(kind, is_paced);
-            match self.attempt(kind, rows, &keys, &pinned, deadline).await? {
+            let mut submitter = Submitter::new(state, None, deadline);
+            let first = self.attempt(kind, rows, &keys, &pinned, &mut submitter);
+            let attempt = match first.await? {
+                Attempt::Conflict => self.retry(kind, rows, &mut submitter, deadline).await?,
+                attempt => attempt,
+            };
+            match attempt {
                 Attempt::NoWork => {}
+                // A smaller step is less likely to conflict.
+                Attempt::Conflict => {
+                    self.scheduler.shrink(kind, rows);
+                    return Ok(StepOutcome::Rejected(CONFLICT));
+                }
                 Attempt::Committed { bytes } => {
                     if bytes <= CLEANUP_STEP_BYTES_MAX / 2 {
                         self.scheduler.grow(kind, rows);
@@ -175,6 +191,29 @@ impl Manager {
         Ok(pinned)
     }
 
+    /// Attempts a step again after a conflict, while requests that write the contended row wait.
+    /// Otherwise a steady stream of them, such as revocations under a quota, would stop the job.
+    async fn retry(
+        &mut self,
+        kind: JobKind,
+        rows: usize,
+        submitter: &mut Submitter<'_>,
+        deadline: Instant,
+    ) -> Result<Attempt, Error> {
+        submitter.wait_for_earlier_writes().await;
+        let pinned = self.pin_state(deadline).await?;
+        let keys = self.shared.deps.state.keys.get();
+        let keys = keys.ok_or_else(Error::sealed)?;
+        if expiration_hold(&pinned.state)?.is_some() {
+            return Ok(Attempt::Conflict);
+        }
+        // Any other result is left to the next step, because the caller's state is now outdated.
+        match self.attempt(kind, rows, &keys, &pinned, submitter).await? {
+            committed @ Attempt::Committed { .. } => Ok(committed),
+            _ => Ok(Attempt::Conflict),
+        }
+    }
+
     /// Plans and commits a step that covers at most `rows` rows. A job that has work uses up its
     /// round-robin turn, whatever the result.
     async fn attempt(
@@ -183,7 +222,7 @@ impl Manager {
         rows: usize,
         keys: &Unsealed,
         pinned: &Pinned,
-        deadline: Instant,
+        submitter: &mut Submitter<'_>,
     ) -> Result<Attempt, Error> {
         let planned = plan(self.jobs.get(kind), &self.shared, rows, keys, pinned);
         let Some(planned) = planned.transpose() else {
@@ -196,16 +235,14 @@ impl Manager {
         };
         let mut bytes = 0;
         if !txn.is_empty() {
-            let txn = transaction(reads, txn, &keys.barrier)?;
+            let txn = Prepared::new(reads, txn, None, &keys.barrier)?;
             bytes = txn.size_bytes();
             if bytes > CLEANUP_STEP_BYTES_MAX && rows > 1 {
                 return Ok(Attempt::Rejected(TOO_LARGE));
             }
-            match self.shared.deps.state.node.submit(txn, deadline).await {
+            match submitter.submit(txn).await {
                 Ok(_) => {}
-                // The next step sees the conflicting write. A smaller step is less likely to
-                // conflict.
-                Err(SubmitError::Conflict) => return Ok(Attempt::Rejected("CONFLICT")),
+                Err(SubmitError::Conflict) => return Ok(Attempt::Conflict),
                 Err(SubmitError::TooLarge { .. }) => return Ok(Attempt::Failed(TOO_LARGE)),
                 Err(error) => return Err(error.into()),
             }

@@ -6,7 +6,7 @@
 //! | rate limit | `call` | `rate_limit.rs` |
 //! | authenticate, route, authorize, plan | `execute_authorized` | `decide.rs` |
 //! | audit the request | `execute_authorized` | `audit.rs` |
-//! | commit | `execute_authorized` | `tenure_raft` |
+//! | commit | `execute_authorized` | `state/submitter.rs` |
 //! | external call | `finish` | `follow_up.rs`, then `effect.rs` |
 //! | audit the response, respond | `serve` | `audit.rs` |
 //!
@@ -15,7 +15,8 @@
 //!
 //! A call is planned on a pinned view: a snapshot of the state that records everything the call
 //! reads. If any of that changes before the transaction is sequenced, the call is planned again,
-//! until its deadline.
+//! until its deadline. A write's view includes the uncommitted writes of earlier calls. A plan that
+//! read any of those has an effect only through its own commit; otherwise it is discarded.
 //!
 //! After the commit, a call may have a follow-up (work in an external system, such as creating a
 //! credential) and a node-local effect (work on this node, such as sealing it).
@@ -24,6 +25,7 @@ mod all_pages;
 mod any_call;
 mod audit;
 mod call;
+mod contention;
 mod context;
 mod decide;
 mod deferred_response;
@@ -73,7 +75,7 @@ use crate::{
     audit::Audit,
     error::Error,
     instance::Instance,
-    state::{Backoff, RateLimiter, State, transaction},
+    state::{Prepared, RateLimiter, State, Submitter},
 };
 
 /// The interval at which a repeated request checks whether the original has completed.
@@ -232,25 +234,42 @@ impl Pipeline {
         // has confirmed.
         let mut needs_quorum_read = access != Access::Write;
         let mut external_results = self.external_work.new_results();
-        let mut backoff = Backoff::default();
+        let contended = self.predict_contention(call, context, access);
+        let mut expects_commit = access == Access::Write || contended.is_some();
+        let mut submitter = Submitter::new(&self.state, contended, context.deadline);
         // The loop ends by the deadline, because `pin` checks it.
         loop {
-            let pinned = match call.kind().allows_stale_state {
-                true => self.state.pin_allowing_stale(context.deadline).await?,
-                false => self.state.pin(needs_quorum_read, context.deadline).await?,
+            // The request's audit record describes committed state, and is not written during a
+            // turn that other calls are waiting for.
+            let on_latest_state =
+                expects_commit && (!self.audit.is_enabled() || context.audit.is_request_recorded());
+            let pinned = if on_latest_state {
+                submitter.pin_latest().await?
+            } else if call.kind().allows_stale_state {
+                self.state.pin_allowing_stale(context.deadline).await?
+            } else {
+                self.state.pin(needs_quorum_read, context.deadline).await?
             };
             // Fetch the keys after pinning, so that the keyring has every barrier key that the
             // pinned state uses.
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
 
             // Authenticate, route, authorize and plan.
-            let decision = self.decide(call, context, (&pinned, &keys), &mut external_results)?;
+            let decision = self.decide(call, context, (&pinned, &keys), &mut external_results);
+            let basis = pinned.state.0.basis();
             let authorized_by = AuthorizedBy::Token {
                 is_quorum_confirmed: pinned.is_quorum_confirmed,
             };
             // A pinned state keeps the storage engine from deleting old files and record versions,
             // so release it before waiting.
             drop(pinned);
+            let commits = matches!(decision, Ok(Decision::Commit(..)));
+            if !commits && submitter.discard(basis).await {
+                // The plan read uncommitted rows. Repeat it now that they are applied.
+                (needs_quorum_read, expects_commit) = (true, false);
+                continue;
+            }
+            let decision = decision?;
             if self.must_forward(&decision, access) {
                 return Ok(Execution::Forward);
             }
@@ -261,13 +280,13 @@ impl Pipeline {
                 .await?;
 
             // Commit, or obtain what the plan lacks and plan again.
-            let commits = matches!(decision, Decision::Commit(..));
             let response = match decision {
                 Decision::Forward => return Ok(Execution::Forward),
                 Decision::CallExternal(pending) => {
                     let work = &self.external_work;
                     work.execute(&self.state, pending, &mut external_results, context)
                         .await?;
+                    expects_commit |= access == Access::Write;
                     continue;
                 }
                 // An earlier request with the same request ID is still in progress and will
@@ -277,19 +296,24 @@ impl Pipeline {
                     sleep(PENDING_POLL_INTERVAL).await;
                     continue;
                 }
-                Decision::Respond(response) if needs_quorum_read => response,
+                Decision::Respond(response) if needs_quorum_read && !on_latest_state => response,
                 Decision::Respond(_) => {
-                    needs_quorum_read = true;
+                    (needs_quorum_read, expects_commit) = (true, false);
                     continue;
                 }
                 Decision::Commit(reads, txn, response) => {
-                    let txn = transaction(reads, txn, &keys.barrier)?;
-                    match self.state.node.submit(txn, context.deadline).await {
+                    if let Some(key) = submitter.contended_key()
+                        && basis.is_some_and(|basis| basis.depends_on.is_some())
+                    {
+                        self.record_contention(call, context, access, key);
+                    }
+                    let prepared = Prepared::new(reads, txn, basis, &keys.barrier)?;
+                    match submitter.submit(prepared).await {
                         Ok(_) => response,
                         // This node is no longer active, and nothing was proposed.
                         Err(SubmitError::NotActive) => return Ok(Execution::Forward),
                         Err(SubmitError::Conflict) => {
-                            backoff.wait(context.deadline).await;
+                            expects_commit = true;
                             continue;
                         }
                         Err(error) => return Err(error.into()),

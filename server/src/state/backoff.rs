@@ -1,6 +1,5 @@
-//! Randomized backoff for a call that conflicts repeatedly. Each commit to a hot key invalidates
-//! every other uncommitted transaction that read it, and recomputing all of them at once would
-//! waste the CPU. It never waits past the deadline.
+//! Randomized backoff for a call that keeps conflicting although it waits for its turn, or whose
+//! commit is rejected because the sequencer is overloaded. It never waits past the deadline.
 
 use std::time::Duration;
 
@@ -11,8 +10,7 @@ use crate::random::SystemRandom;
 
 /// This many conflicts are normal, and are retried immediately.
 const IMMEDIATE_RETRIES: u32 = 4;
-/// The maximum backoff, in milliseconds. Only one contender for a key succeeds per commit, so 500
-/// contenders that retried every 100 ms would starve all other work.
+/// The maximum backoff, in milliseconds.
 const WAIT_MS_MAX: u64 = 1_000;
 
 /// One call's conflict backoff.
@@ -22,6 +20,11 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
+    /// Returns whether the next call of [`Self::wait`] may sleep.
+    pub fn will_wait(&self) -> bool {
+        self.conflicts >= IMMEDIATE_RETRIES
+    }
+
     /// Waits before the next attempt. Call it after each conflict.
     pub async fn wait(&mut self, deadline: Instant) {
         self.conflicts = self.conflicts.saturating_add(1);

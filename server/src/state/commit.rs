@@ -4,14 +4,14 @@ use tenure_core::state::{Txn, View};
 use tenure_raft::batch::SubmitError;
 use tokio::time::Instant;
 
-use super::{Backoff, Pinned, State, Unsealed, transaction};
+use super::{Backoff, Pinned, Prepared, State, Submitter, Unsealed};
 use crate::error::Error;
 
 impl State {
     /// Commits the transaction that `plan` returns, and plans again after each conflict. Returns
     /// `false` if there was nothing to write. That result, like an error from `plan`, could be due
     /// to a stale state, so it is returned only after `plan` has run on a state that includes every
-    /// acknowledged write.
+    /// acknowledged write. After a conflict, `plan` may run on uncommitted writes.
     ///
     /// # Errors
     /// `plan` fails, or the commit does not succeed before the deadline.
@@ -20,46 +20,41 @@ impl State {
         deadline: Instant,
         mut plan: impl FnMut(&Pinned, &View<'_>, &Unsealed) -> Result<Option<Txn>, Error>,
     ) -> Result<bool, Error> {
-        let (mut needs_quorum_read, mut backoff) = (false, Backoff::default());
+        let mut submitter = Submitter::new(self, None, deadline);
+        let (mut needs_quorum_read, mut on_latest_state) = (false, false);
+        let mut overload_backoff = Backoff::default();
         // The loop ends by the deadline, because `pin` checks it.
         loop {
-            let txn = {
-                let pinned = self.pin(needs_quorum_read, deadline).await?;
+            let (prepared, basis) = {
+                let pinned = match on_latest_state {
+                    true => submitter.pin_latest().await?,
+                    false => self.pin(needs_quorum_read, deadline).await?,
+                };
                 let keys = self.keys.get().ok_or_else(Error::sealed)?;
                 let view = View::new(&pinned.state, &keys.barrier);
-                match plan(&pinned, &view, &keys) {
-                    Ok(Some(txn)) => transaction(view.into_reads(), txn, &keys.barrier)?,
-                    outcome if needs_quorum_read => return outcome.map(|_| false),
-                    _ => {
-                        needs_quorum_read = true;
-                        continue;
+                let outcome = plan(&pinned, &view, &keys);
+                let (reads, basis) = (view.into_reads(), pinned.state.0.basis());
+                let prepared = match outcome {
+                    Ok(Some(txn)) => Some(Prepared::new(reads, txn, basis, &keys.barrier)?),
+                    outcome if needs_quorum_read && !on_latest_state => {
+                        return outcome.map(|_| false);
                     }
-                }
+                    _ => None,
+                };
+                (prepared, basis)
             };
-            match self.node.submit(txn, deadline).await {
+            let Some(prepared) = prepared else {
+                submitter.discard(basis).await;
+                (needs_quorum_read, on_latest_state) = (true, false);
+                continue;
+            };
+            match submitter.submit(prepared).await {
                 Ok(_) => return Ok(true),
-                Err(error) if is_retryable(&error) => backoff.wait(deadline).await,
+                Err(SubmitError::Conflict) => on_latest_state = true,
+                // Overload must not prevent writes such as a user lockout.
+                Err(SubmitError::Overloaded) => overload_backoff.wait(deadline).await,
                 Err(error) => return Err(error.into()),
             }
         }
-    }
-}
-
-/// Returns whether the same commit may succeed later. Overload must not prevent writes such as a
-/// user lockout.
-fn is_retryable(error: &SubmitError) -> bool {
-    matches!(error, SubmitError::Conflict | SubmitError::Overloaded)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_conflicts_and_overload_are_retried() {
-        assert!(is_retryable(&SubmitError::Conflict) && is_retryable(&SubmitError::Overloaded));
-        assert!(
-            !is_retryable(&SubmitError::NotActive) && !is_retryable(&SubmitError::MaybeApplied)
-        );
     }
 }

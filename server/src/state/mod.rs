@@ -4,12 +4,14 @@
 
 mod backoff;
 mod commit;
+mod contention;
 mod keys;
 mod observer;
 mod rate_limits;
 pub mod read_errors;
 mod record_changes;
 mod store;
+mod submitter;
 mod waiting;
 mod wakeup;
 mod watch_index;
@@ -30,8 +32,9 @@ use tenure_raft::{
 };
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::{backoff::Backoff, store::store_error, waiting::ActiveNodeWait};
+use self::backoff::Backoff;
 pub use self::{
+    contention::Contention,
     keys::{Keys, KeysError, SealInfo, Unsealed},
     observer::{SharedRevocations, StateObserver},
     rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},
@@ -40,6 +43,11 @@ pub use self::{
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,
     watch_index::{Subscription, Topic, Wakeup, WatchIndex},
+};
+pub(crate) use self::{
+    store::store_error,
+    submitter::{Prepared, Submitter, conflict_counter},
+    waiting::ActiveNodeWait,
 };
 use crate::error::Error;
 
@@ -59,6 +67,8 @@ pub struct State {
     pub ttl: Arc<ArcSwap<TtlConfig>>,
     /// Limits the requests that wait for an active node.
     pub waiting: Arc<WaitLimiter>,
+    /// Orders the requests that conflict on a row.
+    pub contention: Arc<Contention>,
 }
 
 /// A pinned state, with its revocations and time.

@@ -48,6 +48,10 @@ impl Store for StateView {
         self.0.revision()
     }
 
+    fn committed_revision(&self) -> u64 {
+        self.0.applied_revision()
+    }
+
     fn cluster_version(&self) -> u32 {
         self.0.cluster_version()
     }

@@ -20,7 +20,7 @@ pub use proposed::ProposedMetrics;
 pub use store::StoreMetrics;
 pub use values::{OptionalGauge, gauge_value, label_value};
 
-use crate::state::read_errors;
+use crate::state::{conflict_counter, read_errors};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct MethodLabels {
@@ -58,6 +58,11 @@ impl NodeMetrics {
                 "storage_read_errors",
                 "Reads of the state that failed on a disk error, a checksum or decryption",
                 read_errors::counter().clone(),
+            );
+            registry.register(
+                "transaction_conflicts",
+                "Transactions that were planned again because of a concurrent write",
+                conflict_counter().clone(),
             );
             metrics.store.register(registry);
             metrics.expiration.register(registry);

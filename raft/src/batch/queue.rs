@@ -1,0 +1,267 @@
+//! The sequencer's queue. A transaction is checked for conflicts and gets its revision as it enters,
+//! so the next one can be planned on its writes at once. The queue groups transactions into
+//! batches, each of which becomes one log entry.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use tenure_proto::internal as wire;
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    ActivateRestore, ENTRIES_IN_FLIGHT_MAX, QUEUED_MAX, Rejection, SubmitError,
+    first_restored_revision,
+};
+use crate::{
+    limits::{ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, TRANSACTION_BYTES_MAX},
+    resolver::{ReadRevisions, Resolver},
+    txn::{Op, Txn},
+    types::Revision,
+    uncommitted::{Basis, EntryRows, Uncommitted, Visibility},
+};
+
+/// How long a batch may wait to become as large as the entry in flight before it. Every entry costs
+/// each node two fsyncs, so a small one is worth proposing only if the entry before it is slow.
+const FILL_TIME_MAX: Duration = Duration::from_millis(5);
+
+pub(super) type Reply = oneshot::Sender<Result<Revision, SubmitError>>;
+
+/// A transaction to be sequenced.
+pub(crate) struct Proposal {
+    pub txn: Txn,
+    /// Set if the transaction was planned on a view with uncommitted rows.
+    pub basis: Option<Basis>,
+    pub visibility: Visibility,
+    /// If set, the proposal gets its own entry and stops the sequencer, because transactions that
+    /// read the old state must not be applied to the restored one.
+    pub restore: Option<ActivateRestore>,
+    pub deadline: Instant,
+}
+
+/// A transaction that has a revision.
+pub(super) struct Queued {
+    pub ops: Vec<Op>,
+    pub raise_cluster_version: Option<u32>,
+    pub reply: Reply,
+    visibility: Visibility,
+    deadline: Instant,
+}
+
+impl Queued {
+    /// Returns whether the writes can be left out of the log: the submitter has given up, and no
+    /// other transaction can have read them.
+    pub fn is_abandoned(&self, now: Instant) -> bool {
+        self.visibility == Visibility::AfterCommit
+            && (self.reply.is_closed() || self.deadline <= now)
+    }
+}
+
+/// Transactions with consecutive revisions, for one log entry.
+pub(super) struct Batch {
+    pub first_revision: Revision,
+    pub transactions: Vec<Queued>,
+    pub restore: Option<wire::SwapIn>,
+    bytes: usize,
+    /// Whether a transaction has read uncommitted rows. Raft can reject one entry and accept the
+    /// next, so such a batch is proposed only after all earlier entries are applied.
+    is_dependent: bool,
+    started: Instant,
+}
+
+impl Batch {
+    fn has_room_for(&self, bytes: usize) -> bool {
+        self.transactions.len() < ENTRY_TRANSACTIONS_MAX && self.bytes + bytes <= ENTRY_BYTES_MAX
+    }
+}
+
+/// What the sequencer's task does next.
+pub(super) enum Step {
+    Propose(Batch),
+    /// Wait for an entry in flight or a wakeup, at most until this time.
+    Wait(Option<Instant>),
+}
+
+pub(super) struct Queue {
+    sequencer_id: u64,
+    resolver: Resolver,
+    next_revision: Revision,
+    /// Revision of the last transaction that is known to be applied.
+    applied: Revision,
+    /// The last revision and the number of transactions of each entry in flight, oldest first.
+    in_flight: VecDeque<(Revision, usize)>,
+    /// The batches that have not been proposed, oldest first.
+    batches: VecDeque<Batch>,
+    /// The number of transactions in `batches`.
+    queued: usize,
+    /// The rows of each entry in `in_flight`, and then of each batch in `batches`.
+    rows: VecDeque<Arc<EntryRows>>,
+    /// The task can propose a batch once this many transactions are queued.
+    wake_at: usize,
+    is_closed: bool,
+}
+
+impl Queue {
+    pub fn new(sequencer_id: u64, applied: Revision) -> Self {
+        Self {
+            sequencer_id,
+            resolver: Resolver::new(applied),
+            next_revision: applied + 1,
+            applied,
+            in_flight: VecDeque::new(),
+            batches: VecDeque::new(),
+            queued: 0,
+            rows: VecDeque::new(),
+            wake_at: 1,
+            is_closed: false,
+        }
+    }
+
+    /// Returns the writes that are not known to be applied, unless the queue is closed.
+    pub fn uncommitted(&self) -> Option<Uncommitted> {
+        (!self.is_closed).then(|| {
+            let (entries, revision) = (self.rows.iter().cloned().collect(), self.next_revision - 1);
+            Uncommitted::new(self.sequencer_id, entries, self.applied, revision)
+        })
+    }
+
+    /// Assigns a revision to a transaction and adds it to a batch, or rejects it. Returns whether
+    /// to wake the task.
+    pub fn push(
+        &mut self,
+        proposal: Proposal,
+        reply: Reply,
+        now: Instant,
+    ) -> Result<bool, Rejection> {
+        let bytes = proposal.txn.size_bytes();
+        self.check(&proposal, bytes, now)?;
+        let Proposal {
+            txn,
+            basis,
+            mut visibility,
+            restore,
+            deadline,
+        } = proposal;
+        if let Some(restore) = &restore {
+            // Revisions only grow, so continue above those of the restored records.
+            let first = first_restored_revision(self.next_revision.max(restore.revision));
+            self.next_revision = first.ok_or(SubmitError::NotActive)?;
+            self.is_closed = true;
+        }
+        let revision = self.next_revision;
+        self.next_revision += 1;
+        let mut ops = txn.ops;
+        // The state machine assigns the same revision when it applies the entry, because the entry
+        // carries its first revision.
+        ops.extend(txn.at_revision.into_iter().map(|row| row.put(revision)));
+        if ops.iter().any(|op| matches!(op, Op::DeleteRange(..))) {
+            visibility = Visibility::AfterCommit;
+        }
+        self.resolver.record(revision, &ops, visibility);
+
+        let open = self
+            .batches
+            .pop_back_if(|batch| restore.is_none() && batch.has_room_for(bytes));
+        let starts_batch = open.is_none();
+        let mut batch = open.unwrap_or_else(|| {
+            self.rows.push_back(Arc::default());
+            Batch {
+                first_revision: revision,
+                transactions: Vec::new(),
+                restore: restore.map(|restore| restore.message),
+                bytes: 0,
+                is_dependent: false,
+                started: now,
+            }
+        });
+        if let (Visibility::Immediate, Some(rows)) = (visibility, self.rows.back()) {
+            rows.record(revision, &ops);
+        }
+        batch.bytes += bytes;
+        batch.is_dependent |= basis.is_some_and(|basis| basis.depends_on.is_some());
+        batch.transactions.push(Queued {
+            ops,
+            raise_cluster_version: txn.raise_cluster_version,
+            reply,
+            visibility,
+            deadline,
+        });
+        self.batches.push_back(batch);
+        self.queued += 1;
+        Ok(starts_batch || self.queued == self.wake_at)
+    }
+
+    fn check(&self, proposal: &Proposal, bytes: usize, now: Instant) -> Result<(), Rejection> {
+        let (txn, basis) = (&proposal.txn, proposal.basis);
+        if bytes > TRANSACTION_BYTES_MAX {
+            return Err(SubmitError::TooLarge { bytes }.into());
+        }
+        // The uncommitted rows of an earlier sequencer may have been discarded.
+        if self.is_closed || basis.is_some_and(|basis| basis.sequencer_id != self.sequencer_id) {
+            return Err(SubmitError::NotActive.into());
+        }
+        if self.queued >= QUEUED_MAX {
+            return Err(SubmitError::Overloaded.into());
+        }
+        if proposal.deadline <= now {
+            return Err(SubmitError::Expired.into());
+        }
+        if let Some(restore) = &proposal.restore {
+            let (at, chunks) = &restore.staged;
+            if (self.resolver.conflict(ReadRevisions::applied(*at), chunks)).is_some() {
+                return Err(Rejection::StagedChanged);
+            }
+        }
+        let read_at = ReadRevisions {
+            applied: basis.map_or(txn.read_revision, |basis| basis.applied),
+            uncommitted: txn.read_revision,
+        };
+        match self.resolver.conflict(read_at, &txn.reads) {
+            Some(conflict) => Err(Rejection::Conflict(conflict)),
+            None => Ok(()),
+        }
+    }
+
+    /// Takes the oldest batch if it is time to propose it. It then counts as in flight.
+    pub fn next_step(&mut self, now: Instant) -> Step {
+        self.wake_at = 0;
+        if let (Some(batch), Some(&(_, size))) = (self.batches.front(), self.in_flight.back()) {
+            if batch.is_dependent || self.in_flight.len() >= ENTRIES_IN_FLIGHT_MAX {
+                return Step::Wait(None);
+            }
+            let due = batch.started + FILL_TIME_MAX;
+            if self.batches.len() == 1 && self.queued < size && now < due {
+                self.wake_at = size;
+                return Step::Wait(Some(due));
+            }
+        }
+        let Some(batch) = self.batches.pop_front() else {
+            return Step::Wait(None);
+        };
+        let size = batch.transactions.len();
+        self.queued -= size;
+        self.in_flight
+            .push_back((batch.first_revision + size as u64 - 1, size));
+        Step::Propose(batch)
+    }
+
+    /// Records that the oldest entry in flight was applied. Returns its rows, so that the caller
+    /// can free them after it has unlocked the queue.
+    pub fn mark_applied(&mut self) -> Option<Arc<EntryRows>> {
+        (self.applied, _) = self.in_flight.pop_front()?;
+        self.rows.pop_front()
+    }
+
+    /// Rejects the transactions that have not been proposed, and all later ones.
+    pub fn close(&mut self) {
+        self.is_closed = true;
+        self.queued = 0;
+        self.rows.clear();
+        // The sequencer's handle outlives its term, so release the window's memory.
+        self.resolver = Resolver::new(self.applied);
+        for queued in self.batches.drain(..).flat_map(|batch| batch.transactions) {
+            let _ = queued.reply.send(Err(SubmitError::NotActive));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

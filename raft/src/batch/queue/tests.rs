@@ -1,0 +1,181 @@
+//! Tests of what the queue accepts, and of when it releases a batch.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::{batch::Outcome, txn::ReadSet};
+
+const APPLIED: Revision = 10;
+const COUNTER: &[u8] = b"\x02counter";
+
+/// A transaction that was planned on the queue's uncommitted writes, and adds one to a key.
+fn increment(queue: &Queue, key: &'static [u8]) -> Proposal {
+    let rows = queue.uncommitted().unwrap();
+    let count = rows.get(key).flatten().map_or(0, |record| record.value[0]);
+    let txn = Txn {
+        read_revision: rows.revision(),
+        reads: ReadSet {
+            keys: vec![key.into()],
+            ranges: Vec::new(),
+        },
+        ops: vec![Op::Put {
+            key: key.into(),
+            value: Bytes::from(vec![count.wrapping_add(1)]),
+            create_revision: None,
+        }],
+        ..Txn::default()
+    };
+    Proposal {
+        txn,
+        basis: Some(rows.basis()),
+        visibility: Visibility::Immediate,
+        restore: None,
+        deadline: Instant::now() + Duration::from_secs(3_600),
+    }
+}
+
+fn push(queue: &mut Queue, proposal: Proposal) -> Result<Outcome, Rejection> {
+    let (reply, outcome) = oneshot::channel();
+    queue.push(proposal, reply, Instant::now()).map(|_| outcome)
+}
+
+fn push_increment(queue: &mut Queue, key: &'static [u8]) -> Outcome {
+    let proposal = increment(queue, key);
+    push(queue, proposal).unwrap()
+}
+
+/// Returns the size of the batch that is released once the time to fill it has passed.
+fn release(queue: &mut Queue) -> Option<usize> {
+    match queue.next_step(Instant::now() + FILL_TIME_MAX) {
+        Step::Propose(batch) => Some(batch.transactions.len()),
+        Step::Wait(_) => None,
+    }
+}
+
+fn conflict(result: Result<Outcome, Rejection>) -> Option<crate::resolver::Conflict> {
+    match result {
+        Err(Rejection::Conflict(conflict)) => Some(conflict),
+        _ => None,
+    }
+}
+
+#[test]
+fn writes_to_one_key_share_an_entry_unless_planned_at_the_same_time() {
+    let mut queue = Queue::new(0, APPLIED);
+    let (earlier_view, stale) = (queue.uncommitted().unwrap(), increment(&queue, COUNTER));
+    for _ in 0..64 {
+        push_increment(&mut queue, COUNTER);
+    }
+    let counter = queue.uncommitted().unwrap().get(COUNTER).flatten().unwrap();
+    assert_eq!((counter.value[0], counter.mod_revision), (64, APPLIED + 64));
+    assert!(earlier_view.get(COUNTER).is_none());
+    let conflict = conflict(push(&mut queue, stale)).unwrap();
+    assert_eq!(conflict.key.as_deref(), Some(COUNTER));
+    assert_eq!(conflict.newest_hidden, None);
+    assert_eq!(release(&mut queue), Some(64));
+}
+
+/// Raft rejects entries while its lease has lapsed, and may accept the next one.
+#[test]
+fn a_batch_is_proposed_only_after_the_entries_it_read_are_applied() {
+    let mut queue = Queue::new(0, APPLIED);
+    push_increment(&mut queue, COUNTER);
+    assert_eq!(release(&mut queue), Some(1));
+    push_increment(&mut queue, b"\x02other");
+    assert_eq!(release(&mut queue), Some(1));
+    push_increment(&mut queue, b"\x02other");
+    queue.mark_applied();
+    assert_eq!(release(&mut queue), None);
+    queue.mark_applied();
+    assert_eq!(release(&mut queue), Some(1));
+
+    // If the entry in flight fails, its dependents are known not to be applied.
+    let mut dependent = push_increment(&mut queue, b"\x02other");
+    let late = increment(&queue, b"\x02other");
+    queue.close();
+    assert_eq!(dependent.try_recv(), Ok(Err(SubmitError::NotActive)));
+    assert!(queue.uncommitted().is_none() && release(&mut queue).is_none());
+
+    // The next sequencer reuses the revisions, but must not accept a plan on the lost writes.
+    let rejection = push(&mut Queue::new(1, APPLIED + 4), late).unwrap_err();
+    assert_eq!(SubmitError::from(rejection), SubmitError::NotActive);
+}
+
+#[test]
+fn a_hidden_write_holds_back_only_the_transactions_that_read_it() {
+    for is_range_delete in [false, true] {
+        let mut queue = Queue::new(0, APPLIED);
+        let mut hidden = increment(&queue, COUNTER);
+        match is_range_delete {
+            true => (hidden.txn.ops).push(Op::DeleteRange("\x02x".into(), "\x02y".into())),
+            false => hidden.visibility = Visibility::AfterCommit,
+        }
+        push(&mut queue, hidden).unwrap();
+        assert!(queue.uncommitted().unwrap().get(COUNTER).is_none());
+        let reader = increment(&queue, COUNTER);
+        let conflict = conflict(push(&mut queue, reader)).unwrap();
+        assert_eq!(conflict.newest_hidden, Some(APPLIED + 1));
+        push_increment(&mut queue, b"\x02other");
+        push_increment(&mut queue, b"\x02other");
+        assert_eq!(release(&mut queue), Some(3));
+        queue.mark_applied();
+        push_increment(&mut queue, COUNTER);
+    }
+}
+
+#[test]
+fn a_cancelled_write_is_kept_if_others_may_have_read_it() {
+    let mut queue = Queue::new(0, APPLIED);
+    for (key, visibility) in [
+        (COUNTER, Visibility::Immediate),
+        (b"\x02other".as_slice(), Visibility::AfterCommit),
+    ] {
+        let proposal = Proposal {
+            visibility,
+            ..increment(&queue, key)
+        };
+        drop(push(&mut queue, proposal).unwrap());
+    }
+    let Step::Propose(batch) = queue.next_step(Instant::now()) else {
+        panic!("no batch");
+    };
+    let abandoned = batch.transactions.iter();
+    let abandoned = abandoned.map(|queued| queued.is_abandoned(Instant::now()));
+    assert_eq!(abandoned.collect::<Vec<_>>(), [false, true]);
+}
+
+#[test]
+fn a_small_batch_waits_briefly_behind_a_larger_entry() {
+    let mut queue = Queue::new(0, APPLIED);
+    let start = Instant::now();
+    let push_blind = |queue: &mut Queue| {
+        let proposal = Proposal {
+            basis: None,
+            ..increment(queue, COUNTER)
+        };
+        queue.push(proposal, oneshot::channel().0, start).unwrap()
+    };
+    assert!(push_blind(&mut queue));
+    assert!(!push_blind(&mut queue) && !push_blind(&mut queue));
+    assert!(matches!(queue.next_step(start), Step::Propose(_)));
+    assert!(push_blind(&mut queue));
+    assert!(
+        matches!(queue.next_step(start), Step::Wait(Some(due)) if due == start + FILL_TIME_MAX)
+    );
+    assert!(!push_blind(&mut queue));
+    assert!(push_blind(&mut queue), "the task must be woken");
+    assert!(matches!(queue.next_step(start), Step::Propose(_)));
+}
+
+#[test]
+fn batches_and_the_queue_are_bounded() {
+    let mut queue = Queue::new(0, APPLIED);
+    for _ in 0..QUEUED_MAX {
+        push_increment(&mut queue, COUNTER);
+    }
+    let excess = increment(&queue, COUNTER);
+    let rejection = push(&mut queue, excess).unwrap_err();
+    assert_eq!(SubmitError::from(rejection), SubmitError::Overloaded);
+    assert_eq!(release(&mut queue), Some(ENTRY_TRANSACTIONS_MAX));
+    push_increment(&mut queue, COUNTER);
+}

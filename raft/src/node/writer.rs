@@ -1,0 +1,145 @@
+//! Submits transactions to the active node's sequencer, and waits for their outcomes.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::{Active, Core, Node};
+use crate::{
+    batch::{Outcome, Proposal, Rejection, SubmitError},
+    txn::Txn,
+    types::Revision,
+    uncommitted::{Basis, Uncommitted, Visibility},
+};
+
+/// A handle for writing during one activation of a node. Uncommitted revisions have a meaning only
+/// within that activation.
+pub struct Writer<'a> {
+    node: &'a Node,
+    core: &'a Core,
+    pub(super) active: Arc<Active>,
+}
+
+/// A transaction that has its place in the commit order. It may commit even if this is dropped.
+#[must_use]
+pub struct Sequenced<'a> {
+    node: &'a Node,
+    outcome: Outcome,
+    deadline: Instant,
+}
+
+impl Node {
+    /// Returns the writer of the current activation, if there is one.
+    pub fn writer(&self) -> Option<Writer<'_>> {
+        Some(Writer {
+            node: self,
+            core: self.core()?,
+            active: self.shared.active.load_full()?,
+        })
+    }
+
+    /// Commits a transaction that was planned on the applied state, and waits until it is applied
+    /// locally. On a conflict, waits until the conflicting write is applied, so that a new view
+    /// includes it.
+    ///
+    /// # Errors
+    /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
+    pub async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, SubmitError> {
+        let writer = self.writer().ok_or(SubmitError::NotActive)?;
+        match writer.sequence(txn, None, Visibility::AfterCommit, deadline) {
+            Ok(sequenced) => sequenced.committed().await,
+            Err(Rejection::Conflict(conflict)) => {
+                writer.wait_until_applied(conflict.newest, deadline).await?;
+                Err(SubmitError::Conflict)
+            }
+            Err(rejection) => Err(rejection.into()),
+        }
+    }
+
+    /// Waits until the deadline passes, and then returns true, or until this node is no longer
+    /// active. The first check is after one leader lease period.
+    async fn is_active_until(&self, deadline: Instant) -> bool {
+        let lease = self.shared.config.timing.lease();
+        let mut check_at = Instant::now() + lease;
+        while check_at < deadline {
+            sleep_until(check_at).await;
+            if !self.is_active() {
+                return false;
+            }
+            check_at = Instant::now() + lease / 4;
+        }
+        sleep_until(deadline).await;
+        true
+    }
+}
+
+impl<'a> Writer<'a> {
+    /// Returns the writes that are sequenced but not known to be applied, unless this activation
+    /// has ended.
+    pub fn uncommitted(&self) -> Option<Uncommitted> {
+        self.active.sequencer.uncommitted()
+    }
+
+    /// Gives a transaction the next revision, without waiting. If it was planned on a view with
+    /// uncommitted writes, `basis` must be that view's, taken after the last read.
+    ///
+    /// # Errors
+    /// See [`Rejection`].
+    pub fn sequence(
+        &self,
+        txn: Txn,
+        basis: Option<Basis>,
+        visibility: Visibility,
+        deadline: Instant,
+    ) -> Result<Sequenced<'a>, Rejection> {
+        let outcome = self.active.sequencer.sequence(Proposal {
+            txn,
+            basis,
+            visibility,
+            restore: None,
+            deadline,
+        })?;
+        Ok(Sequenced {
+            node: self.node,
+            outcome,
+            deadline,
+        })
+    }
+
+    /// Waits until the state has reached a revision that this writer's sequencer assigned.
+    ///
+    /// # Errors
+    /// The deadline passed, or the revision may never be reached because the activation ended or
+    /// the leader lost its quorum.
+    pub async fn wait_until_applied(
+        &self,
+        revision: Revision,
+        deadline: Instant,
+    ) -> Result<(), SubmitError> {
+        let mut applied = self.core.state.watch_applied();
+        tokio::select! {
+            biased;
+            _ = applied.wait_for(|position| position.revision >= revision) => Ok(()),
+            () = self.active.sequencer.stopping() => Err(SubmitError::NotActive),
+            is_active = self.node.is_active_until(deadline) => Err(match is_active {
+                true => SubmitError::Expired,
+                false => SubmitError::NotActive,
+            }),
+        }
+    }
+}
+
+impl Sequenced<'_> {
+    /// Returns the transaction's revision once it is applied locally.
+    ///
+    /// # Errors
+    /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
+    pub async fn committed(self) -> Result<Revision, SubmitError> {
+        tokio::select! {
+            biased;
+            outcome = self.outcome => outcome.unwrap_or(Err(SubmitError::MaybeApplied)),
+            // The entry may be in the log, and a later leader may still commit it.
+            _ = self.node.is_active_until(self.deadline) => Err(SubmitError::MaybeApplied),
+        }
+    }
+}
