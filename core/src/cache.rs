@@ -15,7 +15,7 @@ use std::{
 use crate::{
     policy::AclCache,
     sized_lru::SizedLru,
-    state::{AuditedHeaders, Entities, Mounts, ReadError, Table, View},
+    state::{AuditedHeaders, Entities, Groups, Mounts, ReadError, Table, View},
     types::limits::ROW_CACHE_ENTRIES_MAX,
 };
 
@@ -31,6 +31,8 @@ pub struct Cache {
     pub mounts: RowCache<Mounts>,
     /// Entities whose tokens were used recently.
     pub entities: RowCache<Entities>,
+    /// The groups of those entities.
+    pub groups: RowCache<Groups>,
     /// Request headers to include in audit records.
     pub audited_headers: RowCache<AuditedHeaders>,
 }

@@ -35,7 +35,8 @@ redacted_debug! {
     HashAuditInputRequest: (input) (path);
     CreateTokenRequest: (id) (
         policies, meta, display_name, num_uses, no_parent, no_default_policy, renewable,
-        ttl, explicit_max_ttl, period, r#type, request_id, role, orphan, bound_cidrs
+        ttl, explicit_max_ttl, period, r#type, request_id, role, orphan, bound_cidrs,
+        entity_alias
     );
     LookupTokenRequest: (token) ();
     RenewTokenRequest: (token) (increment);

@@ -23,6 +23,7 @@ mod disk;
 mod expiration;
 mod failover;
 mod github;
+mod groups;
 mod guides;
 mod health;
 mod http;

@@ -162,14 +162,6 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
                 json!("ip"),
             ),
             (
-                "auth/token/roles/r",
-                None,
-                json!({}),
-                "allowed_entity_aliases",
-                json!(["a"]),
-                json!([]),
-            ),
-            (
                 "auth/aws/role/r",
                 None,
                 role,

@@ -4,13 +4,15 @@ use serde_json::{Value, json};
 use tenure_core::{
     identity::{self, AliasChange, EntityLookup, find_alias},
     request_error::RequestError,
-    state::{AliasRecord, EntityRecord},
-    types::{AliasId, EntityId},
+    state::{AliasRecord, Entities},
+    types::AliasId,
 };
 
 use super::{
-    CANONICAL_ID, CUSTOM_METADATA, ENTITY_ID, ID, MOUNT_ACCESSOR, NAME, list_by, meta, meta_json,
-    non_empty_text,
+    fields::{
+        self, CANONICAL_ID, CUSTOM_METADATA, ENTITY_ID, MOUNT_ACCESSOR, NAME, meta, non_empty_text,
+    },
+    list_by, meta_json,
 };
 use crate::{
     backend::{LoginSupport, Reply},
@@ -20,7 +22,7 @@ use crate::{
 };
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by(request, |entity| {
+    list_by::<Entities>(request, |entity| {
         let aliases = entity.aliases.iter();
         aliases.map(|alias| alias.id.to_string()).collect()
     })
@@ -30,23 +32,17 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = AliasId::parse(request.segment("id")).ok_or(NOT_FOUND)?;
     let (entity, alias) =
         find_alias(request.context, EntityLookup::AliasId(id))?.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(to_json(request, &entity, &alias)?.to_string()))
+    Ok(Reply::json(
+        to_json(request, entity.id, &alias)?.to_string(),
+    ))
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let id = match request.segment("id") {
-        "" => non_empty_text(request, &ID)?,
-        id => Some(id.to_owned()),
+    let id: Option<AliasId> = fields::id_to_write(request)?;
+    let entity = match fields::id(request, &CANONICAL_ID)? {
+        None => fields::id(request, &ENTITY_ID)?,
+        entity => entity,
     };
-    let id = id.map(|id| {
-        AliasId::parse(&id).ok_or_else(|| RequestError::argument("id", "no alias has this ID"))
-    });
-    let entity = non_empty_text(request, &CANONICAL_ID)?.or(non_empty_text(request, &ENTITY_ID)?);
-    let entity = entity.map(|id| {
-        EntityId::parse(&id)
-            .ok_or_else(|| RequestError::argument(CANONICAL_ID.name, "no entity has this ID"))
-    });
-    let id = id.transpose()?;
     let before = match id {
         Some(id) => find_alias(request.context, EntityLookup::AliasId(id))?,
         None => None,
@@ -55,7 +51,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mount = non_empty_text(request, &MOUNT_ACCESSOR)?.or(old_mount);
     let name = non_empty_text(request, &NAME)?.or(old_name);
     let change = AliasChange {
-        entity: entity.transpose()?,
+        entity,
         name: match (&mount, name) {
             (Some(mount), Some(name)) => Some(normalize_name(request, mount, &name)?),
             (_, name) => name,
@@ -87,25 +83,23 @@ pub(super) fn normalize_name(
     accessor: &str,
     name: &str,
 ) -> Result<String, RequestError> {
-    let mounts = scope.context.cache.mounts.singleton(scope.context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mount = mounts.find(|mount| mount.accessor == accessor);
-    let login_support = mount.and_then(LoginSupport::for_mount);
+    let mount = identity::auth_mount(scope.context, accessor)?;
+    let login_support = mount.as_ref().and_then(LoginSupport::for_mount);
     Ok(login_support.map_or_else(|| name.to_owned(), |support| support.normalize_name(name)))
 }
 
+/// Describes the alias of the entity or group `owner`.
 pub(super) fn to_json(
     scope: &Scope<'_>,
-    entity: &EntityRecord,
+    owner: impl ToString,
     alias: &AliasRecord,
 ) -> Result<Value, RequestError> {
-    let mounts = scope.context.cache.mounts.singleton(scope.context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // An alias outlives its auth method.
-    let mount = mounts.find(|mount| mount.accessor == alias.mount);
+    let mount = identity::auth_mount(scope.context, &alias.mount)?;
+    let mount = mount.as_ref();
     let path = mount.map(|mount| format!("{}/", mount.path.as_str()));
     Ok(json!({
-        "canonical_id": entity.id.to_string(),
+        "canonical_id": owner.to_string(),
         "creation_time": time(alias.created),
         "custom_metadata": meta_json(&alias.custom_metadata),
         "id": alias.id.to_string(),

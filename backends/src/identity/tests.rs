@@ -1,5 +1,7 @@
 //! Tests of the identity endpoints. The tests in `core` cover the behaviour of entities.
 
+mod groups;
+
 use super::*;
 use crate::{auth::userpass, testing::*};
 

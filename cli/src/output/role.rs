@@ -23,6 +23,7 @@ pub(crate) fn role_report(
 ) -> Report<Envelope<Map<String, Value>, ()>> {
     let mut data = Map::new();
     for (key, value) in [
+        ("allowed_entity_aliases", json!(role.allowed_entity_aliases)),
         ("allowed_policies", json!(role.allowed_policies)),
         ("allowed_policies_glob", json!(role.allowed_policies_glob)),
         ("disallowed_policies", json!(role.disallowed_policies)),

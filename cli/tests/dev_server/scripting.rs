@@ -123,11 +123,22 @@ fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
 }
 
 #[test]
-fn entity_alias_is_rejected_without_creating_a_token() {
+fn entity_alias_requires_a_role_that_allows_it() {
     let server = DevServer::start();
     let before = server.run("tenure list auth/token/accessors");
-    server.assert_fails("tenure token create -entity-alias=ann", 1, "not supported");
+    server.assert_fails(
+        "tenure token create -entity-alias=ann",
+        2,
+        "requires a role",
+    );
     assert_eq!(server.run("tenure list auth/token/accessors"), before);
+    server.run("tenure token role write ci -allowed-entity-aliases=a*");
+    server.run("tenure token create -role=ci -entity-alias=ann");
+    assert!(
+        server
+            .run("tenure list identity/entity/name")
+            .contains("entity_")
+    );
 }
 
 #[test]

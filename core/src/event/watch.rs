@@ -179,7 +179,7 @@ impl WatchFilter {
         if let (Some((policies, entity)), EventSubject::Lease(id)) =
             (&self.readable_by, &event.subject)
         {
-            let entity = identity::read_optional(context, *entity)?;
+            let entity = identity::resolve_token_entity(context, *entity)?;
             let acls = &context.cache.acls;
             let acl = acls.acl_for(context.view, policies, entity.as_ref(), context.now)?;
             return Ok(lease::is_readable(&acl, id));

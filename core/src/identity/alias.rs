@@ -4,16 +4,16 @@
 use std::sync::Arc;
 
 use super::{
-    EntityLookup,
+    EntityLookup, ResolvedEntity,
     entity::new_entity,
-    find, read,
+    external, find, read,
     table::{check_name, save},
 };
 use crate::{
-    mount::MountKind,
+    mount::{MountKind, is_token_accessor, token_mount},
     random::Random,
-    state::{AliasRecord, EntityRecord, MountRecord, ReadError, Txn},
-    token::{Context, Plan, TokenError},
+    state::{AliasRecord, EntityRecord, LoginRecord, MountRecord, ReadError, Txn},
+    token::{Context, Plan, TokenError, TokenParams},
     types::{AliasId, EntityId, Meta},
 };
 
@@ -31,7 +31,12 @@ pub struct AliasChange {
 }
 
 impl AliasRecord {
-    fn new(mount: &str, name: &str, context: Context<'_>, random: &mut dyn Random) -> Self {
+    pub(super) fn new(
+        mount: &str,
+        name: &str,
+        context: Context<'_>,
+        random: &mut dyn Random,
+    ) -> Self {
         Self {
             id: AliasId::issue(random),
             mount: mount.to_owned(),
@@ -54,7 +59,7 @@ impl EntityRecord {
     }
 }
 
-/// Returns the alias identified by `name`, and its entity. An entity name never matches an alias.
+/// Returns the alias identified by `name`, and its entity. Other lookups match no alias.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
@@ -63,9 +68,10 @@ pub fn find_alias(
     name: EntityLookup<'_>,
 ) -> Result<Option<(Arc<EntityRecord>, AliasRecord)>, ReadError> {
     let is_match = |alias: &&AliasRecord| match name {
-        EntityLookup::Entity(_) => false,
+        EntityLookup::Entity(_) | EntityLookup::MergedId(_) => false,
         EntityLookup::AliasId(id) => alias.id == id,
-        EntityLookup::Alias(mount, name) => alias.mount == mount && alias.name == name,
+        // An entity has one alias per mount.
+        EntityLookup::Alias(mount, _) => alias.mount == mount,
     };
     Ok(find(context, name)?.and_then(|entity| {
         let alias = entity.aliases.iter().find(is_match)?.clone();
@@ -73,9 +79,45 @@ pub fn find_alias(
     }))
 }
 
-/// Finds or creates the entity for alias `name` at `mount`, and updates the alias's metadata. Any
-/// writes are added to the login's transaction.
+/// Returns the entity of a login as `name` at `mount`, with the alias metadata and the external
+/// groups that the auth method reported. Any writes are added to the login's transaction.
 pub(crate) fn log_in(
+    context: Context<'_>,
+    txn: &mut Txn,
+    mount: &MountRecord,
+    name: &str,
+    params: &TokenParams,
+    random: &mut dyn Random,
+) -> Result<ResolvedEntity, TokenError> {
+    let entity = find_or_create(context, txn, mount, name, params.alias_meta.clone(), random)?;
+    let groups = params.group_aliases.as_deref().unwrap_or_default();
+    external::refresh(context, txn, entity, &mount.accessor, groups, random)
+}
+
+/// Updates the external groups of the entity `id` when a token from `login` is renewed, and returns
+/// the entity. Returns `None` if the login's alias no longer belongs to the entity: the groups then
+/// describe somebody else.
+pub(crate) fn renew_login(
+    context: Context<'_>,
+    txn: &mut Txn,
+    id: EntityId,
+    login: &LoginRecord,
+    groups: &[String],
+    random: &mut dyn Random,
+) -> Result<Option<ResolvedEntity>, TokenError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let Some(mount) = mounts.find(|mount| mount.id == login.mount) else {
+        return Ok(None);
+    };
+    let owner = find(context, EntityLookup::Alias(&mount.accessor, &login.alias))?;
+    let entity = owner.filter(|owner| owner.id == id);
+    let refresh = |entity| external::refresh(context, txn, entity, &mount.accessor, groups, random);
+    entity.map(refresh).transpose()
+}
+
+/// Finds or creates the entity for alias `name` at `mount`, and updates the alias's metadata.
+pub(crate) fn find_or_create(
     context: Context<'_>,
     txn: &mut Txn,
     mount: &MountRecord,
@@ -103,7 +145,7 @@ pub(crate) fn log_in(
 }
 
 /// Updates the alias with `id`. Without an ID, updates the alias with the given name and mount, or
-/// creates it.
+/// creates it. An entity whose alias is moved or renamed leaves that mount's external groups.
 ///
 /// # Errors
 /// The alias ID, entity or mount does not exist, or the name or entity already has another alias at
@@ -127,6 +169,7 @@ pub fn write_alias(
         Some((entity, alias)) => (Some(entity), alias),
         None => (None, AliasRecord::new("", "", context, random)),
     };
+    let (old_mount, old_name) = (current.mount.clone(), current.name.clone());
     let alias = AliasRecord {
         mount: change.mount.unwrap_or(current.mount),
         name: change.name.unwrap_or(current.name),
@@ -135,12 +178,7 @@ pub fn write_alias(
         ..current
     };
     check_name("name", &alias.name)?;
-    if !is_auth_method(context, &alias.mount)? {
-        return invalid(
-            "mount_accessor",
-            "invalid mount accessor: no auth method has this accessor",
-        );
-    }
+    check_mount(context, &alias.mount)?;
     let same_name = find_alias(context, EntityLookup::Alias(&alias.mount, &alias.name))?;
     if same_name.is_some_and(|(_, other)| other.id != alias.id) {
         return invalid("name", "another alias at this mount already has this name");
@@ -161,9 +199,14 @@ pub fn write_alias(
         );
     }
     let mut txn = Txn::default();
-    if let Some(source) = source.filter(|source| source.id != target.id) {
-        let source = without_alias(&source, alias.id);
-        save(context, &mut txn, &source, random)?;
+    if let Some(source) = source {
+        let is_moved = source.id != target.id;
+        if is_moved || old_mount != alias.mount || old_name != alias.name {
+            txn = external::leave(context, source.id, &old_mount)?;
+        }
+        if is_moved {
+            save(context, &mut txn, &without_alias(&source, alias.id), random)?;
+        }
     }
     let response = (target.id, alias.id);
     let mut target = EntityRecord::clone(&target);
@@ -172,7 +215,8 @@ pub fn write_alias(
     Ok(Plan { txn, response })
 }
 
-/// Deletes an alias but not its entity. Succeeds even if the alias does not exist.
+/// Deletes an alias but not its entity, which leaves that mount's external groups. Succeeds even if
+/// the alias does not exist.
 ///
 /// # Errors
 /// Storage cannot be read, or the entity cannot be encrypted.
@@ -182,7 +226,8 @@ pub fn delete_alias(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, TokenError> {
     let mut txn = Txn::default();
-    if let Some((entity, _)) = find_alias(context, EntityLookup::AliasId(id))? {
+    if let Some((entity, alias)) = find_alias(context, EntityLookup::AliasId(id))? {
+        txn = external::leave(context, entity.id, &alias.mount)?;
         save(context, &mut txn, &without_alias(&entity, id), random)?;
     }
     Ok(Plan { txn, response: () })
@@ -194,8 +239,24 @@ fn without_alias(entity: &EntityRecord, alias: AliasId) -> EntityRecord {
     entity
 }
 
-fn is_auth_method(context: Context<'_>, accessor: &str) -> Result<bool, ReadError> {
+/// Returns the auth method with this accessor, which may be `auth/token`.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn auth_mount(context: Context<'_>, accessor: &str) -> Result<Option<MountRecord>, ReadError> {
+    let is_match = |mount: &MountRecord| mount.accessor == accessor;
+    if is_token_accessor(accessor) {
+        return Ok(Some(token_mount(context.view)?).filter(is_match));
+    }
     let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    Ok(mounts.any(|mount| mount.accessor == accessor && mount.kind() == MountKind::Auth))
+    let found = mounts.find(|mount| is_match(mount) && mount.kind() == MountKind::Auth);
+    Ok(found.cloned())
+}
+
+/// Checks that an alias can refer to the mount with this accessor.
+pub(super) fn check_mount(context: Context<'_>, accessor: &str) -> Result<(), TokenError> {
+    let problem = "invalid mount accessor: no auth method has this accessor";
+    let mount = auth_mount(context, accessor)?;
+    (mount.map(drop)).ok_or_else(|| TokenError::argument("mount_accessor", problem))
 }

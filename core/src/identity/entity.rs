@@ -1,18 +1,17 @@
-//! Operator actions on entities: write, disable, delete and list.
+//! Operator actions on entities: write, disable and delete.
 
 use super::{
-    EntityLookup, find, read,
-    table::{check_name, remove, save},
+    EntityLookup, find,
+    membership::MembershipChanges,
+    read,
+    table::{check_name, generated_name, remove, save},
 };
 use crate::{
-    random::{Random, array},
-    state::{Entities, EntityRecord, ReadError, Txn, key_of, range_of, successor},
+    random::Random,
+    state::{EntityRecord, Member, Txn},
     token::{Context, Plan, TokenError},
-    types::{AsWritten, EntityId, Meta, PolicySet, limits::PAGE_ROWS_MAX},
+    types::{AsWritten, EntityId, Meta, PolicySet},
 };
-
-/// The number of random bytes in a generated entity name.
-const NAME_RANDOM_BYTES: usize = 8;
 
 /// An update to an entity. `None` keeps the current value.
 #[derive(Clone, Debug, Default)]
@@ -36,25 +35,17 @@ pub struct WrittenEntity {
     pub is_new: bool,
 }
 
-/// A page of entities.
-#[derive(Clone, Debug)]
-pub struct EntityPage {
-    /// The entities, ordered by ID.
-    pub entities: Vec<EntityRecord>,
-    /// The cursor for the next page, or `None` on the last page.
-    pub next: Option<EntityId>,
-}
-
 /// Returns a new, empty entity with a generated ID and name.
 pub(super) fn new_entity(context: Context<'_>, random: &mut dyn Random) -> EntityRecord {
-    let name: [u8; NAME_RANDOM_BYTES] = array(random);
+    let name = generated_name("entity", random);
     EntityRecord {
         id: EntityId::issue(random),
-        name: format!("entity_{}", hex::encode(name)),
+        name,
         disabled: false,
         metadata: Meta::default(),
         policies: AsWritten::default(),
         aliases: Vec::new(),
+        merged_ids: Vec::new(),
         created: context.now,
         updated: context.now,
     }
@@ -120,43 +111,18 @@ pub fn write(
     })
 }
 
-/// Deletes an entity. Its tokens are rejected from then on, and a later login creates a new entity.
-/// Succeeds even if the entity does not exist.
+/// Deletes an entity and its memberships. Its tokens are rejected from then on, and a later login
+/// creates a new entity. Succeeds even if the entity does not exist.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn delete(context: Context<'_>, id: &EntityId) -> Result<Plan<()>, ReadError> {
+pub fn delete(context: Context<'_>, id: &EntityId) -> Result<Plan<()>, TokenError> {
     let mut txn = Txn::default();
     if let Some(entity) = read(context, id)? {
+        let mut changes = MembershipChanges::new(context);
+        changes.leave_all(Member::Entity(entity.id))?;
+        txn = changes.finish("id")?;
         remove(context.view.barrier(), &mut txn, &entity);
     }
     Ok(Plan { txn, response: () })
-}
-
-/// Returns up to `limit` entities whose IDs follow `after`.
-///
-/// # Errors
-/// Fails if storage cannot be read.
-pub fn list(
-    context: Context<'_>,
-    after: Option<&EntityId>,
-    limit: usize,
-) -> Result<EntityPage, ReadError> {
-    let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let (mut start, end) = range_of::<Entities>(&[]);
-    if let Some(after) = after {
-        start = successor(&key_of::<Entities>(after));
-    }
-    let rows = context.view.scan::<Entities>((start, end.clone()), limit)?;
-    // Large entities can make a page shorter than `limit`, so check whether more rows follow.
-    let next = match rows.last() {
-        None => None,
-        Some(last) => {
-            let rest = (successor(&key_of::<Entities>(&last.key)), end);
-            let more = !context.view.scan::<Entities>(rest, 1)?.is_empty();
-            Some(last.key).filter(|_| more)
-        }
-    };
-    let entities = rows.into_iter().map(|row| row.value).collect();
-    Ok(EntityPage { entities, next })
 }

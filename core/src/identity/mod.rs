@@ -1,8 +1,12 @@
-//! Identity entities and aliases.
+//! Identity entities, groups and their aliases.
 //!
 //! An entity represents one client across all auth methods. An alias is its name in one auth
 //! method. The first login creates the entity, unless an operator already has. Each token stores
-//! its entity's ID, and the entity's policies apply on every use.
+//! its entity's ID, and the policies of the entity and of its groups apply on every use.
+//!
+//! An operator sets the members of an internal group, which can be entities and other groups. An
+//! external group has an alias, and its members are the entities for which the alias's auth method
+//! last reported that name.
 //!
 //! Disabling or deleting an entity causes its tokens to be rejected from that commit on. The tokens
 //! remain stored until they expire, so that operators can still look them up.
@@ -12,13 +16,26 @@
 
 mod alias;
 mod entity;
+mod external;
+mod group;
+mod group_alias;
+mod group_members;
+mod membership;
+mod merge;
+mod resolve;
 mod table;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use alias::log_in;
-pub use alias::{AliasChange, delete_alias, find_alias, write_alias};
-pub use entity::{EntityChange, EntityPage, WrittenEntity, delete, list, write};
-pub(crate) use table::read_optional;
-pub use table::{EntityLookup, find, read};
+pub use alias::{AliasChange, auth_mount, delete_alias, find_alias, write_alias};
+pub(crate) use alias::{find_or_create, log_in, renew_login};
+pub use entity::{EntityChange, WrittenEntity, delete, write};
+pub use group::{GroupChange, GroupLookup, WrittenGroup, delete_group, find_group, write_group};
+pub use group_alias::{GroupAliasChange, delete_group_alias, write_group_alias};
+pub use membership::{DirectMembers, direct_groups, direct_members};
+pub use merge::merge;
+pub use resolve::ResolvedEntity;
+pub(crate) use resolve::resolve_token_entity;
+pub(crate) use table::check_name;
+pub use table::{EntityLookup, RecordPage, find, list, read};

@@ -1,17 +1,24 @@
-//! Stores entities, and the index rows that map names and aliases to them.
+//! Stores entities, and the index rows that map names and aliases to them. Groups share the
+//! functions that are generic over the table.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     barrier::{Barrier, NameHash},
-    random::Random,
-    state::{Entities, EntityKeys, EntityRecord, ReadError, Row, Table, Txn},
+    mount::is_token_accessor,
+    random::{Random, array},
+    state::{
+        Entities, EntityKeys, EntityRecord, ReadError, Row, Table, Txn, key_of, range_of, successor,
+    },
     token::{Context, TokenError},
     types::{
         AliasId, EntityId,
-        limits::{ENTITY_BYTES_MAX, ENTITY_NAME_BYTES_MAX},
+        limits::{ENTITY_BYTES_MAX, ENTITY_NAME_BYTES_MAX, PAGE_ROWS_MAX},
     },
 };
+
+/// The number of random bytes in a generated name.
+const NAME_RANDOM_BYTES: usize = 8;
 
 /// A secondary key for looking up an entity.
 #[derive(Clone, Copy, Debug)]
@@ -22,26 +29,34 @@ pub enum EntityLookup<'a> {
     AliasId(AliasId),
     /// An auth mount's accessor and the alias name at that mount. The name is case-sensitive,
     /// because the auth method may treat two spellings as different users. Methods that ignore case
-    /// normalize the name first.
+    /// normalize the name first. Only names at `auth/token` are case-insensitive.
     Alias(&'a str, &'a str),
+    /// The ID of an entity that was merged into this one.
+    MergedId(EntityId),
 }
 
 impl EntityLookup<'_> {
     fn key(self, barrier: &Barrier) -> NameHash {
-        // Path segments cannot contain control characters, so these hashes never equal those of a
-        // path.
-        let hash = |names: &[&str]| {
-            let names = names.iter();
-            names.fold(NameHash::ROOT, |parent, name| {
-                barrier.name_hash(&parent, name)
-            })
-        };
+        let hash = |names: &[&str]| index_key(barrier, names);
         match self {
             Self::Entity(name) => hash(&["\0entity", &name.to_lowercase()]),
             Self::AliasId(id) => hash(&["\0alias id", &id.to_string()]),
+            Self::Alias(mount, name) if is_token_accessor(mount) => {
+                hash(&["\0alias", mount, &name.to_lowercase()])
+            }
             Self::Alias(mount, name) => hash(&["\0alias", mount, name]),
+            Self::MergedId(id) => hash(&["\0merged id", &id.to_string()]),
         }
     }
+}
+
+/// Returns the key of an index row. The first name starts with a control character. Path segments
+/// cannot contain one, so the key never equals the hash of a path.
+pub(super) fn index_key(barrier: &Barrier, names: &[&str]) -> NameHash {
+    let names = names.iter();
+    names.fold(NameHash::ROOT, |parent, name| {
+        barrier.name_hash(&parent, name)
+    })
 }
 
 /// Returns the entity with `id`.
@@ -50,17 +65,6 @@ impl EntityLookup<'_> {
 /// Fails if storage cannot be read.
 pub fn read(context: Context<'_>, id: &EntityId) -> Result<Option<Arc<EntityRecord>>, ReadError> {
     context.cache.entities.row(context.view, id)
-}
-
-/// Returns a token's entity, or `None` if the token has none or it was deleted.
-pub(crate) fn read_optional(
-    context: Context<'_>,
-    entity: Option<EntityId>,
-) -> Result<Option<Arc<EntityRecord>>, ReadError> {
-    match entity {
-        Some(id) => read(context, &id),
-        None => Ok(None),
-    }
 }
 
 /// Returns the entity identified by `name`.
@@ -72,12 +76,48 @@ pub fn find(
     name: EntityLookup<'_>,
 ) -> Result<Option<Arc<EntityRecord>>, ReadError> {
     let view = context.view;
-    let row = view.get::<EntityKeys>(&name.key(view.barrier()))?;
-    read_optional(context, row.map(|row| row.value))
+    match view.get::<EntityKeys>(&name.key(view.barrier()))? {
+        Some(row) => read(context, &row.value),
+        None => Ok(None),
+    }
 }
 
-/// Validates an entity or alias name.
-pub(super) fn check_name(field: &'static str, name: &str) -> Result<(), TokenError> {
+/// A page of entities or groups.
+pub struct RecordPage<T: Table> {
+    /// The records, ordered by ID.
+    pub records: Vec<T::Value>,
+    /// The cursor for the next page, or `None` on the last page.
+    pub next: Option<T::Key>,
+}
+
+/// Returns up to `limit` entities or groups whose IDs follow `after`.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn list<T: Table>(
+    context: Context<'_>,
+    after: Option<&T::Key>,
+    limit: usize,
+) -> Result<RecordPage<T>, ReadError> {
+    let (mut start, end) = range_of::<T>(&[]);
+    if let Some(after) = after {
+        start = successor(&key_of::<T>(after));
+    }
+    let view = context.view;
+    let rows = view.scan::<T>((start, end.clone()), limit.clamp(1, PAGE_ROWS_MAX))?;
+    let next = view.last_key_if_more(&rows, end)?;
+    let records = rows.into_iter().map(|row| row.value).collect();
+    Ok(RecordPage { records, next })
+}
+
+/// Returns a random name for an entity or group that was not given one.
+pub(super) fn generated_name(prefix: &str, random: &mut dyn Random) -> String {
+    let suffix: [u8; NAME_RANDOM_BYTES] = array(random);
+    format!("{prefix}_{}", hex::encode(suffix))
+}
+
+/// Validates the name of an entity, a group or an alias.
+pub(crate) fn check_name(field: &'static str, name: &str) -> Result<(), TokenError> {
     let length_ok = (1..=ENTITY_NAME_BYTES_MAX).contains(&name.len());
     match length_ok && !name.chars().any(char::is_control) {
         true => Ok(()),
@@ -102,20 +142,41 @@ pub(super) fn save(
     }
     let (view, barrier) = (context.view, context.view.barrier());
     let before = view.get::<Entities>(&entity.id)?;
-    let old = before.as_ref().map(|row| index_keys(barrier, &row.value));
-    let (old, new) = (old.unwrap_or_default(), index_keys(barrier, entity));
+    let old_keys = before.as_ref().map(|row| index_keys(barrier, &row.value));
+    let keys = (old_keys.unwrap_or_default(), index_keys(barrier, entity));
+    update_index::<EntityKeys>(barrier, txn, keys, &entity.id, random)?;
+    upsert(barrier, txn, before, &entity.id, entity.clone(), random)
+}
+
+/// Replaces the `old` keys of the record `id` in index `T` with the `new` ones.
+pub(super) fn update_index<T: Table<Key = NameHash>>(
+    barrier: &Barrier,
+    txn: &mut Txn,
+    (old, new): (BTreeSet<NameHash>, BTreeSet<NameHash>),
+    id: &T::Value,
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
     for key in old.difference(&new) {
-        txn.delete::<EntityKeys>(key);
+        txn.delete::<T>(key);
     }
     for key in new.difference(&old) {
-        txn.insert::<EntityKeys>(barrier, key, &entity.id, random)?;
+        txn.insert::<T>(barrier, key, id, random)?;
     }
+    Ok(())
+}
+
+/// Replaces the row `before`, or inserts a new one.
+pub(super) fn upsert<T: Table>(
+    barrier: &Barrier,
+    txn: &mut Txn,
+    before: Option<Row<T>>,
+    key: &T::Key,
+    value: T::Value,
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
     match before {
-        None => txn.insert::<Entities>(barrier, &entity.id, entity, random)?,
-        Some(row) => {
-            let value = entity.clone();
-            txn.update::<Entities>(barrier, &Row { value, ..row }, random)?;
-        }
+        None => txn.insert::<T>(barrier, key, &value, random)?,
+        Some(row) => txn.update::<T>(barrier, &Row { value, ..row }, random)?,
     }
     Ok(())
 }
@@ -137,6 +198,13 @@ fn index_keys(barrier: &Barrier, entity: &EntityRecord) -> BTreeSet<NameHash> {
     });
     let names = [EntityLookup::Entity(&entity.name)]
         .into_iter()
-        .chain(aliases);
+        .chain(aliases)
+        .chain(
+            entity
+                .merged_ids
+                .iter()
+                .copied()
+                .map(EntityLookup::MergedId),
+        );
     names.map(|name| name.key(barrier)).collect()
 }

@@ -1,5 +1,8 @@
 //! Tests of managing entities and aliases.
 
+mod groups;
+mod model;
+
 use super::*;
 use crate::{
     state::{Entities, EntityKeys, EntityRecord, MountRecord},
@@ -105,9 +108,9 @@ fn deleting_an_entity_removes_its_index_rows() {
     let (mut listed, mut after) = (Vec::new(), None);
     loop {
         let page = cluster
-            .read(|context| list(context, after.as_ref(), 2))
+            .read(|context| list::<Entities>(context, after.as_ref(), 2))
             .unwrap();
-        listed.extend(page.entities.into_iter().map(|entity| entity.id));
+        listed.extend(page.records.into_iter().map(|entity| entity.id));
         after = page.next;
         if after.is_none() {
             break;

@@ -32,6 +32,7 @@ pub(super) const BUILT_IN: [&str; 6] = [
 
 const SYSTEM: &str = "sys";
 const TOKENS: &str = "auth/token";
+const TOKEN_BACKEND: &str = "token";
 
 /// The mounts inside `sys`, which mount listings omit.
 pub(super) const INSIDE_SYSTEM: [&str; 2] = [PASSWORD_POLICIES, TOOLS];
@@ -50,7 +51,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         PASSWORD_POLICIES => ("password-policy", "password generation policies"),
         TOOLS => ("tools", "hashing and random bytes"),
         SYSTEM => ("system", "system endpoints"),
-        _ => ("token", "token-based credentials"),
+        _ => (TOKEN_BACKEND, "token-based credentials"),
     };
     let ttls = match path {
         TOKENS => tuning(view)?,
@@ -75,6 +76,20 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         attributes: MountAttributes::default(),
         closing: false,
     })
+}
+
+/// Returns the mount `auth/token`, which holds the entity aliases of token roles.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn token_mount(view: &View<'_>) -> Result<MountRecord, ReadError> {
+    built_in(view, TOKENS)
+}
+
+/// Returns whether an auth method's accessor has the form of that of `auth/token`. Those of all
+/// other auth methods start with `auth_`.
+pub(crate) fn is_token_accessor(accessor: &str) -> bool {
+    accessor.starts_with(TOKEN_BACKEND)
 }
 
 /// Returns the ID of the built-in mount at `path`.

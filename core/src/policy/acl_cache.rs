@@ -16,13 +16,14 @@ use std::{
 };
 
 use super::{
-    Acl, Alias, DEFAULT_POLICY_TEXT, Identity, Policy, RESPONSE_WRAPPING_POLICY_TEXT, parse,
+    Acl, Alias, DEFAULT_POLICY_TEXT, Group, Identity, Policy, RESPONSE_WRAPPING_POLICY_TEXT, parse,
     rule_set::RuleSet,
 };
 use crate::{
     barrier::{Barrier, NameHash},
+    identity::ResolvedEntity,
     sized_lru::SizedLru,
-    state::{AliasRecord, Entities, EntityRecord, Policies, ReadError, Table, View},
+    state::{AliasRecord, Entities, GroupRecord, Policies, ReadError, Table, View},
     types::{
         EntityId, Meta, PolicyName, PolicySet, UnixMillis,
         limits::{ACL_CACHE_ENTRY_BYTES, ACL_CACHE_TEXT_BYTES_MAX, SHARED_POLICY_BYTES_MIN},
@@ -85,7 +86,7 @@ struct CompiledSet {
 /// Rules whose templates were filled for one entity.
 #[derive(Clone)]
 struct EntityRules {
-    entity: Arc<EntityRecord>,
+    entity: ResolvedEntity,
     source: Arc<CompiledSet>,
     rules: Arc<RuleSet>,
 }
@@ -125,7 +126,7 @@ impl fmt::Debug for AclCache {
 
 impl AclCache {
     /// Returns the ACL for `policies` as of `view` and `now`. If `entity` is given, its policies
-    /// are added and it fills the templates.
+    /// and those of its groups are added, and it fills the templates.
     ///
     /// A missing policy grants nothing. Every policy enters the view's read set, including missing
     /// ones.
@@ -136,13 +137,13 @@ impl AclCache {
         &self,
         view: &View<'_>,
         policies: &PolicySet,
-        entity: Option<&Arc<EntityRecord>>,
+        entity: Option<&ResolvedEntity>,
         now: UnixMillis,
     ) -> Result<Acl, ReadError> {
         if policies.is_root() {
             return Ok(self.root.clone());
         }
-        let entity_policies = entity.map(|entity| entity.policies.parsed());
+        let entity_policies = entity.map(ResolvedEntity::policies);
         let policies = match entity_policies.filter(|entity_policies| !entity_policies.is_empty()) {
             Some(entity_policies) => Cow::Owned(policies.union(entity_policies)),
             None => Cow::Borrowed(policies),
@@ -170,12 +171,13 @@ impl AclCache {
     fn entity_rules(
         &self,
         view: &View<'_>,
-        entity: &Arc<EntityRecord>,
+        entity: &ResolvedEntity,
         source: Arc<CompiledSet>,
         shared: Option<&RuleSet>,
         now: UnixMillis,
     ) -> Result<Arc<RuleSet>, ReadError> {
-        let cached = self.lock_entries().entities.get(&entity.id).cloned();
+        let id = entity.record().id;
+        let cached = self.lock_entries().entities.get(&id).cloned();
         let is_current =
             |cached: &EntityRules| Arc::ptr_eq(&cached.source, &source) && cached.entity == *entity;
         if let Some(cached) = cached.filter(is_current) {
@@ -190,13 +192,13 @@ impl AclCache {
         ));
         let size = source.size;
         let entry = EntityRules {
-            entity: Arc::clone(entity),
+            entity: entity.clone(),
             source,
             rules: Arc::clone(&rules),
         };
-        let revision = view.peek_revision::<Entities>(&entity.id)?;
+        let revision = view.peek_revision::<Entities>(&id)?;
         if revision.is_none_or(|revision| view.is_committed(revision)) {
-            self.lock_entries().entities.insert(entity.id, entry, size);
+            self.lock_entries().entities.insert(id, entry, size);
         }
         Ok(rules)
     }
@@ -269,7 +271,7 @@ impl AclCache {
 }
 
 /// Converts an entity to the values that fill policy templates.
-fn identity(entity: &EntityRecord) -> Identity {
+fn identity(resolved: &ResolvedEntity) -> Identity {
     let to_map = |meta: &Meta| {
         let entries = meta.iter();
         let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -284,12 +286,18 @@ fn identity(entity: &EntityRecord) -> Identity {
         };
         (alias.mount.clone(), converted)
     };
+    let group = |group: &Arc<GroupRecord>| Group {
+        id: group.id.to_string(),
+        name: group.name.clone(),
+        metadata: to_map(&group.metadata),
+    };
+    let entity = resolved.record();
     Identity {
         id: entity.id.to_string(),
         name: entity.name.clone(),
         metadata: to_map(&entity.metadata),
         aliases: entity.aliases.iter().map(alias).collect(),
-        groups: Vec::new(),
+        groups: resolved.groups().iter().map(group).collect(),
     }
 }
 

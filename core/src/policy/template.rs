@@ -166,9 +166,6 @@ impl PathTemplate {
             Piece::Directive(Directive::Unknown(text)) => Some(format!(
                 "unknown template variable {{{{{text}}}}}, so the rule grants nothing"
             )),
-            Piece::Directive(Directive::Group { .. }) => {
-                Some("groups are not supported, so the rule grants nothing".to_owned())
-            }
             _ => None,
         })
     }

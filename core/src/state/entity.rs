@@ -33,13 +33,15 @@ pub struct EntityRecord {
     pub policies: AsWritten<PolicySet>,
     /// The entity's aliases, at most one per auth mount.
     pub aliases: Vec<AliasRecord>,
+    /// The entities that were merged into this one. Their tokens now belong to it.
+    pub merged_ids: Vec<EntityId>,
     /// When the entity was created.
     pub created: UnixMillis,
     /// When the entity was last changed, not counting its aliases.
     pub updated: UnixMillis,
 }
 
-/// An entity's name in one auth method.
+/// The name of an entity or of an external group in one auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AliasRecord {
     /// The alias ID.
@@ -74,15 +76,7 @@ impl Table for Entities {
     }
 
     fn encode(value: &EntityRecord) -> Zeroizing<Vec<u8>> {
-        let alias = |alias: &AliasRecord| proto::EntityAlias {
-            id: alias.id.as_bytes().to_vec(),
-            mount: alias.mount.clone(),
-            name: alias.name.clone(),
-            metadata: meta_entries(&alias.metadata),
-            custom_metadata: meta_entries(&alias.custom_metadata),
-            created_ms: alias.created.get(),
-            updated_ms: alias.updated.get(),
-        };
+        let merged_ids = value.merged_ids.iter();
         let plain = proto::Entity {
             format: FORMAT,
             id: value.id.as_bytes().to_vec(),
@@ -90,7 +84,8 @@ impl Table for Entities {
             disabled: value.disabled,
             metadata: meta_entries(&value.metadata),
             policies: value.policies.items().to_vec(),
-            aliases: value.aliases.iter().map(alias).collect(),
+            aliases: value.aliases.iter().map(encode_alias).collect(),
+            merged_ids: merged_ids.map(|id| id.as_bytes().to_vec()).collect(),
             created_ms: value.created.get(),
             updated_ms: value.updated.get(),
         };
@@ -101,17 +96,6 @@ impl Table for Entities {
         let plain = proto::Entity::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
-        let alias = |alias: proto::EntityAlias| {
-            Some(AliasRecord {
-                id: AliasId::from_slice(&alias.id)?,
-                mount: alias.mount,
-                name: alias.name,
-                metadata: decode_meta(alias.metadata)?,
-                custom_metadata: decode_meta(alias.custom_metadata)?,
-                created: UnixMillis::new(alias.created_ms),
-                updated: UnixMillis::new(alias.updated_ms),
-            })
-        };
         let policies = AsWritten::policies(&plain.policies).ok()?;
         Some(EntityRecord {
             id: EntityId::from_slice(&plain.id)?,
@@ -122,10 +106,37 @@ impl Table for Entities {
             aliases: plain
                 .aliases
                 .into_iter()
-                .map(alias)
+                .map(decode_alias)
+                .collect::<Option<_>>()?,
+            merged_ids: (plain.merged_ids.iter())
+                .map(|id| EntityId::from_slice(id))
                 .collect::<Option<_>>()?,
             created: UnixMillis::new(plain.created_ms),
             updated: UnixMillis::new(plain.updated_ms),
         })
     }
+}
+
+pub(super) fn encode_alias(alias: &AliasRecord) -> proto::EntityAlias {
+    proto::EntityAlias {
+        id: alias.id.as_bytes().to_vec(),
+        mount: alias.mount.clone(),
+        name: alias.name.clone(),
+        metadata: meta_entries(&alias.metadata),
+        custom_metadata: meta_entries(&alias.custom_metadata),
+        created_ms: alias.created.get(),
+        updated_ms: alias.updated.get(),
+    }
+}
+
+pub(super) fn decode_alias(alias: proto::EntityAlias) -> Option<AliasRecord> {
+    Some(AliasRecord {
+        id: AliasId::from_slice(&alias.id)?,
+        mount: alias.mount,
+        name: alias.name,
+        metadata: decode_meta(alias.metadata)?,
+        custom_metadata: decode_meta(alias.custom_metadata)?,
+        created: UnixMillis::new(alias.created_ms),
+        updated: UnixMillis::new(alias.updated_ms),
+    })
 }

@@ -1,6 +1,7 @@
 //! Table `entity_key`: secondary indexes for entities.
 //!
-//! - Key: the keyed hash of the entity's name, of an alias ID, or of a mount and alias name.
+//! - Key: the keyed hash of the entity's name, of an alias ID, of a mount and alias name, or of the
+//!   ID of an entity that was merged into it.
 //! - Value (encrypted): the entity ID.
 //! - Lifetime: as long as the entity has that name or alias.
 

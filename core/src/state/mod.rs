@@ -59,6 +59,11 @@
 //! | 77 | [`CredentialQueue`] | mount ID, connection hash, stage, time, lease key | same as the credential |
 //! | 80 | [`SecretEvents`] | revision | same as the segment of events that covers it |
 //! | 81 | [`KvDeletions`] | time, mount ID, version, hashes of the name's segments | until that time, or until the version is deleted |
+//! | 90 | [`Groups`] | group ID | until the group is deleted |
+//! | 91 | [`GroupKeys`] | name hash | while the name refers to a group |
+//! | 92 | [`Memberships`] | member, group ID | same as the membership, or until the entity's next login |
+//! | 93 | [`MembershipCounts`] | member | while the member has a row in table 92 |
+//! | 94 | [`GroupMembers`] | group ID, member | same as the membership |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -78,6 +83,7 @@ mod event;
 mod event_floor;
 mod event_mark;
 mod expiration_hold;
+mod group;
 mod keyring;
 mod kv_config;
 mod kv_deletion;
@@ -88,6 +94,7 @@ mod lease_by_token;
 mod lease_quota_creations;
 mod lease_quota_removals;
 mod lease_quotas;
+mod membership;
 mod mount;
 mod policy;
 mod rate_limits;
@@ -135,6 +142,7 @@ pub use event::{Event, EventKind, EventSubject, Events};
 pub use event_floor::EventFloor;
 pub use event_mark::{EventMark, EventMarks};
 pub use expiration_hold::ExpirationHolds;
+pub use group::{GroupKeys, GroupRecord, Groups};
 pub use keyring::Keyrings;
 pub use kv_config::{KvConfigRecord, KvConfigs};
 pub use kv_deletion::{KvDeletionKey, KvDeletions};
@@ -146,6 +154,7 @@ pub use lease_by_token::LeasesByToken;
 pub use lease_quota_creations::LeaseQuotaCreations;
 pub use lease_quota_removals::{LeaseQuotaRemovalRecord, LeaseQuotaRemovals, QuotaScan};
 pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
+pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
 pub use policy::{Policies, PolicyRecord};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};

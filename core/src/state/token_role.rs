@@ -86,6 +86,8 @@ pub struct TokenRoleRecord {
     pub token_type: RoleTokenType,
     /// Whether to omit the `default` policy.
     pub no_default_policy: bool,
+    /// Lower-case glob patterns of the entity aliases that a token may be attached to.
+    pub allowed_entity_aliases: Vec<String>,
 }
 
 impl TokenRoleRecord {
@@ -106,6 +108,7 @@ impl TokenRoleRecord {
             bound_cidrs: AsWritten::default(),
             token_type: RoleTokenType::default(),
             no_default_policy: false,
+            allowed_entity_aliases: Vec::new(),
         }
     }
 }
@@ -143,6 +146,7 @@ impl Table for TokenRoles {
             bound_cidrs: value.bound_cidrs.items().to_vec(),
             token_type: value.token_type.number(),
             no_default_policy: value.no_default_policy,
+            allowed_entity_aliases: value.allowed_entity_aliases.clone(),
         };
         Zeroizing::new(plain.encode_to_vec())
     }
@@ -171,6 +175,7 @@ impl Table for TokenRoles {
             bound_cidrs: AsWritten::cidrs(&plain.bound_cidrs).ok()?,
             token_type: RoleTokenType::from_number(plain.token_type)?,
             no_default_policy: plain.no_default_policy,
+            allowed_entity_aliases: plain.allowed_entity_aliases,
         })
     }
 }

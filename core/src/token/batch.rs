@@ -68,7 +68,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
     let entry = TokenEntry {
         hash: barrier.token_hash(id),
         ancestors: record.ancestors.clone(),
-        entity: identity::read_optional(context, record.entity)?,
+        entity: identity::resolve_token_entity(context, record.entity)?,
         record,
         created: created_revision,
         parent: None,

@@ -2,8 +2,9 @@
 //! Only a root token can create a root token.
 
 mod effective;
+mod entity_alias;
 
-use std::{num::NonZeroU32, sync::Arc};
+use std::num::NonZeroU32;
 
 use self::effective::{
     bound_cidrs, check_batch, effective_token_type, effective_ttl, effective_use_limit, load_role,
@@ -18,11 +19,12 @@ use super::{
 };
 use crate::{
     barrier::TokenHash,
+    identity::ResolvedEntity,
     policy, quota,
     random::Random,
     state::{
-        AccessorRecord, Accessors, Due, DueKind, EntityRecord, TimeIndex, TokenChildren,
-        TokenLeases, TokenRecord, TokenRoleRecord, Tokens, Txn,
+        AccessorRecord, Accessors, Due, DueKind, TimeIndex, TokenChildren, TokenLeases,
+        TokenRecord, TokenRoleRecord, Tokens, Txn,
     },
     types::{
         Accessor, Cidrs, DisplayName, Expiry, Meta, PolicyName, PolicySet, TokenId, TtlRequest,
@@ -59,6 +61,8 @@ pub struct CreateRequest {
     pub token_type: Option<TokenType>,
     /// Networks from which the token may be used.
     pub bound_cidrs: Cidrs,
+    /// The alias at `auth/token` of the entity to attach the token to. The role must allow it.
+    pub entity_alias: Option<String>,
 }
 
 impl Default for CreateRequest {
@@ -77,6 +81,7 @@ impl Default for CreateRequest {
             period: TtlRequest::Default,
             token_type: None,
             bound_cidrs: Cidrs::default(),
+            entity_alias: None,
         }
     }
 }
@@ -144,8 +149,14 @@ pub fn create(
         }
     }
     let may_renew = kind == TokenType::Service && role.is_none_or(|role| role.renewable);
-    // A child inherits its parent's entity.
-    let entity = parent.entity.clone().filter(|_| !no_parent);
+    let mut txn = Txn::default();
+    let entity = match &request.entity_alias {
+        Some(alias) => Some(entity_alias::entity(
+            context, &mut txn, role, alias, random,
+        )?),
+        // A child inherits its parent's entity.
+        None => parent.entity.clone().filter(|_| !no_parent),
+    };
     let record = TokenRecord {
         accessor: (kind == TokenType::Service).then(|| Accessor::issue(random)),
         ancestors: child_ancestors(parent, no_parent)?,
@@ -164,10 +175,12 @@ pub fn create(
         role: role.map(|role| role.name.clone()),
         bound_cidrs: bound_cidrs(permit, &request, role)?,
         meta: request.meta,
-        entity: entity.as_ref().map(|entity| entity.id),
+        entity: entity.as_ref().map(|entity| entity.record().id),
         login: None,
     };
-    plan_token(context, request.id, record, entity, warnings, random)
+    let issued = plan_token(context, request.id, record, entity, warnings, random)?;
+    txn.append(issued.txn);
+    Ok(Plan { txn, ..issued })
 }
 
 /// Creates a non-expiring root token for init and generate-root, which do their own authorization.
@@ -306,7 +319,7 @@ fn child_ancestors(parent: &TokenEntry, no_parent: bool) -> Result<Vec<TokenHash
 fn plan_batch(
     context: Context<'_>,
     mut record: TokenRecord,
-    entity: Option<Arc<EntityRecord>>,
+    entity: Option<ResolvedEntity>,
     warnings: Vec<String>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
@@ -334,7 +347,7 @@ pub(crate) fn plan_token(
     context: Context<'_>,
     id: Option<TokenId>,
     record: TokenRecord,
-    entity: Option<Arc<EntityRecord>>,
+    entity: Option<ResolvedEntity>,
     warnings: Vec<String>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use super::{Context, TokenError, batch};
 use crate::{
     barrier::TokenHash,
-    identity,
+    identity::{self, ResolvedEntity},
     policy::Acl,
-    state::{
-        EntityRecord, ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones, ViewId,
-    },
+    state::{ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones, ViewId},
     types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
 };
 
@@ -42,8 +40,8 @@ pub struct TokenEntry {
     pub(super) parent: Option<Accessor>,
     /// The earliest expiry time among those ancestors, if any of them expires.
     pub(super) ancestors_expire: Option<UnixMillis>,
-    /// The token's entity, unless it has none or the entity was deleted.
-    pub(super) entity: Option<Arc<EntityRecord>>,
+    /// The token's entity with its groups, unless it has none or the entity was deleted.
+    pub(super) entity: Option<ResolvedEntity>,
 }
 
 /// The result of checking that all of a token's ancestors are valid.
@@ -99,21 +97,19 @@ impl TokenEntry {
         &self.ancestors
     }
 
-    /// Returns the policies that the token gets from its entity.
+    /// Returns the policies that the token gets from its entity and groups.
     pub(crate) fn identity_policies(&self) -> PolicySet {
         let entity = self.entity.as_ref();
-        entity.map_or_else(PolicySet::default, |entity| {
-            entity.policies.parsed().clone()
-        })
+        entity.map_or_else(PolicySet::default, |entity| entity.policies().clone())
     }
 
-    /// Iterates over the policies that the token gets from its entity.
+    /// Iterates over the policies that the token gets from its entity and groups.
     pub fn entity_policies(&self) -> impl Iterator<Item = &PolicyName> {
         let entity = self.entity.iter();
-        entity.flat_map(|entity| entity.policies.iter())
+        entity.flat_map(|entity| entity.policies().iter())
     }
 
-    /// Returns the ACL compiled from the token's and its entity's policies.
+    /// Returns the ACL compiled from the policies of the token, its entity and its groups.
     ///
     /// # Errors
     /// Fails if the state cannot be read or a stored policy cannot be parsed.
@@ -126,7 +122,7 @@ impl TokenEntry {
     /// enabled.
     fn is_usable(&self) -> bool {
         let entity = self.entity.as_ref();
-        self.record.entity.is_none() || entity.is_some_and(|entity| !entity.disabled)
+        self.record.entity.is_none() || entity.is_some_and(|entity| !entity.record().disabled)
     }
 
     /// Converts the entry into a row, to modify and write back.
@@ -290,7 +286,7 @@ pub(super) fn revalidate(
         false => find_by_hash(context, &entry.hash)?,
         true if !batch::is_valid(context, &batch::to_owner(entry))? => None,
         true => Some(TokenEntry {
-            entity: identity::read_optional(context, entry.record.entity)?,
+            entity: identity::resolve_token_entity(context, entry.record.entity)?,
             ..entry.clone()
         }),
     };
@@ -330,7 +326,7 @@ pub(crate) fn find_by_hash(
     };
     Ok(Some(TokenEntry {
         hash: *hash,
-        entity: identity::read_optional(context, row.value.entity)?,
+        entity: identity::resolve_token_entity(context, row.value.entity)?,
         record: row.value,
         created,
         ancestors,

@@ -77,6 +77,9 @@ pub enum MissingPrivilege {
     /// A child cannot have more permissions than its parent.
     #[error("a child token's policies must be a subset of its parent's")]
     PoliciesNotSubset,
+    /// No token can be created for a disabled entity.
+    #[error("permission denied: the entity with this entity_alias is disabled")]
+    EntityDisabled,
 }
 
 /// A condition that prevents a token operation.
@@ -180,9 +183,10 @@ impl TokenError {
             Self::NotFound => "TOKEN_NOT_FOUND",
             Self::RoleNotFound => "ROLE_NOT_FOUND",
             Self::NotGranted(denial) if denial.reason == DenyReason::Sudo => "SUDO_REQUIRED",
-            Self::NotGranted(_) | Self::PermissionDenied(MissingPrivilege::NoPolicyRead) => {
-                "PERMISSION_DENIED"
-            }
+            Self::NotGranted(_)
+            | Self::PermissionDenied(
+                MissingPrivilege::NoPolicyRead | MissingPrivilege::EntityDisabled,
+            ) => "PERMISSION_DENIED",
             Self::PermissionDenied(MissingPrivilege::NoSudo(_)) => "SUDO_REQUIRED",
             Self::PermissionDenied(MissingPrivilege::RootOnly) => "ROOT_REQUIRED",
             Self::PermissionDenied(MissingPrivilege::PoliciesNotSubset) => "POLICIES_NOT_SUBSET",

@@ -103,16 +103,15 @@ pub fn login(
     mount: &MountRecord,
     path: &str,
     alias: &str,
-    mut params: TokenParams,
+    params: TokenParams,
     renewal: Vec<u8>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
     let mut txn = Txn::default();
-    let meta = std::mem::take(&mut params.alias_meta);
-    let entity = identity::log_in(context, &mut txn, mount, alias, meta, random)?;
+    let entity = identity::log_in(context, &mut txn, mount, alias, &params, random)?;
     let address_allowed =
         params.login_from_any_address || params.bound_cidrs.allows(context.remote);
-    if entity.disabled || !address_allowed {
+    if entity.record().disabled || !address_allowed {
         return Err(TokenError::WrongCredentials);
     }
     let kind = resolve_token_type(params.token_type, mount.token_type);
@@ -150,7 +149,7 @@ pub fn login(
         last_increment: None,
         role: None,
         bound_cidrs: params.bound_cidrs,
-        entity: Some(entity.id),
+        entity: Some(entity.record().id),
         login: is_service.then(|| LoginRecord {
             mount: mount.id,
             alias: alias.to_owned(),

@@ -10,6 +10,7 @@ use super::{
     tuning::effective_ttl_bounds,
 };
 use crate::{
+    identity,
     random::Random,
     state::{Due, DueKind, TimeIndex, TokenRecord, Tokens, Txn},
     types::Expiry,
@@ -25,10 +26,10 @@ pub struct RenewedToken {
 }
 
 /// Renews a token. If a [login](super::login_to_renew) issued it, `current_params` holds the auth
-/// method's current settings for it.
+/// method's current settings for it, and the entity's external groups follow them.
 pub fn renew(
     permit: &Permit<'_, Renew>,
-    current_params: Option<TokenParams>,
+    mut current_params: Option<TokenParams>,
     random: &mut dyn Random,
 ) -> Result<Plan<RenewedToken>, TokenError> {
     let context = permit.context;
@@ -40,6 +41,7 @@ pub fn renew(
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRenewal.into());
     }
+    let groups = (current_params.as_mut()).and_then(|params| params.group_aliases.take());
     let (bounds, effective_record) = match &entry.record.login {
         Some(login) => renewal_terms(context, &entry.record, login, current_params)?,
         None => (
@@ -50,6 +52,12 @@ pub fn renew(
     let (expiry, warnings) = renewal(&bounds, &effective_record, *increment, context.now)?;
     let barrier = context.view.barrier();
     let mut txn = Txn::default();
+    if let (Some(groups), Some(login), Some(entity)) = (groups, &entry.record.login, &entry.entity)
+    {
+        let entity = entity.record().id;
+        let refreshed = identity::renew_login(context, &mut txn, entity, login, &groups, random)?;
+        entry.entity = refreshed.or(entry.entity);
+    }
     let due = |at| Due {
         at,
         kind: DueKind::Token(entry.hash),

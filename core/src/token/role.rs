@@ -2,7 +2,7 @@
 //! that their own token would not allow. It also affects existing tokens: its period and explicit
 //! max TTL are read on each renewal.
 
-use std::num::NonZeroU32;
+use std::{collections::BTreeSet, num::NonZeroU32};
 
 use super::{
     Action, CallerToken, Context, Permit, Plan, RequiredAccess, TokenError, TokenPrecondition,
@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, NameHash},
-    cluster_version,
+    cluster_version::{self, ClusterVersion},
+    identity,
     policy::Operation,
     random::Random,
     state::{
@@ -19,9 +20,14 @@ use crate::{
     },
     types::{
         AsWritten, Cidrs, PolicyName, RoleName, Ttl,
-        limits::{PAGE_ROWS_MAX, TOKEN_ROLE_POLICIES_MAX, TOKEN_ROLES_MAX, TOKEN_USES_MAX},
+        limits::{
+            PAGE_ROWS_MAX, TOKEN_ROLE_ALIASES_MAX, TOKEN_ROLE_POLICIES_MAX, TOKEN_ROLES_MAX,
+            TOKEN_USES_MAX,
+        },
     },
 };
+
+const ALLOWED_ALIASES: &str = "allowed_entity_aliases";
 
 /// Actions on token roles.
 pub enum ManageRoles {
@@ -82,6 +88,8 @@ pub struct RoleChange {
     pub token_type: Option<RoleTokenType>,
     /// Whether to omit the `default` policy.
     pub no_default_policy: Option<bool>,
+    /// Glob patterns of the entity aliases that a token may be attached to, in any case and order.
+    pub allowed_entity_aliases: Option<Vec<String>>,
 }
 
 /// Returns the key of a role's row.
@@ -128,6 +136,9 @@ pub fn write_role(
     let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
     validate_role(&role)?;
     cluster_version::require_for_cidrs(view, role.bound_cidrs.items().len())?;
+    if !role.allowed_entity_aliases.is_empty() {
+        cluster_version::require(view, ClusterVersion::V4, ALLOWED_ALIASES)?;
+    }
     let mut txn = Txn::default();
     match found {
         None => {
@@ -148,6 +159,10 @@ pub fn write_role(
 
 fn apply_change(role: TokenRoleRecord, change: RoleChange) -> TokenRoleRecord {
     let names = |new: Option<Vec<PolicyName>>, old: Vec<PolicyName>| new.unwrap_or(old);
+    let aliases = change.allowed_entity_aliases.map(|patterns| {
+        let sorted: BTreeSet<_> = patterns.iter().map(|text| text.to_lowercase()).collect();
+        Vec::from_iter(sorted)
+    });
     TokenRoleRecord {
         name: role.name,
         allowed: names(change.allowed, role.allowed),
@@ -163,6 +178,7 @@ fn apply_change(role: TokenRoleRecord, change: RoleChange) -> TokenRoleRecord {
         bound_cidrs: change.bound_cidrs.unwrap_or(role.bound_cidrs),
         token_type: change.token_type.unwrap_or(role.token_type),
         no_default_policy: change.no_default_policy.unwrap_or(role.no_default_policy),
+        allowed_entity_aliases: aliases.unwrap_or(role.allowed_entity_aliases),
     }
 }
 
@@ -177,6 +193,13 @@ fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
             let problem = format!("must have at most {TOKEN_ROLE_POLICIES_MAX} entries");
             return Err(TokenError::argument(field, problem));
         }
+    }
+    if role.allowed_entity_aliases.len() > TOKEN_ROLE_ALIASES_MAX {
+        let problem = format!("must have at most {TOKEN_ROLE_ALIASES_MAX} entries");
+        return Err(TokenError::argument(ALLOWED_ALIASES, problem));
+    }
+    for pattern in &role.allowed_entity_aliases {
+        identity::check_name(ALLOWED_ALIASES, pattern)?;
     }
     if role
         .num_uses

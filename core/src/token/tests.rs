@@ -2,6 +2,7 @@
 //! naive model.
 
 mod diagnostics;
+mod entity_aliases;
 mod kinds;
 pub(crate) mod logins;
 mod model;

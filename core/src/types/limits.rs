@@ -38,6 +38,8 @@ pub const CIDR_TEXT_BYTES_MAX: usize = 64;
 pub const TOKEN_ROLES_MAX: u64 = 10_000;
 /// Maximum number of entries in each list of allowed or disallowed policies of a token role.
 pub const TOKEN_ROLE_POLICIES_MAX: usize = 2_000;
+/// Maximum number of allowed entity aliases of a token role.
+pub const TOKEN_ROLE_ALIASES_MAX: usize = 2_000;
 /// Maximum number of policies in a cluster.
 pub const POLICIES_STORED_MAX: u64 = 10_000;
 /// Maximum length of a token role's name, and of its path suffix.
@@ -159,10 +161,25 @@ pub const AUDITED_HEADERS_MAX: usize = 32;
 /// Maximum length of an audited header's name.
 pub const AUDITED_HEADER_BYTES_MAX: usize = 64;
 
-/// Maximum length of an entity or alias name.
+/// Maximum length of the name of an entity, a group or an alias.
 pub const ENTITY_NAME_BYTES_MAX: usize = 512;
 /// Maximum size of an entity, including its metadata and aliases.
 pub const ENTITY_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of entities that one request merges into another.
+pub const MERGE_SOURCES_MAX: usize = 128;
+/// Maximum size of a group's record, which does not include its members.
+pub const GROUP_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of direct members of an internal group. One transaction can remove this many.
+pub const GROUP_MEMBERS_MAX: usize = 20_000;
+/// Maximum number of members that one request adds to and removes from a group, if it adds any. The
+/// changes must fit in one transaction.
+pub const GROUP_MEMBER_CHANGES_MAX: usize = 15_000;
+/// Number of members from which the index of a group's members is deleted as one range.
+pub const GROUP_RANGE_DELETE_ROWS_MIN: usize = 256;
+/// Maximum number of groups of which an entity or a group is a direct member.
+pub const DIRECT_GROUPS_MAX: usize = 2_000;
+/// Maximum number of groups in a chain of nested groups.
+pub const GROUP_DEPTH_MAX: usize = 32;
 
 /// Maximum size of a secret's JSON text. It is under half the transaction limit, so that one
 /// transaction can hold both a new version and the secret's existing value, which it converts from

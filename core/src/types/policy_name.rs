@@ -119,7 +119,12 @@ impl PolicySet {
 
     /// Returns the union of both sets. The result is not subject to the size limit.
     pub fn union(&self, other: &Self) -> Self {
-        Self::normalized(self.iter().chain(other.iter()).cloned().collect())
+        Self::union_all([self, other])
+    }
+
+    /// Like [`Self::union`], for any number of sets.
+    pub fn union_all<'s>(sets: impl IntoIterator<Item = &'s Self>) -> Self {
+        Self::normalized(sets.into_iter().flat_map(Self::iter).cloned().collect())
     }
 
     /// Parses the names and creates a set from them.

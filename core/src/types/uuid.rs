@@ -64,8 +64,12 @@ uuid!(
     EntityId
 );
 uuid!(
-    /// Identifies an entity alias.
+    /// Identifies an entity alias or a group alias.
     AliasId
+);
+uuid!(
+    /// Identifies a group.
+    GroupId
 );
 
 impl MountId {

@@ -96,6 +96,7 @@ fn create_request(request: &v1::CreateTokenRequest) -> Result<CreateRequest, Err
             Err(_) => return Err(Error::invalid_argument("type: unknown value")),
         },
         bound_cidrs: cidrs("bound_cidrs", &request.bound_cidrs)?.parsed().clone(),
+        entity_alias: Some(request.entity_alias.clone()).filter(|alias| !alias.is_empty()),
     })
 }
 

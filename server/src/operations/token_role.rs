@@ -156,6 +156,7 @@ fn role_change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
             .transpose()?,
         token_type: role_token_type(call.token_type)?,
         no_default_policy: call.no_default_policy,
+        allowed_entity_aliases: (call.allowed_entity_aliases.clone()).map(|texts| texts.values),
     })
 }
 
@@ -216,5 +217,6 @@ fn role_to_proto(role: TokenRoleRecord) -> v1::TokenRole {
         bound_cidrs: role.bound_cidrs.items().to_vec(),
         token_type: token_type(role.token_type).into(),
         no_default_policy: role.no_default_policy,
+        allowed_entity_aliases: role.allowed_entity_aliases,
     }
 }

@@ -22,7 +22,7 @@ use tonic::{Request, Status, Streaming};
 use crate::{create_token, ensure, raw, seconds, text};
 
 /// Allows watching everything below `kv/app`.
-const WATCHER_POLICY: &str = r#"
+pub const WATCHER_POLICY: &str = r#"
 path "kv/metadata/app/*" { capabilities = ["list"] }
 path "kv/data/app/*" { capabilities = ["read"] }
 path "auth/token/create" { capabilities = ["update"] }

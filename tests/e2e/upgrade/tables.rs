@@ -32,7 +32,8 @@ fn all_tables() -> Vec<DecodeTable> {
         CleanupQueue RootKeysBefore StoredRootKeys RecoveryKeys SharesBackups Events EventMarks
         EventFloor BatchLeases RestoreMarks RowCounts RateLimits LeaseQuotas LeaseQuotaCreations
         LeaseQuotaRemovals RunVersions BackendRows Entities EntityKeys AuditedHeaders Credentials
-        CredentialQueue SecretEvents KvDeletions
+        CredentialQueue SecretEvents KvDeletions Groups GroupKeys Memberships MembershipCounts
+        GroupMembers
     )
 }
 

@@ -200,6 +200,7 @@ fn login(
     let meta = Meta::new(entries.map(|(key, value)| (key.to_owned(), value.clone())));
     params.meta = meta.map_err(|error| RequestError::argument(TOKEN.name, error))?;
     params.display_name = member.name;
+    params.group_aliases = Some(member.teams);
     Ok(Login {
         renewal: Renewal {
             token: token.to_owned(),

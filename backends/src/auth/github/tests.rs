@@ -313,3 +313,33 @@ fn fine_grained_tokens_need_an_active_membership() {
         assert_eq!(outcome, expected, "{status} {state} {id}");
     }
 }
+
+#[test]
+fn external_groups_follow_the_teams_at_login_and_renewal() {
+    let (mut cluster, github) = new_cluster(20);
+    let mounts = cluster.rows::<tenure_core::state::Mounts>();
+    for team in ["billing", "admins", "audit"] {
+        let group = json!({ "name": team, "type": "external", "policies": format!("team-{team}") });
+        let id = cluster.write("identity/group", group).unwrap()["id"].clone();
+        let mount = &mounts[0].value[0].accessor;
+        let alias = json!({ "name": team, "mount_accessor": mount, "canonical_id": id });
+        cluster.write("identity/group-alias", alias).unwrap();
+    }
+    let created = cluster
+        .log_in(LOGIN, json!({ "token": "ghp_ann" }))
+        .unwrap();
+    let only = |name| PolicySet::parse([name]).unwrap();
+    // The team "admins" belongs to another organization.
+    assert_eq!(created.info.identity_policies, only("team-billing"));
+
+    let team = |name| json!({ "name": name, "slug": name, "organization": { "id": ORG_ID } });
+    github.set_response(
+        "user/teams",
+        200,
+        vec![json!([team("site-ops"), team("Audit")])],
+    );
+    let renewed = cluster.renew(&created.id).unwrap();
+    assert_eq!(renewed.info.identity_policies, only("team-audit"));
+    let billing = cluster.read("identity/group/name/billing").unwrap();
+    assert_eq!(billing["member_entity_ids"], Value::Null);
+}

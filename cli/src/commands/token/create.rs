@@ -104,7 +104,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "ID|-|@FILE", allow_hyphen_values = true)]
     pub(super) id: Option<String>,
 
-    /// Not supported: Tenure cannot attach a new token to an entity alias, so any name is rejected
+    /// Attach the token to the entity with this alias at auth/token. Requires a -role that allows it
     #[arg(long, value_name = "NAME")]
     pub(super) entity_alias: Option<String>,
 
@@ -113,17 +113,6 @@ pub(crate) struct CreateArgs {
 }
 
 impl CreateArgs {
-    /// Fails if a flag requests a Vault feature that the API has no field for.
-    pub(super) fn reject_unsupported_flags(&self) -> Result<(), Failure> {
-        match self.entity_alias.as_deref() {
-            None | Some("") => Ok(()),
-            Some(_) => Err(Failure::local(
-                "Error: -entity-alias is not supported, and no token was created. To get a token \
-                 for an entity, log in with an auth method that has an alias for it.",
-            )),
-        }
-    }
-
     /// Reads the custom token value, if `-id` is set.
     pub(super) async fn read_id(
         &self,
@@ -138,7 +127,6 @@ impl CreateArgs {
 }
 
 pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    args.reject_unsupported_flags()?;
     let id = args.read_id(context).await?;
     let client = context.client(&args.common)?;
     let request = CreateTokenRequest {
@@ -151,6 +139,7 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
         orphan: args.orphan,
         role: args.role,
         bound_cidrs: args.bound_cidr,
+        entity_alias: args.entity_alias.unwrap_or_default(),
         no_default_policy: args.no_default_policy,
         renewable: args.renewable,
         ttl: to_proto_duration(args.ttl),

@@ -89,7 +89,6 @@ async fn translate_create(
     args: CreateArgs,
     context: &mut Context<'_>,
 ) -> Result<HttpRequest, Failure> {
-    args.reject_unsupported_flags()?;
     let id = args.read_id(context).await?;
     // Listing every field makes a new flag a compile error until it is translated.
     let CreateArgs {
@@ -107,7 +106,7 @@ async fn translate_create(
         role,
         bound_cidr,
         id: _,
-        entity_alias: _,
+        entity_alias,
         common: _,
     } = args;
     let path = match (role.as_str(), orphan) {
@@ -128,6 +127,7 @@ async fn translate_create(
         "period": nonzero_seconds(period),
         "type": value_name(r#type),
         "bound_cidrs": bound_cidr,
+        "entity_alias": entity_alias,
     });
     let requires_sudo = id.is_some() || nonzero_seconds(period).is_some();
     Ok(HttpRequest::write(path, fields).with_sudo(requires_sudo))

@@ -50,6 +50,10 @@ pub(crate) struct WriteArgs {
     #[arg(long, value_name = "PATTERNS")]
     disallowed_policies_glob: Option<String>,
 
+    /// Comma-separated entity aliases that a token may be attached to; * matches any characters
+    #[arg(long, value_name = "PATTERNS")]
+    allowed_entity_aliases: Option<String>,
+
     /// Whether tokens are created without a parent
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
@@ -144,6 +148,7 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
         disallowed_policies: split_list(args.disallowed_policies),
         allowed_policies_glob: split_list(args.allowed_policies_glob),
         disallowed_policies_glob: split_list(args.disallowed_policies_glob),
+        allowed_entity_aliases: split_list(args.allowed_entity_aliases),
         orphan: args.orphan,
         renewable: args.renewable,
         path_suffix: args.path_suffix,

@@ -185,9 +185,8 @@ fn ineffective_rules_produce_warnings() {
     let warnings = |text: &str| parse(text).unwrap().warnings().join("|");
     for (text, part) in [
         (
-            "path \"a/{{identity.groups.names.x.id}}\" {}",
-            "line 1, column 6: path \"a/{{identity.groups.names.x.id}}\": groups are not \
-             supported",
+            "path \"a/{{identity.groups.x}}\" {}",
+            "line 1, column 6: path \"a/{{identity.groups.x}}\": unknown template variable",
         ),
         ("path \"a/{{foo}}\" {}", "unknown template variable {{foo}}"),
         (
@@ -204,6 +203,7 @@ fn ineffective_rules_produce_warnings() {
     for text in [
         "path \"a\" { capabilities = [\"read\"] }",
         "path \"a/{{identity.entity.id}}\" { capabilities = [\"read\"] }",
+        "path \"a/{{identity.groups.names.x.id}}\" { capabilities = [\"read\"] }",
     ] {
         assert_eq!(warnings(text), "");
     }

@@ -1,7 +1,7 @@
 //! Tests of the entity tables: round trips, encoding stability and corrupt records.
 
 use super::*;
-use crate::types::AliasId;
+use crate::types::{AliasId, GroupId};
 
 fn entity() -> EntityRecord {
     let meta = |value: &str| Meta::new([("k".to_owned(), value.to_owned())]).unwrap();
@@ -20,6 +20,7 @@ fn entity() -> EntityRecord {
             created: UnixMillis::new(3),
             updated: UnixMillis::new(4),
         }],
+        merged_ids: Vec::new(),
         created: UnixMillis::new(5),
         updated: UnixMillis::new(6),
     }
@@ -32,6 +33,7 @@ fn entities_round_trip() {
         metadata: Meta::default(),
         policies: PolicySet::default().into(),
         aliases: Vec::new(),
+        merged_ids: vec![EntityId::from_slice(&[4; 16]).unwrap()],
         ..entity()
     };
     for entity in [entity(), plain] {
@@ -74,10 +76,50 @@ fn an_entity_with_root_is_corrupt() {
     }
 }
 
+fn group() -> GroupRecord {
+    let entity = entity();
+    GroupRecord {
+        id: GroupId::from_slice(&[7; 16]).unwrap(),
+        name: "g".into(),
+        external: true,
+        metadata: entity.metadata,
+        policies: entity.policies,
+        alias: entity.aliases.into_iter().next(),
+        generation: 1,
+        modify_index: 2,
+        created: UnixMillis::new(3),
+        updated: UnixMillis::new(4),
+    }
+}
+
+#[test]
+fn groups_and_memberships_round_trip() {
+    let id = group().id;
+    assert_round_trip::<Groups>(&id, &group());
+    assert_round_trip::<GroupKeys>(&NameHash::from_slice(&[3; 16]).unwrap(), &id);
+    for member in [Member::Entity(entity().id), Member::Group(id)] {
+        assert_round_trip::<Memberships>(&(member, id), &5);
+        assert_round_trip::<MembershipCounts>(&member, &6);
+        assert_round_trip::<GroupMembers>(&(id, member), &());
+    }
+}
+
+#[test]
+fn a_group_with_root_is_corrupt() {
+    let root = GroupRecord {
+        policies: PolicySet::root().into(),
+        ..group()
+    };
+    assert!(Groups::decode(&Groups::encode(&root)).is_none());
+}
+
 proptest! {
     #[test]
     fn no_bytes_of_entities_panic(bytes: Vec<u8>) {
         let _ = (Entities::decode(&bytes), Entities::read_key(&bytes));
         let _ = (EntityKeys::decode(&bytes), EntityKeys::read_key(&bytes));
+        let _ = (Groups::decode(&bytes), GroupKeys::decode(&bytes));
+        let _ = (Memberships::decode(&bytes), Memberships::read_key(&bytes));
+        let _ = (GroupMembers::read_key(&bytes), MembershipCounts::read_key(&bytes));
     }
 }

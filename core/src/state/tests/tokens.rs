@@ -20,6 +20,7 @@ fn role() -> TokenRoleRecord {
         bound_cidrs: Cidrs::parse(["10.0.0.0/8"]).unwrap().into(),
         token_type: RoleTokenType::DefaultBatch,
         no_default_policy: true,
+        allowed_entity_aliases: Vec::new(),
     }
 }
 

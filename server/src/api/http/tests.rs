@@ -112,7 +112,6 @@ fn token_create_accepts_vault_fields() {
         r#"{"explicit_max_ttl":"-1s"}"#,
         r#"{"meta":"str"}"#,
         r#"{"type":"other"}"#,
-        r#"{"entity_alias":"joe"}"#,
         r#"{"policies":{"a":1}}"#,
     ] {
         let error = create(bad).err().map(|error| error.code);

@@ -30,10 +30,6 @@ impl HttpCall for v1::CreateTokenRequest {
             _ => String::new(),
         };
         let fields = &mut input.fields;
-        if !fields.text("entity_alias")?.is_empty() {
-            let message = "entity_alias: requires a role that allows the alias";
-            return Err(Error::invalid_argument(message));
-        }
         let id = fields.text("id")?;
         // `lease` is the legacy name of `ttl`.
         let (ttl, lease) = (fields.duration("ttl")?, fields.duration("lease")?);
@@ -64,6 +60,7 @@ impl HttpCall for v1::CreateTokenRequest {
             },
             request_id: std::mem::take(&mut input.request_id),
             bound_cidrs: fields.string_list("bound_cidrs")?,
+            entity_alias: fields.text("entity_alias")?,
         })
     }
 

@@ -57,7 +57,6 @@ fn take_duration(
 
 impl HttpCall for v1::WriteTokenRoleRequest {
     const ROUTES: &'static [Route] = &[write(ROLE)];
-    const UNSUPPORTED: &'static [Unsupported] = unsupported::TOKEN_ROLE;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let name = name(input);
@@ -80,6 +79,7 @@ impl HttpCall for v1::WriteTokenRoleRequest {
             bound_cidrs: bound.or(legacy_bound),
             token_type: role_token_type(&fields.text("token_type")?)?.into(),
             no_default_policy: fields.flag("token_no_default_policy")?,
+            allowed_entity_aliases: take_string_list(fields, "allowed_entity_aliases")?,
         })
     }
 }
@@ -120,6 +120,7 @@ impl HttpCall for v1::ReadTokenRoleRequest {
         let role = response.role.unwrap_or_default();
         let mut data = json!({
             "name": role.name,
+            "allowed_entity_aliases": role.allowed_entity_aliases,
             "allowed_policies": role.allowed_policies,
             "disallowed_policies": role.disallowed_policies,
             "allowed_policies_glob": role.allowed_policies_glob,

@@ -49,10 +49,6 @@ pub const TUNE_TOKENS: &[Unsupported] = &[
     ])
     .with_default("false"),
 ];
-pub const TOKEN_ROLE: &[Unsupported] = &[Unsupported::rejected(
-    &["allowed_entity_aliases"],
-    "a token always belongs to the entity of the token that creates it",
-)];
 pub const POLICY: &[Unsupported] = &[
     Unsupported::rejected(&["ttl"], "policies do not expire").with_default("0"),
     Unsupported::rejected(&["expiration"], "policies do not expire"),

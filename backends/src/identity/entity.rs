@@ -1,0 +1,127 @@
+//! Endpoints for entities.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tenure_core::{
+    identity::{self, EntityChange, EntityLookup, ResolvedEntity},
+    request_error::RequestError,
+    state::{Entities, EntityRecord, GroupRecord},
+    types::{AliasId, EntityId},
+};
+
+use super::{
+    NAMESPACE_ID, alias,
+    fields::{self, ALIASES_TO_KEEP, Criterion, DISABLED, FROM_ENTITIES, METADATA, TO_ENTITY},
+    ids_or_null, list_by, meta_json,
+};
+use crate::{
+    backend::Reply,
+    errors::NOT_FOUND,
+    json::time,
+    request::{Request, Scope},
+};
+
+fn find(
+    scope: &Scope<'_>,
+    criterion: &Criterion,
+) -> Result<Option<Arc<EntityRecord>>, RequestError> {
+    let context = scope.context;
+    let found = match criterion {
+        Criterion::Id(id) => EntityId::parse(id).map(|id| identity::read(context, &id)),
+        Criterion::Name(name) => Some(identity::find(context, EntityLookup::Entity(name))),
+        Criterion::AliasId(id) => {
+            AliasId::parse(id).map(|id| identity::find(context, EntityLookup::AliasId(id)))
+        }
+        Criterion::Alias(mount, name) => {
+            let name = alias::normalize_name(scope, mount, name)?;
+            Some(identity::find(context, EntityLookup::Alias(mount, &name)))
+        }
+    };
+    Ok(found.transpose()?.flatten())
+}
+
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let entity = find(request, &Criterion::from_path(request))?.ok_or(NOT_FOUND)?;
+    reply(request, entity)
+}
+
+/// Looks up an entity. Returns an empty response if there is no match.
+pub(super) fn look_up(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    match find(request, &Criterion::from_fields(request)?)? {
+        Some(entity) => reply(request, entity),
+        None => Ok(Reply::default()),
+    }
+}
+
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let id: Option<EntityId> = fields::id_to_write(request)?;
+    let change = EntityChange {
+        name: fields::name_to_write(request)?,
+        disabled: request.boolean(&DISABLED)?,
+        metadata: fields::meta(request, &METADATA)?,
+        policies: fields::policies(request)?,
+    };
+    let plan = identity::write(request.context, id.as_ref(), change, request.random)?;
+    request.txn.append(plan.txn);
+    let written = plan.response;
+    Ok(match written.is_new {
+        true => {
+            let (id, name) = (written.entity.id.to_string(), written.entity.name);
+            Reply::json(json!({ "aliases": null, "id": id, "name": name }).to_string())
+        }
+        false => Reply::default(),
+    })
+}
+
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    if let Some(entity) = find(request, &Criterion::from_path(request))? {
+        let plan = identity::delete(request.context, &entity.id)?;
+        request.txn.append(plan.txn);
+    }
+    Ok(Reply::default())
+}
+
+pub(super) fn merge(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let target = fields::parse_id(&TO_ENTITY, &request.text(&TO_ENTITY)?.unwrap_or_default())?;
+    let sources: Vec<EntityId> = fields::ids(request, &FROM_ENTITIES)?.unwrap_or_default();
+    let keep: Vec<AliasId> = fields::ids(request, &ALIASES_TO_KEEP)?.unwrap_or_default();
+    let plan = identity::merge(request.context, target, &sources, &keep, request.random)?;
+    request.txn.append(plan.txn);
+    Ok(Reply::default())
+}
+
+pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    list_by::<Entities>(request, |entity| vec![entity.id.to_string()])
+}
+
+pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    list_by::<Entities>(request, |entity| vec![entity.name])
+}
+
+fn reply(scope: &Scope<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestError> {
+    let resolved = ResolvedEntity::new(scope.context, entity)?;
+    let entity = resolved.record();
+    let (direct, inherited) = resolved.direct_and_inherited_groups();
+    let ids = |groups: &[Arc<GroupRecord>]| -> Value {
+        groups.iter().map(|group| group.id.to_string()).collect()
+    };
+    let aliases = entity.aliases.iter();
+    let aliases = aliases.map(|alias| alias::to_json(scope, entity.id, alias));
+    let data = json!({
+        "aliases": aliases.collect::<Result<Vec<_>, _>>()?,
+        "creation_time": time(entity.created),
+        "direct_group_ids": ids(direct),
+        "disabled": entity.disabled,
+        "group_ids": ids(resolved.groups()),
+        "id": entity.id.to_string(),
+        "inherited_group_ids": ids(inherited),
+        "last_update_time": time(entity.updated),
+        "merged_entity_ids": ids_or_null(&entity.merged_ids),
+        "metadata": meta_json(&entity.metadata),
+        "name": entity.name,
+        "namespace_id": NAMESPACE_ID,
+        "policies": entity.policies.items(),
+    });
+    Ok(Reply::json(data.to_string()))
+}

@@ -1,0 +1,42 @@
+//! Attaches a new token to an entity through an alias that its role allows.
+
+use crate::{
+    cluster_version::{self, ClusterVersion},
+    identity::{self, ResolvedEntity},
+    mount::token_mount,
+    random::Random,
+    state::{TokenRoleRecord, Txn},
+    token::{Context, MissingPrivilege, TokenError, matches_glob},
+    types::Meta,
+};
+
+const FIELD: &str = "entity_alias";
+
+/// Returns the entity that has the alias `name` at `auth/token`, and creates it if necessary.
+pub(super) fn entity(
+    context: Context<'_>,
+    txn: &mut Txn,
+    role: Option<&TokenRoleRecord>,
+    name: &str,
+    random: &mut dyn Random,
+) -> Result<ResolvedEntity, TokenError> {
+    // An older active node would ignore the field, and attach the token to its parent's entity.
+    cluster_version::require(context.view, ClusterVersion::V4, FIELD)?;
+    let Some(role) = role else {
+        let problem = "requires a role that allows the alias";
+        return Err(TokenError::argument(FIELD, problem));
+    };
+    identity::check_name(FIELD, name)?;
+    let lower_case = name.to_lowercase();
+    let mut patterns = role.allowed_entity_aliases.iter();
+    if !patterns.any(|pattern| matches_glob(pattern, &lower_case)) {
+        let problem = "the alias is not in the role's allowed_entity_aliases";
+        return Err(TokenError::argument(FIELD, problem));
+    }
+    let mount = token_mount(context.view)?;
+    let entity = identity::find_or_create(context, txn, &mount, name, Meta::default(), random)?;
+    if entity.disabled {
+        return Err(MissingPrivilege::EntityDisabled.into());
+    }
+    Ok(ResolvedEntity::new(context, entity)?)
+}
