@@ -293,6 +293,25 @@ def write_raised_limits(r: Recorder) -> None:
     r.store("auth/token/roles/networks", {"token_bound_cidrs": networks})
 
 
+def write_groups(r: Recorder) -> None:
+    """Needs cluster version 4."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 4:
+        return
+    r.store("auth/token/roles/jobs", {"allowed_entity_aliases": ["job-*"]})
+    job = {"policies": ["default"], "ttl": "24h", "entity_alias": "job-1"}
+    auth = r.write("auth/token/create/jobs", job)["auth"]
+    entity = r.write("identity/entity", {"name": "merged"})["data"]["id"]
+    r.write("identity/entity/merge", {"from_entity_ids": [auth["entity_id"]], "to_entity_id": entity})
+    team = r.write("identity/group", {"name": "team", "member_entity_ids": [entity]})["data"]["id"]
+    accessor = r.node.call("GET", "sys/auth")["data"]["github/"]["accessor"]
+    external = r.write("identity/group-alias", {"name": "ops", "mount_accessor": accessor})["data"]["canonical_id"]
+    top = {"policies": ["app"], "metadata": {"area": "a"}, "member_group_ids": [team, external]}
+    r.store("identity/group/name/top", top)
+    r.read("identity/entity/name/merged")
+    r.read("identity/lookup/group", method="POST", body={"alias_name": "ops", "alias_mount_accessor": accessor})
+    r.read("kv1/team/app", auth["client_token"])
+
+
 def write_mysql(r: Recorder) -> None:
     """Needs cluster version 3. It issues no user, so nothing ever connects to the address."""
     if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 3:

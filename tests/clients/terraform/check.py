@@ -25,6 +25,9 @@ NOT_IMPORTABLE = {
     "vault_audit_request_header",
     "vault_aws_auth_backend_login",
     "vault_identity_entity_policies",
+    "vault_identity_group_member_entity_ids",
+    "vault_identity_group_member_group_ids",
+    "vault_identity_group_policies",
     "vault_mount.kv_v2_alias",
 }
 # The arguments that an import cannot recover from Vault either: secrets that are never returned,
@@ -37,6 +40,7 @@ NOT_IMPORTED = {
     "vault_database_secrets_mount": {"password", "verify_connection", "engine_count"},
     "vault_generic_endpoint": {"data_json", "disable_delete", "ignore_absent_fields"},
     "vault_identity_entity": {"external_policies"},
+    "vault_identity_group": {"external_policies", "external_member_entity_ids", "external_member_group_ids"},
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions", "disable_read"},
     "vault_token": {"ttl", "explicit_max_ttl"},
@@ -60,6 +64,7 @@ LISTS = [
     "sys/quotas/lease-count?list=true",
     "auth/token/roles?list=true",
     "identity/entity/name/team/app",
+    "identity/group/name?list=true",
 ]
 
 

@@ -88,6 +88,7 @@ resource "vault_token_auth_backend_role" "ci" {
   disallowed_policies      = ["admin"]
   allowed_policies_glob    = ["team/*"]
   disallowed_policies_glob = ["${local.text}-*"]
+  allowed_entity_aliases   = ["job-*", local.text]
   orphan                   = true
   renewable                = !var.updated
   path_suffix              = local.text
