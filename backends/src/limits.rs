@@ -113,6 +113,35 @@ pub const KUBERNETES_KEYS_MAX: usize = 16;
 pub const KUBERNETES_KEY_BYTES_MAX: usize = 4 * 1_024;
 /// Maximum clock skew between a token's issuer and this cluster.
 pub const CLOCK_SKEW_SECONDS_MAX: u64 = 60;
+/// Maximum number of certificates that a client may present for a cert login.
+pub const CERT_CHAIN_MAX: usize = 10;
+/// Maximum number of certificates in one field of a cert role. A system's CA bundle has about 150.
+pub const CERT_TRUSTED_MAX: usize = 500;
+/// Maximum number of extensions that a cert role copies to a token's metadata.
+pub const CERT_METADATA_EXTENSIONS_MAX: usize = 50;
+/// Maximum size of a serial number on a CRL. RFC 5280 allows 20 bytes.
+pub const CERT_SERIAL_BYTES_MAX: usize = 64;
+/// Maximum size of a request that uploads a CRL. It equals the default `max_request_size`.
+pub const CERT_CRL_UPLOAD_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of a downloaded CRL.
+pub const CERT_CRL_FILE_BYTES_MAX: usize = 16 << 20;
+/// Maximum encoded size of a CRL's serial numbers, which are written in one transaction. It holds
+/// 85,000 serial numbers of 20 bytes.
+pub const CERT_CRL_SERIAL_BYTES_MAX: usize = 1_900_000;
+/// Average number of serial numbers in one record of a CRL.
+pub const CERT_CRL_BUCKET_SERIALS: usize = 500;
+/// Time limit for downloading a CRL.
+pub const CERT_CRL_DOWNLOAD_MS_MAX: u64 = 60_000;
+/// Interval at which a CRL is downloaded again, even before its `nextUpdate` time.
+pub const CERT_CRL_REFRESH_MS: u64 = 5 * 60_000;
+/// Maximum number of OCSP responders that one check queries.
+pub const CERT_OCSP_SERVERS_MAX: usize = 8;
+/// Maximum size of an OCSP response.
+pub const CERT_OCSP_BYTES_MAX: usize = 64 << 10;
+/// Time limit for querying one OCSP responder, including retries.
+pub const CERT_OCSP_MS_MAX: u64 = 5_000;
+/// Default number of retries of an OCSP query. Matches Vault.
+pub const CERT_OCSP_RETRIES_DEFAULT: u32 = 4;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.
 pub const GITHUB_PAGE_ROWS: usize = 50;
 /// Maximum number of pages fetched for a user's organizations, and for their teams.

@@ -29,6 +29,7 @@ pub static ALL: &[&Backend] = &[
     &identity::BACKEND,
     &password_policy::BACKEND,
     &auth::aws::BACKEND,
+    &auth::cert::BACKEND,
     &auth::userpass::BACKEND,
     &auth::approle::BACKEND,
     &auth::kubernetes::BACKEND,

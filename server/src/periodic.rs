@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_backends::{Page, external_call::ExternalCalls, periodic_mounts, run_periodic};
+use tenure_backends::{Page, external_call::{ExternalCall, ExternalCalls}, periodic_mounts, run_periodic};
 use tenure_core::{state::View, types::MountId};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -106,7 +106,11 @@ async fn run_page(
             committed?;
             return Ok(next);
         };
-        let deadline = Instant::now() + STEP_TIMEOUT;
+        let timeout = match &external_call {
+            ExternalCall::Download(download) => Duration::from_millis(download.time_limit_ms),
+            _ => STEP_TIMEOUT,
+        };
+        let deadline = Instant::now() + timeout;
         let result = calls::execute(&external_call, state, &credentials.drivers, deadline).await?;
         results.add(external_call, result);
     }

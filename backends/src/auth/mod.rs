@@ -2,6 +2,7 @@
 
 pub mod approle;
 pub mod aws;
+pub mod cert;
 pub mod github;
 pub mod kubernetes;
 pub mod token_fields;

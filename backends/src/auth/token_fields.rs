@@ -290,6 +290,18 @@ impl TokenFields {
         Ok(())
     }
 
+    /// Updates the TTL from a deprecated `field` that only one auth method has. Call it before
+    /// [`Self::update`], so that the common names take precedence.
+    ///
+    /// # Errors
+    /// Fails if the value is invalid.
+    pub fn update_ttl(&mut self, request: &Request<'_>, field: &Field) -> Result<(), RequestError> {
+        if let Some(ttl) = request.duration(field)? {
+            self.ttl_s = ttl.as_seconds();
+        }
+        Ok(())
+    }
+
     /// Updates only the policies.
     ///
     /// # Errors

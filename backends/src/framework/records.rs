@@ -178,6 +178,30 @@ impl Request<'_> {
         (prefix, key)
     }
 
+    /// Returns all records of a type that has no groups, with their names, sorted by name. Use it
+    /// only for records that operators create, such as roles.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn all_records<R: Record>(&self) -> Result<Vec<(String, R)>, RequestError> {
+        let (prefix, _) = self.key_prefix::<R>(None);
+        let ((mut start, end), mut records) = (range_of::<BackendRows>(&prefix), Vec::new());
+        loop {
+            let range = (start, end.clone());
+            let rows = (self.context.view).scan::<BackendRows>(range, PAGE_ROWS_MAX)?;
+            let Some(last) = rows.last() else {
+                break;
+            };
+            start = successor(&key_of::<BackendRows>(&last.key));
+            for row in rows {
+                let record = decode::<R>(&row.value)?;
+                records.push((row.value.name, record));
+            }
+        }
+        records.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        Ok(records)
+    }
+
     /// Returns the requested page of record names.
     ///
     /// # Errors

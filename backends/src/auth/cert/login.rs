@@ -1,0 +1,216 @@
+//! Logs in with a client certificate, and renews the tokens of such logins.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use prost::Message;
+use tenure_core::{
+    request_error::RequestError,
+    token::{TokenError, TokenPrecondition},
+    types::Meta,
+};
+
+use super::{
+    certificate::{Certificate, decimal},
+    client::{Client, Rejection},
+    config::Config,
+    crl::Crls,
+    role::{METADATA_EXTENSIONS, Role},
+};
+use crate::{
+    backend::{Login, Reply},
+    errors::UNREACHABLE,
+    fields::{Field, FieldKind},
+    request::Request,
+};
+
+pub(super) const NAME: Field = Field::new(
+    "name",
+    FieldKind::Text,
+    "Role to log in with. Defaults to the first role, by name, that accepts the certificate.",
+);
+
+/// The length at which an error message cuts off a common name.
+const NAME_CHARS_SHOWN: usize = 128;
+
+/// The data stored with a token for renewal.
+#[derive(prost::Message)]
+struct Renewal {
+    #[prost(string, tag = "1")]
+    role: String,
+    #[prost(string, tag = "2")]
+    alias: String,
+    /// The SHA-256 hash of the client's certificate.
+    #[prost(bytes = "vec", tag = "3")]
+    fingerprint: Vec<u8>,
+    /// The serial numbers of the chain.
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    serials: Vec<Vec<u8>>,
+    /// The client's certificate and its issuer, if the role checked OCSP at login.
+    #[prost(bytes = "vec", repeated, tag = "5")]
+    ocsp_chain: Vec<Vec<u8>>,
+}
+
+pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let config = Config::load(request)?;
+    let rejected = |rejection| login_error(request, &config, rejection);
+    let client = Client::from_request(request).map_err(rejected)?;
+    let name = request.text(&NAME)?.unwrap_or_default().to_lowercase();
+    let roles = match name.is_empty() {
+        true => request.all_records::<Role>()?,
+        false => Vec::from_iter(request.get::<Role>(&name)?.map(|role| (name, role))),
+    };
+    let crls = Crls::load(request)?;
+    let mut most_specific = client.untrusted();
+    for (name, role) in roles {
+        match client.verify(request, &role, &crls)? {
+            Ok(issuers) => {
+                return Ok(Reply {
+                    login: Some(new_login(&config, name, &role, &client, &issuers)?),
+                    ..Reply::default()
+                });
+            }
+            Err(rejection) => most_specific = most_specific.max(rejection),
+        }
+    }
+    Err(rejected(most_specific))
+}
+
+fn login_error(request: &Request<'_>, config: &Config, rejection: Rejection) -> RequestError {
+    let leaf = request.context.client_certificates.first();
+    let leaf = leaf.filter(|_| config.failure_metadata);
+    RequestError::invalid(match leaf.and_then(|der| Certificate::parse(der).ok()) {
+        Some(leaf) => format!(
+            "{rejection} (common_name {:?}, serial_number {})",
+            leaf.common_name().chars().take(NAME_CHARS_SHOWN).collect::<String>(),
+            decimal(leaf.serial())
+        ),
+        None => rejection.to_string(),
+    })
+}
+
+fn new_login(
+    config: &Config,
+    role_name: String,
+    role: &Role,
+    client: &Client,
+    issuers: &[Certificate],
+) -> Result<Login, RequestError> {
+    let leaf = &client.leaf;
+    let mut token_params = role.token.to_params()?;
+    token_params.display_name.clone_from(&role.display_name);
+    token_params.meta = metadata(&role_name, role, leaf)?;
+    if config.alias_metadata {
+        token_params.alias_meta = token_params.meta.clone();
+    }
+    let chain = [leaf].into_iter().chain(issuers);
+    let renewal = Renewal {
+        role: role_name,
+        alias: alias(leaf)?,
+        fingerprint: fingerprint(&leaf.der),
+        serials: chain.map(|one| one.serial().to_vec()).collect(),
+        ocsp_chain: match client.ocsp_issuer(role, issuers) {
+            Some(issuer) => vec![leaf.der.clone(), issuer.der],
+            None => Vec::new(),
+        },
+    };
+    Ok(Login {
+        renewal: renewal.encode_to_vec(),
+        alias: renewal.alias,
+        token_params,
+    })
+}
+
+/// Returns the name of the entity alias: the common name or, as SPIFFE certificates often have
+/// none, the first subject alternative name.
+fn alias(leaf: &Certificate) -> Result<String, RequestError> {
+    let common_name = leaf.common_name();
+    let names = [&common_name].into_iter().chain(&leaf.uris);
+    let mut names = names.chain(&leaf.dns_names).chain(&leaf.emails);
+    let problem = "the certificate has no common name, URI, DNS name or email address to name its \
+                   entity alias";
+    (names.find(|name| !name.is_empty()).cloned()).ok_or_else(|| RequestError::invalid(problem))
+}
+
+fn metadata(role_name: &str, role: &Role, leaf: &Certificate) -> Result<Meta, RequestError> {
+    let colon_hex = |bytes: Vec<u8>| {
+        let pairs: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        pairs.join(":")
+    };
+    let standard = [
+        ("cert_name", role_name.to_owned()),
+        ("common_name", leaf.common_name()),
+        ("serial_number", decimal(leaf.serial())),
+        ("subject_key_id", colon_hex(leaf.subject_key_id())),
+        ("authority_key_id", colon_hex(leaf.authority_key_id())),
+    ];
+    let standard = standard.map(|(key, value)| (key.to_owned(), value));
+    let extensions = (role.metadata_extensions.iter())
+        .filter_map(|oid| Some((oid.replace('.', "-"), leaf.extension_text(oid)?)));
+    Meta::new(standard.into_iter().chain(extensions)).map_err(|error| {
+        let field = METADATA_EXTENSIONS.name;
+        RequestError::invalid(format!(
+            "the certificate's common name, or an extension in {field}, does not fit in the \
+             token's metadata: {error}"
+        ))
+    })
+}
+
+fn fingerprint(der: &[u8]) -> Vec<u8> {
+    digest(&SHA256, der).as_ref().to_vec()
+}
+
+/// Renews a token. The caller must present the certificate of the login, and the role must still
+/// accept it. With `disable_binding`, only revocation is checked.
+pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
+    let not_renewable = || RequestError::from(TokenError::from(TokenPrecondition::NoLogin));
+    let stored = Renewal::decode(renewal).map_err(|_| not_renewable())?;
+    let role = request.get::<Role>(&stored.role)?.ok_or_else(not_renewable)?;
+    let crls = Crls::load(request)?;
+    let presented = request.context.client_certificates.first();
+    let rejection = if Config::load(request)?.disable_binding {
+        check_revocation(request, &role, &crls, &stored)?
+    } else if presented.is_some_and(|der| fingerprint(der) == stored.fingerprint) {
+        match Client::from_request(request) {
+            Ok(client) => client.verify(request, &role, &crls)?.err(),
+            Err(rejection) => Some(rejection),
+        }
+    } else {
+        return Err(not_renewable().with_message(
+            "the token can be renewed only with the TLS client certificate that it was issued \
+             for; present that certificate, or log in again",
+        ));
+    };
+    match rejection {
+        // The client should try again, because the responder may recover before the token expires.
+        Some(rejection @ Rejection::Ocsp(_)) => Err(UNREACHABLE.with_message(rejection.to_string())),
+        Some(rejection) => Err(not_renewable().with_message(rejection.to_string())),
+        None => Ok(Login {
+            alias: stored.alias,
+            token_params: role.token.to_params()?,
+            renewal: renewal.to_vec(),
+        }),
+    }
+}
+
+/// Checks whether the chain of a past login has been revoked.
+fn check_revocation(
+    request: &Request<'_>,
+    role: &Role,
+    crls: &Crls,
+    stored: &Renewal,
+) -> Result<Option<Rejection>, RequestError> {
+    for serial in &stored.serials {
+        if crls.contains(request, serial)? {
+            return Ok(Some(Rejection::Revoked));
+        }
+    }
+    let mut chain = stored.ocsp_chain.iter().filter_map(|der| Certificate::parse(der).ok());
+    let status = match chain.next() {
+        Some(leaf) => role.ocsp.status(request, &leaf, chain.next().as_ref())?,
+        None if role.ocsp.enabled => {
+            let problem = "the token was issued without an OCSP check; log in again";
+            return Ok(Some(Rejection::Invalid(problem)));
+        }
+        None => return Ok(None),
+    };
+    Ok(Rejection::from_status(status))
+}
