@@ -42,6 +42,17 @@ impl Client {
     pub fn builder() -> Builder {
         Builder::new()
     }
+
+    /// Returns a builder with this client's addresses, TLS settings and time limits, but no token.
+    /// Use it to connect with another client certificate.
+    pub fn to_builder(&self) -> Builder {
+        Builder {
+            addresses: self.addresses().map(str::to_owned).collect(),
+            deadline: self.settings.deadline,
+            retry_window: self.settings.retry_window,
+            ..Builder::clone(&self.settings.builder)
+        }
+    }
 }
 
 impl Builder {
@@ -155,7 +166,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if there is no address, or if an address, a certificate or the token is invalid.
-    pub fn build(self) -> Result<Client, Error> {
+    pub fn build(mut self) -> Result<Client, Error> {
         if self.addresses.is_empty() {
             return Err(Error::config("no server address is configured"));
         }
@@ -170,13 +181,14 @@ impl Builder {
         Ok(Client::new(
             nodes,
             Settings {
-                token: self.token.map(Arc::new).map(TokenSource::Fixed),
+                token: self.token.take().map(Arc::new).map(TokenSource::Fixed),
                 deadline: self.deadline,
                 retry_window: self.retry_window,
                 read_attempt: self.read_attempt,
                 connect_timeout: self.connect_timeout,
                 request_id: self.record_request_ids.then(Arc::default),
                 wrapping: None,
+                builder: Arc::new(self),
             },
         ))
     }
@@ -199,7 +211,14 @@ impl Builder {
         if url.is_tls() {
             endpoint = endpoint
                 .tls_config_with_verifier(self.tls_config()?, Arc::new(self.verifier()?))
-                .map_err(|error| invalid(&format_error_chain(&error)))?;
+                .map_err(|error| match self.client_identity {
+                    Some(_) => Error::config(format!(
+                        "invalid TLS settings: {}; check that the client certificate is X.509 \
+                         version 3 and matches its key",
+                        format_error_chain(&error)
+                    )),
+                    None => invalid(&format_error_chain(&error)),
+                })?;
         }
         Ok(Node::new(
             address.trim_end_matches('/').to_owned(),

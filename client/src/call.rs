@@ -24,6 +24,7 @@ use tonic::{
 use zeroize::Zeroizing;
 
 use crate::{
+    builder::Builder,
     error::{Applied, Error, ErrorKind, REQUEST_ID, was_never_sent},
     limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX, RESPONSE_BYTES_MAX},
     node::Node,
@@ -60,6 +61,8 @@ pub(crate) struct Settings {
     pub(crate) request_id: Option<Arc<Mutex<Option<String>>>>,
     /// The response wrapping state, if wrapping is enabled.
     pub(crate) wrapping: Option<Arc<Wrapping>>,
+    /// The builder that the client came from, without its token.
+    pub(crate) builder: Arc<Builder>,
 }
 
 /// The nodes that a call may be sent to.
@@ -83,6 +86,18 @@ impl Client {
     /// Returns the configured addresses.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.nodes.iter().map(|node| node.address.as_str())
+    }
+
+    /// Returns the node at `index`. A session's client uses the connections of the current login,
+    /// which may present a newer client certificate.
+    fn node(&self, index: usize) -> Option<Arc<Node>> {
+        let own = self.nodes.get(index)?;
+        let Some(TokenSource::Session(session)) = &self.settings.token else {
+            return Some(Arc::clone(own));
+        };
+        let current = session.login_client().nodes;
+        let found = current.iter().find(|node| node.address == own.address);
+        Some(Arc::clone(found.unwrap_or(own)))
     }
 
     /// Returns a client for only the address at `index`, or `None` if the index is out of range.
@@ -184,7 +199,7 @@ impl Client {
         loop {
             let index = (first + attempt) % count;
             // Cannot fail: `count` is 1 or the number of nodes.
-            let Some(node) = self.nodes.get(index) else {
+            let Some(node) = self.node(index) else {
                 return Err(Error::config("no server address is configured"));
             };
             let remaining = expires_at.saturating_duration_since(Instant::now());
@@ -279,8 +294,8 @@ impl Client {
         } else {
             return;
         };
-        let mut nodes = self.nodes.iter();
-        if let Some(node) = nodes.find(|node| Some(node.address.as_str()) == error.address()) {
+        let index = self.addresses().position(|address| Some(address) == error.address());
+        if let Some(node) = index.and_then(|index| self.node(index)) {
             node.redial(min_age);
         }
     }
@@ -299,7 +314,7 @@ impl Client {
         R: Future<Output = Result<Response<A>, Status>>,
     {
         let index = self.preferred.load(Ordering::Relaxed) % self.nodes.len().max(1);
-        let Some(node) = self.nodes.get(index) else {
+        let Some(node) = self.node(index) else {
             return Err(Error::config("no server address is configured"));
         };
         let attempt_timeout = self.settings.read_attempt.min(self.settings.deadline);

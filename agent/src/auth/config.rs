@@ -148,7 +148,9 @@ impl AutoAuth {
             return Err(duplicate.error("method", "only one method is allowed"));
         }
         let mut method = MethodConfig::read(&kind, method_section, warnings)?;
-        method.reauth_on_new_credentials = reauth_on_new_credentials;
+        // A cert login's token stops being renewable when the replaced certificate expires.
+        method.reauth_on_new_credentials =
+            reauth_on_new_credentials || matches!(method.method, Method::Cert(_));
         let mut sinks = Vec::new();
         let mut sink_sections = section.stanzas("sink", true)?;
         sink_sections.extend(section.stanzas("sinks", true)?);

@@ -153,6 +153,7 @@ impl AuthHandler {
             }
         };
         let path = format!("{}/{path}", self.method.mount);
+        let client = self.method.method.connect(client)?;
         if let Some(ttl) = self.method.wrap_ttl {
             let login = async |client: Client| client.login(&path, &data).await;
             let info = client.wrap(ttl, login).await.map_err(error_text)?;
@@ -189,6 +190,8 @@ impl AuthHandler {
     }
 
     async fn resume_from_sinks(&self, client: &Client) -> Option<Token> {
+        let connected = self.method.method.connect(client);
+        let client = connected.as_ref().unwrap_or(client);
         let (authenticated, info) = resume::find(client, &self.method.mount, &self.sinks).await?;
         Some(Token::from_lookup(authenticated, info))
     }
@@ -235,6 +238,7 @@ impl AuthHandler {
             };
             // Move the token to the new client. This cannot fail, because the token was usable
             // before.
+            let client = self.method.method.connect(&client).unwrap_or(client);
             if let Ok(client) = client.with_token(session.token.clone()) {
                 session = Arc::new(Session {
                     client,

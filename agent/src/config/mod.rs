@@ -25,6 +25,7 @@ use tenure_edge::config::{
 pub use self::cluster::ClusterConfig;
 pub use self::options::Options;
 use crate::auth::config::AutoAuth;
+use crate::auth::methods::Method;
 use crate::proxy::config::{ProxyConfig, TokenUse};
 use crate::template::config::TemplateConfig;
 
@@ -152,6 +153,11 @@ impl Draft {
         let format = options.log_format.or(format);
         let format = format.or(self.log_format.map(|configured| configured.value));
         let cluster = self.cluster.finish(options, env, &mut self.warnings)?;
+        if let Some(auto_auth) = &mut self.auto_auth
+            && let Method::Cert(method) = &mut auto_auth.method.method
+        {
+            method.set_default_files(cluster.client_identity.as_ref())?;
+        }
         self.template
             .set_command_environment(&cluster.environment());
         let exit_after_auth = options.exit_after_auth

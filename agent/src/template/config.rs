@@ -240,6 +240,7 @@ fn parse_body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
         strict: section.flag("error_on_missing_key")?,
         denied: value(section.parse("function_denylist", name_list)?).unwrap_or_default(),
         sandbox: value(section.parse("sandbox_path", path)?),
+        destination: None,
     };
     let fatal = flag(section, "error_fatal", true)?;
     Ok(TemplateBody {

@@ -9,11 +9,11 @@ use http::{Method, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::io::AsyncReadExt as _;
 
-use super::LOG;
 use super::language::{Query, Value, clean_path, json, to_text};
 use super::mount::{Engine, MountedPath};
 use super::response::{Fetched, Validity, list, lookup, to_secret};
 use super::watcher::WatchTarget;
+use super::{LOG, certificate};
 use crate::limits::TEMPLATE_BYTES_MAX;
 use crate::proxy::Proxy;
 
@@ -94,6 +94,7 @@ impl<U: Upstream> Fetcher<U> {
             Query::File(path) => return (read_file(path).await, None),
             Query::Read(path) => self.read(path, &mut watch_target).await,
             Query::Write(path, data) => self.write(path, data).await,
+            Query::Certificate { path, parameters, .. } => self.issue(path, parameters).await,
             Query::List(path) => self.list(path).await,
         };
         if fetched.is_err() {
@@ -132,6 +133,12 @@ impl<U: Upstream> Fetcher<U> {
             .send(Method::PUT, &mount.secret_path(), body.to_string().into())
             .await?;
         Ok(to_secret(&reply.into_body()?))
+    }
+
+    async fn issue(&self, path: &str, data: &BTreeMap<String, String>) -> Result<Fetched, String> {
+        let body = serde_json::json!(data).to_string();
+        let reply = self.send(Method::PUT, &clean_path(path), body.into()).await?;
+        certificate::from_response(&reply.into_body()?)
     }
 
     async fn list(&self, path: &str) -> Result<Fetched, String> {

@@ -7,7 +7,10 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use tenure_edge::config::{group_id, user_id};
+
 use super::config::Destination;
+use super::language::ExtraFile;
 use crate::atomic_file;
 
 /// Default mode of a new file, as in Vault Agent.
@@ -55,6 +58,36 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
         }
     })?;
     Ok(!is_same)
+}
+
+/// Writes the files of `writeToFile`, each like [`write()`]. Returns whether any content changed.
+///
+/// # Errors
+/// An owner is unknown or a file operation failed. Earlier files have been written.
+pub(super) fn write_extra(files: Vec<ExtraFile>) -> Result<bool, String> {
+    let mut changed = false;
+    for file in files {
+        let failed = |error: io::Error| format!("failed to write {}: {error}", file.path.display());
+        let resolve = |name: &str, id: fn(&str) -> Result<u32, String>| {
+            (!name.is_empty()).then(|| id(name)).transpose()
+        };
+        let destination = Destination {
+            path: file.path.clone(),
+            create_dirs: true,
+            mode: Some(file.mode),
+            user: resolve(&file.user, user_id)?,
+            group: resolve(&file.group, group_id)?,
+            backup: false,
+        };
+        let mut content = match file.appends.then(|| fs::read(&file.path)) {
+            Some(Ok(existing)) => existing,
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+            _ => Vec::new(),
+        };
+        content.extend(&file.content);
+        changed |= write(&destination, &content).map_err(failed)?;
+    }
+    Ok(changed)
 }
 
 fn permission_bits(file: &Metadata) -> u32 {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::config::{Destination, TemplateBody, TemplateConfig, TemplateSource};
-use super::language::{Program, Query, to_text};
+use super::language::{Program, Query, TemplateOptions, to_text};
 use super::store::backoff;
 use crate::wait::Backoff;
 
@@ -71,7 +71,11 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
             (name, to_text(&text))
         }
     };
-    let program = Program::parse(&name, &text, &body.options);
+    let options = TemplateOptions {
+        destination: matches!(target, Target::File(_)).then(|| to.to_owned()),
+        ..body.options.clone()
+    };
+    let program = Program::parse(&name, &text, &options);
     let program = program.map_err(|problem| format!("{problem} (for {})", to.display()))?;
     Ok(Job {
         name: format!("{name:?} => {:?}", to.display().to_string()),

@@ -2,6 +2,9 @@
 //! fetches the secrets that they use, and `run` connects the two. All secrets are read through the
 //! agent's own proxy.
 
+mod certificate;
+#[cfg(test)]
+mod certificate_tests;
 mod child;
 mod command;
 pub mod config;

@@ -1,7 +1,8 @@
 //! Converts a server's response to the value that templates see, and decides how long it is valid.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use super::certificate::Lifetime;
 use super::language::{Map, Time, Value};
 
 /// A fetched value and its validity.
@@ -16,10 +17,12 @@ pub(super) struct Fetched {
 pub(super) enum Validity {
     /// The value may change at any time. A kv version 1 secret may suggest when to read it again.
     Static(Option<Duration>),
-    /// The value is valid for the TTL of its lease, token or secret ID.
+    /// The value is valid for the TTL of its lease, token, secret ID or certificate.
     Leased(Duration),
     /// The server rotates the value after this duration, unless an operator does so earlier.
     UntilRotation(Duration),
+    /// The value is a certificate of `pkiCert`.
+    Certificate(Lifetime),
     /// A local file, which is polled.
     File,
 }
@@ -134,6 +137,12 @@ pub(super) fn to_secret(response: &Value) -> Fetched {
         && let Some(ttl) = ttl(&["data", "secret_id_ttl"])
     {
         Validity::Leased(ttl)
+    } else if has(&["data", "certificate"])
+        && has(&["data", "issuing_ca"])
+        && let Some(expiration) = seconds(&["data", "expiration"])
+        && let Some(ttl) = expiration.checked_sub(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+    {
+        Validity::Leased(ttl)
     } else if has(&["data", "last_vault_rotation"])
         && let Some(ttl) = seconds(&["data", "ttl"])
     {
@@ -163,7 +172,7 @@ pub(super) fn lease_or_accessor(value: &Value) -> Option<String> {
 impl Fetched {
     /// Returns whether the value equals `old`, ignoring fields that differ in every response.
     pub fn is_same_as(&self, old: &Value) -> bool {
-        if !matches!(old, Value::Struct(_)) {
+        if !matches!(old, Value::Struct(_)) || matches!(self.validity, Validity::Certificate(_)) {
             return self.value == *old;
         }
         let data = |secret: &Value| {

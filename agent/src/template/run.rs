@@ -19,6 +19,7 @@ use super::command::Command;
 use super::config::TemplateConfig;
 use super::fetch::Upstream;
 use super::job::{Job, Target, build_jobs};
+use super::language::{ExtraFile, Query};
 use super::store::{FetchEvent, Store, backoff};
 use super::watcher::Watcher;
 use super::{LOG, file};
@@ -250,12 +251,23 @@ impl<U: Upstream> Renderer<U> {
             any_rendered = true;
             job.next_render_at = None;
             let (program, values) = (Arc::clone(&job.program), self.store.fetched_values());
-            let rendering =
-                tokio::task::spawn_blocking(move || program.render(&values, wall_clock()));
-            let Ok(rendering) = rendering.await else {
+            let rendering = tokio::task::spawn_blocking(move || {
+                let rendering = program.render(&values, wall_clock());
+                let certificate_files: Vec<_> = (rendering.queries.iter())
+                    .filter(|query| matches!(query, Query::Certificate { .. }))
+                    .filter(|query| !values.contains_key(query))
+                    .map(|query| {
+                        let files = program.output_files(&values, &rendering.queries, wall_clock());
+                        (query.clone(), files)
+                    })
+                    .collect();
+                (rendering, certificate_files)
+            });
+            let Ok((rendering, certificate_files)) = rendering.await else {
                 self.record_failure(job_index, "rendering was aborted");
                 continue;
             };
+            self.store.certificate_files.extend(certificate_files);
             job.queries = rendering.queries;
             if !job.queries.iter().all(|query| self.store.has_value(query)) {
                 continue;
@@ -266,7 +278,7 @@ impl<U: Upstream> Renderer<U> {
                 tracing::warn!(target: LOG, ?lines, "{}: a missing key is rendered as <no value>; set error_on_missing_key to make this an error", job.name);
             }
             let written = match rendering.output {
-                Ok(text) => self.write_output(job_index, text).await,
+                Ok(text) => self.write_output(job_index, text, rendering.extra_files).await,
                 Err(problem) => Err(problem),
             };
             if let Err(problem) = written {
@@ -295,10 +307,15 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    async fn write_output(&mut self, job_index: usize, text: Vec<u8>) -> Result<(), String> {
+    async fn write_output(&mut self, job_index: usize, text: Vec<u8>, extra_files: Vec<ExtraFile>) -> Result<(), String> {
         let Some(job) = self.jobs.get_mut(job_index) else {
             return Ok(());
         };
+        let mut extra_changed = false;
+        if !extra_files.is_empty() {
+            let written = tokio::task::spawn_blocking(move || file::write_extra(extra_files));
+            extra_changed = written.await.map_err(|error| error.to_string())??;
+        }
         match &job.target {
             Target::File(to) => {
                 let to = to.clone();
@@ -307,7 +324,7 @@ impl<U: Upstream> Renderer<U> {
                 let changed =
                     written.map_err(|error| format!("failed to write the file: {error}"))?;
                 (job.has_rendered, job.backoff) = (true, backoff());
-                if changed {
+                if changed || extra_changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
                     let command = job.command.clone();
                     let command = command.filter(|one| !self.queued_commands.contains(one));

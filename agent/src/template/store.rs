@@ -2,6 +2,7 @@
 //! schedule.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::Instant;
 
+use super::certificate;
 use super::config::Settings;
 use super::fetch::{Fetcher, Upstream};
 use super::language::{FetchedValues, Query};
@@ -64,6 +66,8 @@ pub(super) struct Store<U> {
     /// `None` if the agent exits after the first rendering.
     pub watcher: Option<Watcher>,
     entries: BTreeMap<Query, Entry>,
+    /// For each certificate without a value, the files in which an earlier run may have left it.
+    pub certificate_files: BTreeMap<Query, Vec<PathBuf>>,
     fetched_values: Arc<FetchedValues>,
     in_flight: FuturesUnordered<FetchFuture>,
 }
@@ -75,6 +79,7 @@ impl<U: Upstream> Store<U> {
             settings,
             watcher: None,
             entries: BTreeMap::new(),
+            certificate_files: BTreeMap::new(),
             fetched_values: Arc::default(),
             in_flight: FuturesUnordered::new(),
         }
@@ -107,6 +112,7 @@ impl<U: Upstream> Store<U> {
     /// Sets the queries to track, and drops all others.
     pub fn set_tracked_queries(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
         self.entries.retain(|query, _| wanted.contains(query));
+        self.certificate_files.retain(|query, _| wanted.contains(query));
         if self
             .fetched_values
             .keys()
@@ -140,7 +146,7 @@ impl<U: Upstream> Store<U> {
                 .is_some_and(|value| lease_or_accessor(value).is_some());
             if entry.next_fetch_at.is_none() {
                 entry.during_fetch.refresh_requested = true;
-            } else if leased || entry.failures > 0 || !matches!(query, Query::Write(..)) {
+            } else if leased || entry.failures > 0 || !query.is_write() {
                 entry.next_fetch_at = Some(now);
             }
         }
@@ -191,7 +197,14 @@ impl<U: Upstream> Store<U> {
             } else if self.in_flight.len() < self.settings.max_connections {
                 entry.next_fetch_at = None;
                 let (fetcher, query) = (self.fetcher.clone(), query.clone());
+                let files = self.certificate_files.remove(&query).unwrap_or_default();
+                let threshold = self.settings.renewal_threshold;
                 self.in_flight.push(Box::pin(async move {
+                    if let Query::Certificate { parameters, .. } = &query
+                        && let Some(found) = certificate::from_files(&files, parameters, threshold).await
+                    {
+                        return (query, (Ok(found), None));
+                    }
                     let fetched = fetcher.fetch(&query).await;
                     (query, fetched)
                 }));
@@ -251,7 +264,7 @@ impl<U: Upstream> Store<U> {
                                 .iter()
                                 .any(|terminated| **terminated == *lease)
                     }
-                    None => during_fetch.refresh_requested && !matches!(query, Query::Write(..)),
+                    None => during_fetch.refresh_requested && !query.is_write(),
                 };
                 entry.next_fetch_at = Some(match may_be_stale {
                     true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
@@ -280,6 +293,7 @@ impl<U: Upstream> Store<U> {
         if !always_renders && old.is_some_and(|old| fetched.is_same_as(old)) {
             return FetchEvent::Unchanged;
         }
+        self.certificate_files.remove(&query);
         Arc::make_mut(&mut self.fetched_values).insert(query.clone(), fetched.value);
         FetchEvent::Changed(query)
     }
@@ -294,6 +308,9 @@ fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
     let wait = match validity {
         Validity::Static(ttl) => ttl.map_or(interval, |ttl| interval.min(before_expiry(ttl))),
         Validity::Leased(ttl) => before_expiry(ttl),
+        Validity::Certificate(lifetime) => {
+            with_jitter(lifetime.until_renewal(settings.renewal_threshold).min(TTL_MAX))
+        }
         // Give the server time to complete the rotation.
         Validity::UntilRotation(time) => interval.min(time.saturating_add(Duration::from_secs(1))),
         Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),

@@ -1,6 +1,6 @@
 //! The ways in which a session logs in.
 
-use std::{error::Error as StdError, fmt, path::PathBuf, pin::Pin, sync::Arc};
+use std::{error::Error as StdError, fmt, path::{Path, PathBuf}, pin::Pin, sync::Arc};
 
 use tenure_proto::v1;
 
@@ -25,6 +25,9 @@ enum Credentials {
     AppRole { role_id: String, secret_id: Secret },
     Userpass { username: String, password: Secret },
     Kubernetes { role: String, token_file: PathBuf },
+    Jwt { role: String, jwt: Secret },
+    JwtFile { role: String, token_file: PathBuf },
+    Cert { role: String, files: Option<(PathBuf, PathBuf)> },
     Token(Secret),
     Custom(Arc<dyn Fn(Client) -> LoginFuture + Send + Sync>),
 }
@@ -51,6 +54,37 @@ impl AuthMethod {
     pub fn kubernetes_with_token_file(role: impl Into<String>, file: impl Into<PathBuf>) -> Self {
         let (role, token_file) = (role.into(), file.into());
         Self::new(Credentials::Kubernetes { role, token_file })
+    }
+
+    /// Logs in with a JSON Web Token. An empty `role` selects the auth method's default role. Once
+    /// the JWT has expired, the session cannot log in again.
+    pub fn jwt(role: impl Into<String>, jwt: Secret) -> Self {
+        let role = role.into();
+        Self::new(Credentials::Jwt { role, jwt })
+    }
+
+    /// Logs in with the JSON Web Token in a file, which is read at every login.
+    pub fn jwt_with_token_file(role: impl Into<String>, file: impl Into<PathBuf>) -> Self {
+        let (role, token_file) = (role.into(), file.into());
+        Self::new(Credentials::JwtFile { role, token_file })
+    }
+
+    /// Logs in with the client's own [TLS certificate](crate::Builder::client_certificate). An
+    /// empty `role` selects the first role that accepts it.
+    pub fn cert(role: impl Into<String>) -> Self {
+        let role = role.into();
+        Self::new(Credentials::Cert { role, files: None })
+    }
+
+    /// Logs in with the TLS certificate and key in these PEM files, which are read at every login.
+    /// Each token keeps the certificate that it was issued for, because its renewals need it.
+    pub fn cert_with_files(
+        role: impl Into<String>,
+        certificate_file: impl Into<PathBuf>,
+        key_file: impl Into<PathBuf>,
+    ) -> Self {
+        let (role, files) = (role.into(), Some((certificate_file.into(), key_file.into())));
+        Self::new(Credentials::Cert { role, files })
     }
 
     /// Uses an existing token. The session renews it, but cannot replace it.
@@ -106,20 +140,31 @@ impl AuthMethod {
                 client.login_userpass(request).await
             }
             Credentials::Kubernetes { role, token_file } => {
-                let jwt = tokio::fs::read_to_string(token_file)
-                    .await
-                    .map_err(|error| {
-                        let file = token_file.display();
-                        Error::config(format!(
-                            "failed to read the service account token {file}: {error}"
-                        ))
-                    })?;
+                let jwt = read_file("the service account token", token_file).await?;
                 let request = v1::LoginKubernetesRequest {
                     mount,
                     role: role.clone(),
-                    jwt: Secret::new(jwt).expose().trim().to_owned(),
+                    jwt: jwt.expose().trim().to_owned(),
                 };
                 client.login_kubernetes(request).await
+            }
+            Credentials::Jwt { role, jwt } => client.login_jwt(jwt_request(mount, role, jwt)).await,
+            Credentials::JwtFile { role, token_file } => {
+                let jwt = read_file("the JWT", token_file).await?;
+                client.login_jwt(jwt_request(mount, role, &jwt)).await
+            }
+            Credentials::Cert { role, files } => {
+                let client = match files {
+                    Some((certificate, key)) => {
+                        let certificate = read_file("the client certificate", certificate).await?;
+                        let key = read_file("the client key", key).await?;
+                        let builder = client.to_builder();
+                        builder.client_certificate(certificate.expose(), key).build()?
+                    }
+                    None => client.clone(),
+                };
+                let name = role.clone();
+                client.login_cert(v1::LoginCertRequest { mount, name }).await
             }
             _ if !mount.is_empty() => Err(Error::config(
                 "a mount cannot be set for a token or a custom login",
@@ -144,6 +189,22 @@ impl AuthMethod {
             }
         }
     }
+}
+
+fn jwt_request(mount: String, role: &str, jwt: &Secret) -> v1::LoginJwtRequest {
+    v1::LoginJwtRequest {
+        mount,
+        role: role.to_owned(),
+        jwt: jwt.expose().trim().to_owned(),
+    }
+}
+
+async fn read_file(description: &str, file: &Path) -> Result<Secret, Error> {
+    let text = tokio::fs::read_to_string(file).await.map_err(|error| {
+        let file = file.display();
+        Error::config(format!("failed to read {description} {file}: {error}"))
+    });
+    text.map(Secret::new)
 }
 
 impl fmt::Debug for AuthMethod {

@@ -73,7 +73,7 @@ impl Session {
     /// Returns a client that always sends the session's current token. A lease that the client
     /// obtains belongs to that token, and is revoked when the token expires.
     pub fn client(&self) -> Client {
-        let mut client = self.token().client.clone();
+        let mut client = self.login_client();
         client.settings.token = Some(TokenSource::Session(self.clone()));
         client
     }
@@ -91,6 +91,11 @@ impl Session {
         let token = self.token();
         token.lifetime.invalidate();
         token.client.revoke_self().await.map(drop)
+    }
+
+    /// Returns the client of the current login, which always sends that login's token.
+    pub(crate) fn login_client(&self) -> Client {
+        self.token().client.clone()
     }
 
     fn token(&self) -> Arc<Token> {

@@ -85,17 +85,26 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
 
 /// Parses a user name or numeric ID.
 pub fn as_user(value: &Value) -> Result<u32, String> {
-    resolve_id(value, "/etc/passwd")
+    user_id(&as_string(value)?)
+}
+
+/// Resolves a user name or numeric ID.
+pub fn user_id(name: &str) -> Result<u32, String> {
+    resolve_id(name, "/etc/passwd")
 }
 
 /// Parses a group name or numeric ID.
 pub fn as_group(value: &Value) -> Result<u32, String> {
-    resolve_id(value, "/etc/group")
+    group_id(&as_string(value)?)
+}
+
+/// Resolves a group name or numeric ID.
+pub fn group_id(name: &str) -> Result<u32, String> {
+    resolve_id(name, "/etc/group")
 }
 
 /// Parses a numeric ID, or looks up a name in a passwd-style `file`.
-fn resolve_id(value: &Value, file: &str) -> Result<u32, String> {
-    let name = as_string(value)?;
+fn resolve_id(name: &str, file: &str) -> Result<u32, String> {
     if let Ok(id) = name.parse() {
         return Ok(id);
     }
@@ -103,7 +112,7 @@ fn resolve_id(value: &Value, file: &str) -> Result<u32, String> {
         std::fs::read_to_string(file).map_err(|error| format!("failed to read {file}: {error}"))?;
     let id = contents.lines().find_map(|line| {
         let mut fields = line.split(':');
-        let is_match = fields.next() == Some(name.as_str());
+        let is_match = fields.next() == Some(name);
         is_match.then(|| fields.nth(1)?.parse().ok()).flatten()
     });
     id.ok_or_else(|| format!("{name:?} was not found in {file}; use its numeric ID"))

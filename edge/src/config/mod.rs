@@ -19,7 +19,7 @@ pub mod source;
 mod units;
 mod values;
 
-pub use address::{ListenAddress, UnixAddress, as_group, as_user};
+pub use address::{ListenAddress, UnixAddress, as_group, as_user, group_id, user_id};
 pub(crate) use ciphers::suite_has_name;
 pub use env::Environment;
 pub use error::{ConfigError, Origin};

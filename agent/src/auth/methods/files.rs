@@ -47,6 +47,13 @@ impl SecretFile {
         self.cached.clone().ok_or(problem)
     }
 
+    /// Like [`Self::remove`], but deletes the target of a symbolic link.
+    pub(super) async fn remove_target(&self) {
+        if let Ok(target) = tokio::fs::canonicalize(&self.path).await {
+            Self::new(target).remove().await;
+        }
+    }
+
     /// Deletes the file. Its secret stays cached.
     pub(super) async fn remove(&self) {
         match tokio::fs::remove_file(&self.path).await {

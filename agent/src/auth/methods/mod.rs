@@ -3,8 +3,10 @@
 
 mod approle;
 mod aws;
+mod cert;
 mod common;
 mod files;
+mod jwt;
 mod kubernetes;
 mod secret_file;
 mod token_file;
@@ -15,8 +17,10 @@ use tenure_edge::config::{ConfigError, Section};
 
 use self::approle::Approle;
 use self::aws::Aws;
+use self::cert::Cert;
 pub(crate) use self::common::LoginCredentials;
 pub(super) use self::files::read as read_secret;
+use self::jwt::Jwt;
 use self::kubernetes::Kubernetes;
 use self::secret_file::{Github, Userpass};
 use self::token_file::TokenFile;
@@ -25,6 +29,8 @@ use self::token_file::TokenFile;
 pub const TABLES: &[&KeyTable] = &[
     &approle::APPROLE,
     &aws::AWS,
+    &cert::CERT,
+    &jwt::JWT,
     &kubernetes::KUBERNETES,
     &secret_file::USERPASS,
     &secret_file::GITHUB,
@@ -38,6 +44,10 @@ pub enum Method {
     Approle(Approle),
     /// A request signed with AWS credentials.
     Aws(Aws),
+    /// A TLS client certificate.
+    Cert(Box<Cert>),
+    /// A JSON Web Token.
+    Jwt(Jwt),
     /// A pod's service account token.
     Kubernetes(Kubernetes),
     /// A username and password.
@@ -60,18 +70,24 @@ impl Method {
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         let Some(config) = config else {
-            return Err(section.error("config", "is required"));
+            return match kind {
+                "cert" => Ok(Self::Cert(Box::default())),
+                _ => Err(section.error("config", "is required")),
+            };
         };
         match kind {
             "approle" => Approle::read(config, warnings).map(Self::Approle),
             "aws" => Aws::read(config, warnings).map(Self::Aws),
+            "cert" => Cert::read(config, warnings).map(Box::new).map(Self::Cert),
+            "jwt" => Jwt::read(config, warnings).map(Self::Jwt),
             "kubernetes" => Kubernetes::read(config, warnings).map(Self::Kubernetes),
             "userpass" => Userpass::read(config, warnings).map(Self::Userpass),
             "github" => Github::read(config, warnings).map(Self::Github),
             "token_file" => TokenFile::read(config, warnings).map(Self::TokenFile),
             _ => {
                 let problem =
-                    "is not one of approle, aws, github, kubernetes, token_file, userpass";
+                    "is not one of approle, aws, cert, github, jwt, kubernetes, token_file, \
+                     userpass";
                 Err(section.error("type", format!("{kind:?} {problem}")))
             }
         }
@@ -88,6 +104,8 @@ impl Method {
         match self {
             Self::Approle(method) => method.credentials(client).await,
             Self::Aws(method) => method.credentials().await,
+            Self::Cert(method) => method.credentials(client).await,
+            Self::Jwt(method) => method.credentials().await,
             Self::Kubernetes(method) => method.credentials().await,
             Self::Userpass(method) => method.credentials().await,
             Self::Github(method) => method.credentials().await,
@@ -95,10 +113,23 @@ impl Method {
         }
     }
 
+    /// Returns the client with which to send the current credentials and to renew their token.
+    ///
+    /// # Errors
+    /// The client certificate is invalid.
+    pub(crate) fn connect(&self, client: &Client) -> Result<Client, String> {
+        match self {
+            Self::Cert(method) => method.connect(client),
+            _ => Ok(client.clone()),
+        }
+    }
+
     /// Resolves when the credentials differ from those of the last login.
     pub(crate) async fn changed(&mut self) {
         match self {
             Self::Aws(method) => method.changed().await,
+            Self::Cert(method) => method.changed().await,
+            Self::Jwt(method) => method.changed().await,
             _ => std::future::pending().await,
         }
     }
@@ -108,7 +139,8 @@ impl Method {
         match self {
             Self::Approle(method) => method.after_login().await,
             Self::Userpass(method) => method.after_login().await,
-            Self::Aws(_) | Self::Kubernetes(_) | Self::Github(_) | Self::TokenFile(_) => {}
+            Self::Jwt(method) => method.after_login().await,
+            Self::Aws(_) | Self::Cert(_) | Self::Kubernetes(_) | Self::Github(_) | Self::TokenFile(_) => {}
         }
     }
 }

@@ -37,6 +37,7 @@ pub(super) fn plan_typed(
     }
     match request.uri().path() {
         proto::LoginAppRoleRequest::METHOD => login!(LoginAppRoleRequest, "approle"),
+        proto::LoginCertRequest::METHOD => login!(LoginCertRequest, "cert"),
         proto::LoginKubernetesRequest::METHOD => login!(LoginKubernetesRequest, "kubernetes"),
         proto::LoginGithubRequest::METHOD => login!(LoginGithubRequest, "github"),
         proto::LoginAwsRequest::METHOD => login!(LoginAwsRequest, "aws"),

@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 
 pub use super::call::Function;
 use super::value::Value;
-use super::{builtins, encodings, lists, numbers, regexes, scratch, sources, sprig, strings};
+use super::{builtins, encodings, files, lists, numbers, regexes, scratch, sources, sprig, strings};
 
 /// All functions, in titled groups of one or more tables.
 pub const GROUPS: &[(&str, &[&[Function]])] = &[
-    ("Secrets and environment", &[sources::FUNCTIONS]),
+    ("Secrets and environment", &[sources::FUNCTIONS, files::FUNCTIONS]),
     ("Go built-ins", &[builtins::FUNCTIONS]),
     (
         "Strings",
@@ -71,7 +71,7 @@ pub(super) fn find_method(receiver: &Value, name: &str) -> Option<&'static Funct
 
 /// Functions of Vault Agent that Tenure does not support, with the reason.
 pub const UNSUPPORTED: &[(&[&str], &str)] = &[
-    (&["pkiCert", "pkiSign"], "Tenure has no PKI engine yet"),
+    (&["pkiSign"], "use pkiCert, with an issue path, or with a sign path and a csr argument"),
     (
         &[
             "byKey",
@@ -115,10 +115,6 @@ pub const UNSUPPORTED: &[(&[&str], &str)] = &[
     (
         &["plugin"],
         "templates cannot run programs; use command to run one after the file is written",
-    ),
-    (
-        &["writeToFile"],
-        "a template writes only its destination; add a template stanza for the other file",
     ),
     (
         &["spew_dump", "spew_printf", "spew_sdump", "spew_sprintf"],

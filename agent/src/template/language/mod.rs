@@ -7,6 +7,7 @@ mod bytes;
 mod call;
 mod encodings;
 mod eval;
+mod files;
 pub mod functions;
 pub mod json;
 mod lists;
@@ -34,8 +35,10 @@ use gotmpl::parse::{ListNode, Pos};
 use tenure_core::types::UnixMillis;
 
 pub use self::bytes::to_text;
+pub use self::files::ExtraFile;
 use self::pass::RenderPass;
 pub use self::pass::{FetchedValues, Query};
+pub(super) use self::sources::pem_encoded;
 pub use self::sprig::Time;
 pub(super) use self::sprig::clean_path;
 pub use self::value::{Entries, Map, Struct, Value};
@@ -52,8 +55,10 @@ pub struct TemplateOptions {
     pub strict: bool,
     /// `function_denylist`: functions that it may not call. `*` matches any characters.
     pub denied: Vec<String>,
-    /// `sandbox_path`: the only directory that `file` may read from.
+    /// `sandbox_path`: the only directory that `file` and `writeToFile` may use.
     pub sandbox: Option<PathBuf>,
+    /// The file that the output goes to, if any.
+    pub destination: Option<PathBuf>,
 }
 
 /// A parsed template.
@@ -69,6 +74,8 @@ pub struct Rendering {
     /// The output, or the reason why rendering failed. It is meaningless while any query is
     /// unresolved.
     pub output: Result<Vec<u8>, String>,
+    /// The files that `writeToFile` requested. They are meaningless whenever the output is.
+    pub extra_files: Vec<ExtraFile>,
     /// The queries that the template made, even if it failed.
     pub queries: BTreeSet<Query>,
     /// The lines that printed `<no value>`.
@@ -117,9 +124,28 @@ impl Program {
         };
         Rendering {
             output,
+            extra_files: pass.extra_files.take(),
             queries: pass.queries.take().into_keys().collect(),
             missing_value_lines: pass.missing_value_lines.take(),
         }
+    }
+
+    /// Returns the files that the template writes once it has the certificates among `queries`,
+    /// which is where an earlier run left them. It renders with placeholders, and fetches nothing.
+    pub fn output_files(
+        &self,
+        fetched_values: &FetchedValues,
+        queries: &BTreeSet<Query>,
+        now: UnixMillis,
+    ) -> Vec<PathBuf> {
+        let mut values = fetched_values.clone();
+        for query in queries.iter().filter(|query| matches!(query, Query::Certificate { .. })) {
+            let placeholder = || pem_encoded("certificate", "key", &["CA".to_owned()]);
+            values.entry(query.clone()).or_insert_with(placeholder);
+        }
+        let extra_files = self.render(&values, now).extra_files.into_iter();
+        let destination = self.options.destination.iter().cloned();
+        destination.chain(extra_files.map(|file| file.path)).collect()
     }
 }
 

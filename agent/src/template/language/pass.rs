@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use tenure_core::types::UnixMillis;
 
 use super::Program;
+use super::files::ExtraFile;
 use super::value::{Entries, Map, Value};
 
 /// A value that a template requests. Identical queries are fetched once for all templates.
@@ -17,16 +18,32 @@ pub enum Query {
     Read(String),
     /// `secret` with parameters, which makes it a write.
     Write(String, BTreeMap<String, String>),
+    /// `pkiCert`. Each destination has its own certificate.
+    Certificate {
+        /// The path that issues it.
+        path: String,
+        /// The request's parameters.
+        parameters: BTreeMap<String, String>,
+        /// The template's destination file.
+        destination: Option<PathBuf>,
+    },
     /// `secrets`.
     List(String),
     /// `file`.
     File(PathBuf),
 }
 
+impl Query {
+    /// Returns whether fetching the value creates or changes something.
+    pub fn is_write(&self) -> bool {
+        matches!(self, Self::Write(..) | Self::Certificate { .. })
+    }
+}
+
 impl fmt::Display for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Read(path) | Self::Write(path, _) | Self::List(path) => f.write_str(path),
+            Self::Read(path) | Self::Write(path, _) | Self::List(path) | Self::Certificate { path, .. } => f.write_str(path),
             Self::File(path) => path.display().fmt(f),
         }
     }
@@ -55,6 +72,8 @@ pub(super) struct RenderPass<'a> {
     pub missing_value_lines: RefCell<BTreeSet<usize>>,
     /// The queries made so far, with this rendering's own copy of each value.
     pub queries: RefCell<FetchedValues>,
+    /// The files that `writeToFile` has requested.
+    pub extra_files: RefCell<Vec<ExtraFile>>,
     fetched_values: &'a FetchedValues,
     modified_maps: RefCell<Vec<Map>>,
 }
@@ -70,6 +89,7 @@ impl<'a> RenderPass<'a> {
             iterations: Cell::default(),
             missing_value_lines: RefCell::default(),
             queries: RefCell::default(),
+            extra_files: RefCell::default(),
             fetched_values,
             modified_maps: RefCell::default(),
         }

@@ -9,6 +9,7 @@ use tenure_edge::config::expand_address_templates;
 
 use super::call::{ANY, Args, Function, FunctionResult, function, list, text};
 use super::pass::{Query, RenderPass};
+use super::value::Value;
 use super::{bytes, eval};
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -20,6 +21,26 @@ pub(super) const FUNCTIONS: &[Function] = &[
          With `\"key=value\"` arguments, writes them to the path and returns the response. \
          For kv version 2, `data/` is optional and `?version=3` selects a version.",
         secret,
+    ),
+    function(
+        "pkiCert",
+        (1, ANY),
+        "`pkiCert \"pki/issue/web\" \"common_name=web.example.com\"`: returns a certificate, with \
+         the PEM fields `.Cert`, `.Key`, `.CA` and the list `.CAChain`. See \
+         [Certificates](#certificates).",
+        |pass, args| {
+            Ok(pass.query(Query::Certificate {
+                path: secret_path(args)?,
+                parameters: parameters(args)?,
+                destination: pass.program.options.destination.clone(),
+            }))
+        },
+    ),
+    function(
+        "PemEncoded.Data",
+        (1, 1),
+        "`.Data` of a `pkiCert` result: returns the result itself, so `.Data.Key` is `.Key`.",
+        |_, args| Ok(args.value(0).clone()),
     ),
     function(
         "secrets",
@@ -104,13 +125,22 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn secret(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
-    let path = args.text(0)?.trim().trim_matches('/').to_owned();
-    if path.is_empty() {
-        return Err("the path is empty".to_owned());
+    let path = secret_path(args)?;
+    Ok(pass.query(match args.len() {
+        1 => Query::Read(path),
+        _ => Query::Write(path, parameters(args)?),
+    }))
+}
+
+fn secret_path(args: Args<'_>) -> Result<String, String> {
+    match args.text(0)?.trim().trim_matches('/') {
+        "" => Err("the path is empty".to_owned()),
+        path => Ok(path.to_owned()),
     }
-    if args.len() == 1 {
-        return Ok(pass.query(Query::Read(path)));
-    }
+}
+
+/// Parses the `key=value` arguments that follow a path.
+fn parameters(args: Args<'_>) -> Result<BTreeMap<String, String>, String> {
     let mut data = BTreeMap::new();
     for at in 1..args.len() {
         let pair = args.text(at)?;
@@ -122,7 +152,19 @@ fn secret(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
         };
         data.insert(key.trim().to_owned(), value.trim().to_owned());
     }
-    Ok(pass.query(Query::Write(path, data)))
+    Ok(data)
+}
+
+/// Returns the result of `pkiCert`. `issuers` starts with the certificate's own.
+pub fn pem_encoded(certificate: &str, key: &str, issuers: &[String]) -> Value {
+    let chain = issuers.iter().map(|issuer| Value::from(issuer.as_str()));
+    let fields = vec![
+        ("Cert", certificate.into()),
+        ("Key", key.into()),
+        ("CA", issuers.first().map_or("", String::as_str).into()),
+        ("CAChain", Value::List(chain.collect())),
+    ];
+    Value::new_struct("dependency.PemEncoded", fields)
 }
 
 fn file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
@@ -140,7 +182,7 @@ fn file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
 
 /// Returns whether `path` is inside `dir`, after resolving symlinks. For a missing file, checks its
 /// parent directory.
-fn is_within(path: &Path, dir: &Path) -> bool {
+pub(super) fn is_within(path: &Path, dir: &Path) -> bool {
     let parent = || path.parent().map(Path::canonicalize)?.ok();
     let real = path.canonicalize().ok().or_else(parent);
     let dir = dir.canonicalize().ok();

@@ -31,7 +31,7 @@ fn fake_fetch(secrets: &BTreeMap<String, &RawValue>, query: &Query) -> Value {
         Query::Write(path, _) if path == "sys/capabilities-self" => {
             secret(json!({"capabilities": ["root"]}).to_string())
         }
-        Query::Write(path, _) => panic!("unexpected write to {path}"),
+        Query::Write(path, _) | Query::Certificate { path, .. } => panic!("unexpected write to {path}"),
         Query::Read(path) => {
             let data = path
                 .rsplit(['/', '?'])
@@ -148,8 +148,8 @@ fn function_names_are_checked_at_parse_time() {
             "\"key\" is not supported: it queries Consul",
         ),
         (
-            "{{ with pkiCert \"pki/issue/a\" }}{{ end }}",
-            "Tenure has no PKI engine",
+            "{{ with pkiSign \"pki/sign/a\" }}{{ end }}",
+            "use pkiCert",
         ),
         ("{{ scratch.Nope 1 }}", "\"scratch.Nope\" is not defined"),
         ("{{ toUpper", "unclosed action"),

@@ -20,6 +20,8 @@ pub(crate) enum Method {
     Userpass,
     /// A role ID and secret ID.
     Approle,
+    /// A TLS client certificate.
+    Cert,
     /// A Kubernetes service account token.
     Kubernetes,
     /// A GitHub personal access token.
@@ -41,6 +43,7 @@ impl Method {
             "token" => Some(Self::Token),
             "userpass" => Some(Self::Userpass),
             "approle" => Some(Self::Approle),
+            "cert" => Some(Self::Cert),
             "kubernetes" => Some(Self::Kubernetes),
             "github" => Some(Self::Github),
             "aws" => Some(Self::Aws),
@@ -54,6 +57,7 @@ impl Method {
             Self::Token => TOKEN_HELP,
             Self::Userpass => USERPASS_HELP,
             Self::Approle => APPROLE_HELP,
+            Self::Cert => CERT_HELP,
             Self::Kubernetes => KUBERNETES_HELP,
             Self::Github => GITHUB_HELP,
             Self::Aws => aws::HELP,
@@ -96,6 +100,18 @@ Parameters:
   role_id      Role ID.
   secret_id    Secret ID, if the role requires one. Use secret_id=- to read it from standard input,
                or secret_id=@file.";
+
+const CERT_HELP: &str = "\
+Usage: tenure login -method=cert -client-cert=FILE -client-key=FILE [name=ROLE]
+
+  Logs in with a TLS client certificate. Renewing the token needs the same certificate.
+
+      $ tenure login -method=cert -client-cert=web.pem -client-key=web.key name=web
+
+Parameters:
+
+  name    Role to log in to. Default: the first role that accepts the certificate.";
+
 const KUBERNETES_HELP: &str = "\
 Usage: tenure login -method=kubernetes role=ROLE [jwt=TOKEN]
 
@@ -179,6 +195,12 @@ pub(super) async fn userpass(
     let source = source.map(|text| Source::parse(text, "Password"));
     let password = password(source.transpose()?, context.console).await?;
     credentials(format!("login/{name}"), &[("password", password.expose())])
+}
+
+/// Builds a cert login request. The certificate belongs to the connection.
+pub(super) fn cert(arguments: &[String]) -> Result<LoginCredentials, Failure> {
+    let provided = Vec::from_iter(parameters(arguments, &["name"])?);
+    credentials("login".to_owned(), &provided)
 }
 
 /// Builds a Kubernetes login request, by default with this pod's service account token.

@@ -102,6 +102,7 @@ async fn log_in(
         }
         Method::Userpass => method::userpass(&args.words, context).await?,
         Method::Approle => method::approle(&args.words, context).await?,
+        Method::Cert => method::cert(&args.words)?,
         Method::Kubernetes => method::kubernetes(&args.words, context).await?,
         Method::Github => method::github(&args.words, context).await?,
         Method::Aws => aws::signed_request(&args.words).await?,

@@ -1,0 +1,162 @@
+//! Tests of `pkiCert` and `writeToFile`, against a fake PKI engine.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use serde_json::{Value as Json, json};
+use tenure_client::{Client, Secret};
+use time::{Duration, OffsetDateTime};
+use tokio::sync::{broadcast, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::config_tests::parse_config;
+use super::{TemplateError, Upstream, run};
+use crate::session::Session;
+
+/// Issues certificates for 100 hours, of which the parameter `age` has passed.
+#[derive(Clone)]
+struct FakePki {
+    ca: Arc<CertifiedIssuer<'static, KeyPair>>,
+    issued: Arc<AtomicUsize>,
+}
+
+impl Upstream for FakePki {
+    async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
+        let fields: Json = serde_json::from_slice(request.body()).unwrap();
+        let name = fields["common_name"].as_str().unwrap();
+        let others = fields["alt_names"].as_str().into_iter();
+        let names: Vec<_> = others.chain([name]).map(str::to_owned).collect();
+        let mut params = CertificateParams::new(names).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let age = fields["age"].as_str().map_or(0, |age| age.parse().unwrap());
+        let now = OffsetDateTime::UNIX_EPOCH + SystemTime::UNIX_EPOCH.elapsed().unwrap();
+        params.not_before = now - Duration::hours(age);
+        params.not_after = params.not_before + Duration::hours(100);
+        let key = KeyPair::generate().unwrap();
+        let data = json!({
+            "certificate": params.signed_by(&key, &self.ca).unwrap().pem().trim(),
+            "private_key": key.serialize_pem().trim(),
+            "issuing_ca": self.ca.pem().trim(),
+            "ca_chain": [self.ca.pem().trim()],
+        });
+        self.issued.fetch_add(1, Ordering::SeqCst);
+        Response::new(json!({"data": data}).to_string().into())
+    }
+}
+
+struct Machine {
+    dir: tempfile::TempDir,
+    pki: FakePki,
+}
+
+impl Machine {
+    fn new() -> Self {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let pki = FakePki {
+            ca: Arc::new(ca),
+            issued: Arc::default(),
+        };
+        let dir = tempfile::tempdir().unwrap();
+        Self { dir, pki }
+    }
+
+    /// Runs an agent until it has rendered `template` to `out`, and returns how many certificates
+    /// it obtained. `@` stands for the test's directory.
+    async fn render(&self, template: &str) -> Result<usize, TemplateError> {
+        let config = format!(
+            r#"template_config {{ exit_on_retry_failure = true }}
+            template {{ contents = {template:?} destination = "@/out" command = "echo >> @/runs" }}"#
+        );
+        let config = parse_config(&config.replace('@', self.dir.path().to_str().unwrap())).unwrap();
+        let session = Session {
+            client: Client::builder().address("http://127.0.0.1:1").build().unwrap(),
+            token: Secret::new("token"),
+            accessor: String::new(),
+            is_use_limited: false,
+        };
+        let (_session, sessions) = watch::channel(Some(Arc::new(session)));
+        let (config, terminations) = (watch::channel(config).1, broadcast::channel(1).1);
+        let stop = CancellationToken::new();
+        run(config, self.pki.clone(), sessions, terminations, true, stop).await?;
+        Ok(self.pki.issued.swap(0, Ordering::SeqCst))
+    }
+
+    fn read(&self, file: &str) -> String {
+        std::fs::read_to_string(self.dir.path().join(file)).unwrap()
+    }
+}
+
+fn bundle(parameters: &str) -> String {
+    format!(
+        r#"{{{{ with pkiCert "pki/issue/app" {parameters} }}}}
+        {{{{ .Cert }}}}{{{{ .Data.Key }}}}{{{{ range .CAChain }}}}{{{{ . }}}}{{{{ end }}}}{{{{ end }}}}"#
+    )
+}
+
+#[tokio::test]
+async fn a_restart_reuses_the_certificate_unless_it_is_due_or_has_other_names() {
+    let machine = Machine::new();
+    let both = bundle(r#""common_name=a.test""#) + &bundle(r#""common_name=b.test""#);
+    assert_eq!(machine.render(&both).await.unwrap(), 2);
+    let first = machine.read("out");
+    assert_eq!(first.matches("-----BEGIN").count(), 6);
+    assert_eq!(machine.render(&both).await.unwrap(), 0);
+    assert_eq!((machine.read("out"), machine.read("runs")), (first, "\n".to_owned()));
+    for (parameters, issued) in [
+        (r#""common_name=a.test" "alt_names=c.test""#, 1),
+        (r#""common_name=a.test" "alt_names=C.test""#, 0),
+        (r#""common_name=a.test" "age=89""#, 1),
+        (r#""common_name=a.test""#, 0),
+        (r#""common_name=d.test" "age=91""#, 1),
+        (r#""common_name=d.test""#, 1),
+    ] {
+        assert_eq!(machine.render(&bundle(parameters)).await.unwrap(), issued, "{parameters}");
+    }
+}
+
+#[tokio::test]
+async fn a_restart_finds_the_key_in_the_files_of_write_to_file() {
+    let machine = Machine::new();
+    let template = r#"{{ with pkiCert "pki/issue/app" "common_name=a.test" }}
+        {{- .Key | writeToFile "@/tls/key" "" "" "0600" }}
+        {{- .Cert | writeToFile "@/tls/chain" "" "" "0644" }}
+        {{- .CA | writeToFile "@/tls/chain" "" "" "0644" "append,newline" }}{{ end }}"#;
+    let files = || (machine.read("tls/key"), machine.read("tls/chain"));
+    assert_eq!(machine.render(template).await.unwrap(), 1);
+    let (first, key_file) = (files(), machine.dir.path().join("tls/key"));
+    assert!(first.1.ends_with(&format!("{}\n", machine.pki.ca.pem())));
+    assert_eq!(key_file.metadata().unwrap().mode() & 0o777, 0o600);
+    assert_eq!(machine.render(template).await.unwrap(), 0);
+    assert_eq!(files(), first);
+
+    // A crash between two files leaves a key that does not match.
+    std::fs::write(&key_file, KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    assert_eq!(machine.render(template).await.unwrap(), 1);
+    std::fs::remove_file(&key_file).unwrap();
+    assert_eq!(machine.render(template).await.unwrap(), 1);
+    assert_eq!(machine.read("runs"), "\n\n\n", "the command follows the extra files");
+}
+
+#[tokio::test]
+async fn a_failed_rendering_writes_no_file() {
+    let machine = Machine::new();
+    for (arguments, problem) in [
+        (r#""@/b" "" "" "rw""#, "octal"),
+        (r#""@/b" "" "" "0600" "apend""#, "flags"),
+        (r#""@/out" "" "" "0600""#, "destination"),
+    ] {
+        let template = format!(
+            r#"{{{{ "x" | writeToFile "@/a" "" "" "0600" }}}}{{{{ "x" | writeToFile {arguments} }}}}"#
+        );
+        let error = machine.render(&template).await.unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+        assert_eq!(machine.dir.path().read_dir().unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,75 @@
+//! `writeToFile`. It only records what to write. The renderer writes the files once a rendering is
+//! complete and has succeeded.
+
+use std::path::PathBuf;
+
+use super::call::{Args, Function, FunctionResult, check_length, function, text};
+use super::pass::RenderPass;
+use super::{bytes, sources::is_within};
+
+pub(super) const FUNCTIONS: &[Function] = &[function(
+    "writeToFile",
+    (5, 6),
+    "`.Key | writeToFile \"/etc/app/key.pem\" \"user\" \"group\" \"0600\"`: writes another file, \
+     and returns an empty string. The user and group may be empty. An argument after the mode \
+     holds the flags `append` and `newline`, separated by a comma.",
+    write_to_file,
+)];
+
+/// A file that a rendering writes besides its destination.
+pub struct ExtraFile {
+    /// The file.
+    pub path: PathBuf,
+    /// The owner's name or ID, or empty to keep the owner.
+    pub user: String,
+    /// The group's name or ID, or empty to keep the group.
+    pub group: String,
+    /// The permission bits.
+    pub mode: u32,
+    /// The text to write.
+    pub content: Vec<u8>,
+    /// Whether the text is added to the file's current content.
+    pub appends: bool,
+}
+
+fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    let path = PathBuf::from(&*args.text(0)?);
+    let options = &pass.program.options;
+    if path.file_name().is_none() || Some(&path) == options.destination.as_ref() {
+        return Err("the path must name a file other than the template's destination".to_owned());
+    }
+    if options.sandbox.as_ref().is_some_and(|dir| !is_within(&path, dir)) {
+        return Err(format!("{} is outside of sandbox_path", path.display()));
+    }
+    let mode = u32::from_str_radix(&args.text(3)?, 8).ok().filter(|mode| *mode <= 0o777);
+    let mode = mode.ok_or("the mode must be an octal string up to \"0777\"")?;
+    let (mut content, mut appends) = (bytes::from_text(&args.text(args.len() - 1)?), false);
+    if args.len() == 6 {
+        for flag in args.text(4)?.split(',').map(str::trim) {
+            match flag {
+                "append" => appends = true,
+                "newline" => content.push(b'\n'),
+                "" => {}
+                _ => return Err("the only flags are append and newline".to_owned()),
+            }
+        }
+    }
+    // All writes to one file become a single atomic replacement.
+    let mut files = pass.extra_files.borrow_mut();
+    if let Some(at) = files.iter().position(|file| file.path == path) {
+        let earlier = files.remove(at);
+        if appends {
+            (content, appends) = ([earlier.content, content].concat(), earlier.appends);
+        }
+    }
+    check_length(content.len() + files.iter().map(|file| file.content.len()).sum::<usize>())?;
+    files.push(ExtraFile {
+        path,
+        user: args.text(1)?.into_owned(),
+        group: args.text(2)?.into_owned(),
+        mode,
+        content,
+        appends,
+    });
+    text("")
+}
