@@ -294,7 +294,9 @@ impl Client {
         } else {
             return;
         };
-        let index = self.addresses().position(|address| Some(address) == error.address());
+        let index = self
+            .addresses()
+            .position(|address| Some(address) == error.address());
         if let Some(node) = index.and_then(|index| self.node(index)) {
             node.redial(min_age);
         }

@@ -3,7 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_backends::{Page, external_call::{ExternalCall, ExternalCalls}, periodic_mounts, run_periodic};
+use tenure_backends::{
+    Page,
+    external_call::{ExternalCall, ExternalCalls},
+    periodic_mounts, run_periodic,
+};
 use tenure_core::{state::View, types::MountId};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -6,6 +6,7 @@ Add new record types here. A feature that an older binary lacks goes behind `Rec
 from __future__ import annotations
 
 import base64
+from pathlib import Path
 from typing import Any
 
 from nodes import Node, check
@@ -326,6 +327,26 @@ def write_mysql(r: Recorder) -> None:
         "verify_connection": False,
     }
     r.store("mysql/config/main", connection)
+
+
+def write_cert_auth(r: Recorder) -> None:
+    """Needs cluster version 4."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 4:
+        return
+    bundle = Path(__file__).with_name("cert_auth.pem").read_text()
+    r.write("sys/auth/cert", {"type": "cert"})
+    r.store("auth/cert/config", {"disable_binding": True, "enable_identity_alias_metadata": True})
+    role = {
+        "certificate": bundle,
+        "allowed_uri_sans": ["spiffe://example.com/*"],
+        "required_extensions": ["2.1.1.1:web"],
+        "allowed_metadata_extensions": ["2.1.1.1"],
+        "ocsp_servers_override": ["http://127.0.0.1:1"],
+        "ocsp_max_retries": 0,
+        "token_policies": ["app"],
+    }
+    r.store("auth/cert/certs/services", role)
+    r.store("auth/cert/crls/services", {"crl": bundle})
 
 
 def write_version_2(r: Recorder) -> None:

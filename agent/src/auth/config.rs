@@ -43,7 +43,8 @@ pub const AUTO_AUTH: KeyTable = KeyTable {
             "enable_reauth_on_new_credentials",
             ValueType::Flag,
             default_false,
-            "Log in again as soon as the credentials change. Applies to the \"aws\" method.",
+            "Log in again as soon as the credentials change. Applies to the \"aws\" and \
+             \"jwt\" methods. The \"cert\" method always does so.",
         ),
     ],
     unsupported: &[],

@@ -69,7 +69,10 @@ impl Blocks {
     fn issuers_of(&self, leaf: &Certificate) -> Vec<String> {
         let (mut unused, mut issuers): (Vec<_>, _) = (self.cas.iter().collect(), Vec::new());
         let mut names = vec![&leaf.fields.issuer];
-        while let Some(at) = unused.iter().position(|ca| names.contains(&&ca.fields.subject)) {
+        while let Some(at) = unused
+            .iter()
+            .position(|ca| names.contains(&&ca.fields.subject))
+        {
             let ca = unused.remove(at);
             names.push(&ca.fields.issuer);
             issuers.push(encode(&ca.block));
@@ -155,7 +158,10 @@ pub(super) async fn from_files(
     for file in files {
         blocks.add(&Zeroizing::new(tokio::fs::read(file).await.ok()?));
     }
-    let mut matching = blocks.leaves.iter().filter(|leaf| has_names(&leaf.fields, parameters));
+    let mut matching = blocks
+        .leaves
+        .iter()
+        .filter(|leaf| has_names(&leaf.fields, parameters));
     let (Some(leaf), None) = (matching.next(), matching.next()) else {
         return None;
     };
@@ -219,7 +225,10 @@ fn name_text(name: GeneralName) -> Option<String> {
 
 /// Returns whether a certificate has the public key of a PEM certificate signing request.
 fn is_for_csr(certificate: &TbsCertificate, csr: &str) -> bool {
-    match (pem::parse(csr), certificate.subject_public_key_info.to_der()) {
+    match (
+        pem::parse(csr),
+        certificate.subject_public_key_info.to_der(),
+    ) {
         (Ok(csr), Ok(key)) => csr.contents().windows(key.len()).any(|part| part == key),
         _ => false,
     }

@@ -76,7 +76,10 @@ impl Machine {
         );
         let config = parse_config(&config.replace('@', self.dir.path().to_str().unwrap())).unwrap();
         let session = Session {
-            client: Client::builder().address("http://127.0.0.1:1").build().unwrap(),
+            client: Client::builder()
+                .address("http://127.0.0.1:1")
+                .build()
+                .unwrap(),
             token: Secret::new("token"),
             accessor: String::new(),
             is_use_limited: false,
@@ -108,7 +111,10 @@ async fn a_restart_reuses_the_certificate_unless_it_is_due_or_has_other_names() 
     let first = machine.read("out");
     assert_eq!(first.matches("-----BEGIN").count(), 6);
     assert_eq!(machine.render(&both).await.unwrap(), 0);
-    assert_eq!((machine.read("out"), machine.read("runs")), (first, "\n".to_owned()));
+    assert_eq!(
+        (machine.read("out"), machine.read("runs")),
+        (first, "\n".to_owned())
+    );
     for (parameters, issued) in [
         (r#""common_name=a.test" "alt_names=c.test""#, 1),
         (r#""common_name=a.test" "alt_names=C.test""#, 0),
@@ -117,7 +123,11 @@ async fn a_restart_reuses_the_certificate_unless_it_is_due_or_has_other_names() 
         (r#""common_name=d.test" "age=91""#, 1),
         (r#""common_name=d.test""#, 1),
     ] {
-        assert_eq!(machine.render(&bundle(parameters)).await.unwrap(), issued, "{parameters}");
+        assert_eq!(
+            machine.render(&bundle(parameters)).await.unwrap(),
+            issued,
+            "{parameters}"
+        );
     }
 }
 
@@ -141,7 +151,11 @@ async fn a_restart_finds_the_key_in_the_files_of_write_to_file() {
     assert_eq!(machine.render(template).await.unwrap(), 1);
     std::fs::remove_file(&key_file).unwrap();
     assert_eq!(machine.render(template).await.unwrap(), 1);
-    assert_eq!(machine.read("runs"), "\n\n\n", "the command follows the extra files");
+    assert_eq!(
+        machine.read("runs"),
+        "\n\n\n",
+        "the command follows the extra files"
+    );
 }
 
 #[tokio::test]

@@ -94,7 +94,9 @@ impl<U: Upstream> Fetcher<U> {
             Query::File(path) => return (read_file(path).await, None),
             Query::Read(path) => self.read(path, &mut watch_target).await,
             Query::Write(path, data) => self.write(path, data).await,
-            Query::Certificate { path, parameters, .. } => self.issue(path, parameters).await,
+            Query::Certificate {
+                path, parameters, ..
+            } => self.issue(path, parameters).await,
             Query::List(path) => self.list(path).await,
         };
         if fetched.is_err() {
@@ -137,7 +139,9 @@ impl<U: Upstream> Fetcher<U> {
 
     async fn issue(&self, path: &str, data: &BTreeMap<String, String>) -> Result<Fetched, String> {
         let body = serde_json::json!(data).to_string();
-        let reply = self.send(Method::PUT, &clean_path(path), body.into()).await?;
+        let reply = self
+            .send(Method::PUT, &clean_path(path), body.into())
+            .await?;
         certificate::from_response(&reply.into_body()?)
     }
 

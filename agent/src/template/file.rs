@@ -81,7 +81,9 @@ pub(super) fn write_extra(files: Vec<ExtraFile>) -> Result<bool, String> {
         };
         let mut content = match file.appends.then(|| fs::read(&file.path)) {
             Some(Ok(existing)) => existing,
-            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(failed(error));
+            }
             _ => Vec::new(),
         };
         content.extend(&file.content);

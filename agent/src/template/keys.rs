@@ -68,7 +68,7 @@ const SANDBOX: ConfigKey = key(
     "sandbox_path",
     PATH,
     no_default,
-    "Restrict the `file` function to this directory.",
+    "Restrict the `file` and `writeToFile` functions to this directory.",
 );
 
 /// `template`.

@@ -140,7 +140,8 @@ pub(super) fn to_secret(response: &Value) -> Fetched {
     } else if has(&["data", "certificate"])
         && has(&["data", "issuing_ca"])
         && let Some(expiration) = seconds(&["data", "expiration"])
-        && let Some(ttl) = expiration.checked_sub(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+        && let Some(ttl) =
+            expiration.checked_sub(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
     {
         Validity::Leased(ttl)
     } else if has(&["data", "last_vault_rotation"])

@@ -278,7 +278,10 @@ impl<U: Upstream> Renderer<U> {
                 tracing::warn!(target: LOG, ?lines, "{}: a missing key is rendered as <no value>; set error_on_missing_key to make this an error", job.name);
             }
             let written = match rendering.output {
-                Ok(text) => self.write_output(job_index, text, rendering.extra_files).await,
+                Ok(text) => {
+                    self.write_output(job_index, text, rendering.extra_files)
+                        .await
+                }
                 Err(problem) => Err(problem),
             };
             if let Err(problem) = written {
@@ -307,7 +310,12 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    async fn write_output(&mut self, job_index: usize, text: Vec<u8>, extra_files: Vec<ExtraFile>) -> Result<(), String> {
+    async fn write_output(
+        &mut self,
+        job_index: usize,
+        text: Vec<u8>,
+        extra_files: Vec<ExtraFile>,
+    ) -> Result<(), String> {
         let Some(job) = self.jobs.get_mut(job_index) else {
             return Ok(());
         };

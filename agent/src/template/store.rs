@@ -112,7 +112,8 @@ impl<U: Upstream> Store<U> {
     /// Sets the queries to track, and drops all others.
     pub fn set_tracked_queries(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
         self.entries.retain(|query, _| wanted.contains(query));
-        self.certificate_files.retain(|query, _| wanted.contains(query));
+        self.certificate_files
+            .retain(|query, _| wanted.contains(query));
         if self
             .fetched_values
             .keys()
@@ -201,7 +202,8 @@ impl<U: Upstream> Store<U> {
                 let threshold = self.settings.renewal_threshold;
                 self.in_flight.push(Box::pin(async move {
                     if let Query::Certificate { parameters, .. } = &query
-                        && let Some(found) = certificate::from_files(&files, parameters, threshold).await
+                        && let Some(found) =
+                            certificate::from_files(&files, parameters, threshold).await
                     {
                         return (query, (Ok(found), None));
                     }
@@ -308,9 +310,11 @@ fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
     let wait = match validity {
         Validity::Static(ttl) => ttl.map_or(interval, |ttl| interval.min(before_expiry(ttl))),
         Validity::Leased(ttl) => before_expiry(ttl),
-        Validity::Certificate(lifetime) => {
-            with_jitter(lifetime.until_renewal(settings.renewal_threshold).min(TTL_MAX))
-        }
+        Validity::Certificate(lifetime) => with_jitter(
+            lifetime
+                .until_renewal(settings.renewal_threshold)
+                .min(TTL_MAX),
+        ),
         // Give the server time to complete the rotation.
         Validity::UntilRotation(time) => interval.min(time.saturating_add(Duration::from_secs(1))),
         Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),

@@ -1,6 +1,12 @@
 //! The ways in which a session logs in.
 
-use std::{error::Error as StdError, fmt, path::{Path, PathBuf}, pin::Pin, sync::Arc};
+use std::{
+    error::Error as StdError,
+    fmt,
+    path::{Path, PathBuf},
+    pin::Pin,
+    sync::Arc,
+};
 
 use tenure_proto::v1;
 
@@ -22,12 +28,30 @@ pub struct AuthMethod {
 
 #[derive(Clone)]
 enum Credentials {
-    AppRole { role_id: String, secret_id: Secret },
-    Userpass { username: String, password: Secret },
-    Kubernetes { role: String, token_file: PathBuf },
-    Jwt { role: String, jwt: Secret },
-    JwtFile { role: String, token_file: PathBuf },
-    Cert { role: String, files: Option<(PathBuf, PathBuf)> },
+    AppRole {
+        role_id: String,
+        secret_id: Secret,
+    },
+    Userpass {
+        username: String,
+        password: Secret,
+    },
+    Kubernetes {
+        role: String,
+        token_file: PathBuf,
+    },
+    Jwt {
+        role: String,
+        jwt: Secret,
+    },
+    JwtFile {
+        role: String,
+        token_file: PathBuf,
+    },
+    Cert {
+        role: String,
+        files: Option<(PathBuf, PathBuf)>,
+    },
     Token(Secret),
     Custom(Arc<dyn Fn(Client) -> LoginFuture + Send + Sync>),
 }
@@ -83,7 +107,10 @@ impl AuthMethod {
         certificate_file: impl Into<PathBuf>,
         key_file: impl Into<PathBuf>,
     ) -> Self {
-        let (role, files) = (role.into(), Some((certificate_file.into(), key_file.into())));
+        let (role, files) = (
+            role.into(),
+            Some((certificate_file.into(), key_file.into())),
+        );
         Self::new(Credentials::Cert { role, files })
     }
 
@@ -159,12 +186,16 @@ impl AuthMethod {
                         let certificate = read_file("the client certificate", certificate).await?;
                         let key = read_file("the client key", key).await?;
                         let builder = client.to_builder();
-                        builder.client_certificate(certificate.expose(), key).build()?
+                        builder
+                            .client_certificate(certificate.expose(), key)
+                            .build()?
                     }
                     None => client.clone(),
                 };
                 let name = role.clone();
-                client.login_cert(v1::LoginCertRequest { mount, name }).await
+                client
+                    .login_cert(v1::LoginCertRequest { mount, name })
+                    .await
             }
             _ if !mount.is_empty() => Err(Error::config(
                 "a mount cannot be set for a token or a custom login",

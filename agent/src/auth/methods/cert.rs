@@ -134,8 +134,15 @@ impl Cert {
             (None, None) => None,
             _ => return Err(section.error("client_cert, client_key", "must be set together")),
         };
-        if let Some(reload) = section.parse("reload", as_bool)?.filter(|reload| !reload.value) {
-            section.warn(&reload.origin, "reload", "ignored: the files are always reloaded");
+        if let Some(reload) = section
+            .parse("reload", as_bool)?
+            .filter(|reload| !reload.value)
+        {
+            section.warn(
+                &reload.origin,
+                "reload",
+                "ignored: the files are always reloaded",
+            );
         }
         let period = section.duration("reload_period")?;
         section.finish(warnings)?;
@@ -176,14 +183,20 @@ impl Cert {
         })
     }
 
-    pub(super) async fn credentials(&mut self, client: &Client) -> Result<LoginCredentials, String> {
+    pub(super) async fn credentials(
+        &mut self,
+        client: &Client,
+    ) -> Result<LoginCredentials, String> {
         self.last_used = Some((self.read_files().await?, client.clone()));
         login("login", &[("name", &self.role)])
     }
 
     /// Returns a copy of `client` that presents the certificate of the last login attempt.
     pub(super) fn connect(&self, client: &Client) -> Result<Client, String> {
-        let (identity, _) = self.last_used.as_ref().ok_or("the certificate is unreadable")?;
+        let (identity, _) = self
+            .last_used
+            .as_ref()
+            .ok_or("the certificate is unreadable")?;
         identity.connect(client)
     }
 

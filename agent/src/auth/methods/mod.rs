@@ -85,8 +85,7 @@ impl Method {
             "github" => Github::read(config, warnings).map(Self::Github),
             "token_file" => TokenFile::read(config, warnings).map(Self::TokenFile),
             _ => {
-                let problem =
-                    "is not one of approle, aws, cert, github, jwt, kubernetes, token_file, \
+                let problem = "is not one of approle, aws, cert, github, jwt, kubernetes, token_file, \
                      userpass";
                 Err(section.error("type", format!("{kind:?} {problem}")))
             }
@@ -140,7 +139,11 @@ impl Method {
             Self::Approle(method) => method.after_login().await,
             Self::Userpass(method) => method.after_login().await,
             Self::Jwt(method) => method.after_login().await,
-            Self::Aws(_) | Self::Cert(_) | Self::Kubernetes(_) | Self::Github(_) | Self::TokenFile(_) => {}
+            Self::Aws(_)
+            | Self::Cert(_)
+            | Self::Kubernetes(_)
+            | Self::Github(_)
+            | Self::TokenFile(_) => {}
         }
     }
 }

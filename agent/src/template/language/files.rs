@@ -38,10 +38,16 @@ fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     if path.file_name().is_none() || Some(&path) == options.destination.as_ref() {
         return Err("the path must name a file other than the template's destination".to_owned());
     }
-    if options.sandbox.as_ref().is_some_and(|dir| !is_within(&path, dir)) {
+    if options
+        .sandbox
+        .as_ref()
+        .is_some_and(|dir| !is_within(&path, dir))
+    {
         return Err(format!("{} is outside of sandbox_path", path.display()));
     }
-    let mode = u32::from_str_radix(&args.text(3)?, 8).ok().filter(|mode| *mode <= 0o777);
+    let mode = u32::from_str_radix(&args.text(3)?, 8)
+        .ok()
+        .filter(|mode| *mode <= 0o777);
     let mode = mode.ok_or("the mode must be an octal string up to \"0777\"")?;
     let (mut content, mut appends) = (bytes::from_text(&args.text(args.len() - 1)?), false);
     if args.len() == 6 {

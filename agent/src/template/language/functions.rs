@@ -5,11 +5,16 @@ use std::sync::LazyLock;
 
 pub use super::call::Function;
 use super::value::Value;
-use super::{builtins, encodings, files, lists, numbers, regexes, scratch, sources, sprig, strings};
+use super::{
+    builtins, encodings, files, lists, numbers, regexes, scratch, sources, sprig, strings,
+};
 
 /// All functions, in titled groups of one or more tables.
 pub const GROUPS: &[(&str, &[&[Function]])] = &[
-    ("Secrets and environment", &[sources::FUNCTIONS, files::FUNCTIONS]),
+    (
+        "Secrets and environment",
+        &[sources::FUNCTIONS, files::FUNCTIONS],
+    ),
     ("Go built-ins", &[builtins::FUNCTIONS]),
     (
         "Strings",
@@ -71,7 +76,10 @@ pub(super) fn find_method(receiver: &Value, name: &str) -> Option<&'static Funct
 
 /// Functions of Vault Agent that Tenure does not support, with the reason.
 pub const UNSUPPORTED: &[(&[&str], &str)] = &[
-    (&["pkiSign"], "use pkiCert, with an issue path, or with a sign path and a csr argument"),
+    (
+        &["pkiSign"],
+        "use pkiCert, with an issue path, or with a sign path and a csr argument",
+    ),
     (
         &[
             "byKey",

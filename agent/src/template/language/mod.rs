@@ -139,13 +139,18 @@ impl Program {
         now: UnixMillis,
     ) -> Vec<PathBuf> {
         let mut values = fetched_values.clone();
-        for query in queries.iter().filter(|query| matches!(query, Query::Certificate { .. })) {
+        for query in queries
+            .iter()
+            .filter(|query| matches!(query, Query::Certificate { .. }))
+        {
             let placeholder = || pem_encoded("certificate", "key", &["CA".to_owned()]);
             values.entry(query.clone()).or_insert_with(placeholder);
         }
         let extra_files = self.render(&values, now).extra_files.into_iter();
         let destination = self.options.destination.iter().cloned();
-        destination.chain(extra_files.map(|file| file.path)).collect()
+        destination
+            .chain(extra_files.map(|file| file.path))
+            .collect()
     }
 }
 

@@ -43,7 +43,10 @@ impl Query {
 impl fmt::Display for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Read(path) | Self::Write(path, _) | Self::List(path) | Self::Certificate { path, .. } => f.write_str(path),
+            Self::Read(path)
+            | Self::Write(path, _)
+            | Self::List(path)
+            | Self::Certificate { path, .. } => f.write_str(path),
             Self::File(path) => path.display().fmt(f),
         }
     }

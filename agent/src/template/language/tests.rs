@@ -31,7 +31,9 @@ fn fake_fetch(secrets: &BTreeMap<String, &RawValue>, query: &Query) -> Value {
         Query::Write(path, _) if path == "sys/capabilities-self" => {
             secret(json!({"capabilities": ["root"]}).to_string())
         }
-        Query::Write(path, _) | Query::Certificate { path, .. } => panic!("unexpected write to {path}"),
+        Query::Write(path, _) | Query::Certificate { path, .. } => {
+            panic!("unexpected write to {path}")
+        }
         Query::Read(path) => {
             let data = path
                 .rsplit(['/', '?'])
@@ -147,10 +149,7 @@ fn function_names_are_checked_at_parse_time() {
             "{{ define \"x\" }}{{ 1 | (key \"a\") }}{{ end }}",
             "\"key\" is not supported: it queries Consul",
         ),
-        (
-            "{{ with pkiSign \"pki/sign/a\" }}{{ end }}",
-            "use pkiCert",
-        ),
+        ("{{ with pkiSign \"pki/sign/a\" }}{{ end }}", "use pkiCert"),
         ("{{ scratch.Nope 1 }}", "\"scratch.Nope\" is not defined"),
         ("{{ toUpper", "unclosed action"),
     ] {

@@ -66,11 +66,15 @@ impl Certificate {
     pub fn parse_pem(text: &str) -> Option<Vec<Self>> {
         let blocks = pem::parse_many(text).ok()?;
         let blocks = blocks.iter().filter(|block| block.tag() == "CERTIFICATE");
-        blocks.map(|block| Self::parse(block.contents()).ok()).collect()
+        blocks
+            .map(|block| Self::parse(block.contents()).ok())
+            .collect()
     }
 
     pub fn is_ca(&self) -> bool {
-        self.basic_constraints.as_ref().is_some_and(|constraints| constraints.ca)
+        self.basic_constraints
+            .as_ref()
+            .is_some_and(|constraints| constraints.ca)
     }
 
     /// Returns whether this is a CA whose key usages let it issue client certificates.
@@ -194,7 +198,9 @@ pub(super) fn decimal(serial: &[u8]) -> String {
         }
     }
     let digits = digits.into_iter().rev();
-    digits.filter_map(|digit| char::from_digit(digit, 10)).collect()
+    digits
+        .filter_map(|digit| char::from_digit(digit, 10))
+        .collect()
 }
 
 fn decode_string(value: AnyRef<'_>) -> Option<String> {

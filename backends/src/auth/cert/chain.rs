@@ -71,7 +71,10 @@ pub(super) fn issuers<'a>(
     let path = path.ok()?;
     let used = path.intermediate_certificates().map(|used| {
         let der = used.der();
-        intermediates.iter().copied().find(|known| known.der[..] == der[..])
+        intermediates
+            .iter()
+            .copied()
+            .find(|known| known.der[..] == der[..])
     });
     used.chain([Some(ca)]).collect()
 }

@@ -91,7 +91,11 @@ impl Constraints {
                 *stored = patterns;
             }
         }
-        match self.extensions.iter().all(|text| RequiredExtension::parse(text).is_some()) {
+        match self
+            .extensions
+            .iter()
+            .all(|text| RequiredExtension::parse(text).is_some())
+        {
             true => Ok(()),
             false => Err(RequestError::argument(
                 EXTENSIONS.name,
@@ -123,12 +127,14 @@ impl Constraints {
             (ORGANIZATIONS, &self.organizations, &organizations),
         ];
         for (field, patterns, values) in checks {
-            let matches = |pattern: &String| values.iter().any(|value| matches_glob(pattern, value));
+            let matches =
+                |pattern: &String| values.iter().any(|value| matches_glob(pattern, value));
             if !patterns.is_empty() && !patterns.iter().any(matches) {
                 return Some(field.name);
             }
         }
-        let is_met = |text: &String| RequiredExtension::parse(text).is_some_and(|it| it.is_met(leaf));
+        let is_met =
+            |text: &String| RequiredExtension::parse(text).is_some_and(|it| it.is_met(leaf));
         (!self.extensions.iter().all(is_met)).then_some(EXTENSIONS.name)
     }
 }
@@ -164,6 +170,9 @@ impl<'a> RequiredExtension<'a> {
 
 /// Returns whether `text` is an OID in dotted form.
 pub(super) fn is_oid(text: &str) -> bool {
-    let is_arc = |arc: &str| arc.parse::<u32>().is_ok_and(|number| number.to_string() == arc);
+    let is_arc = |arc: &str| {
+        arc.parse::<u32>()
+            .is_ok_and(|number| number.to_string() == arc)
+    };
     text.contains('.') && text.split('.').all(is_arc)
 }

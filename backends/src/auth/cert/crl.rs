@@ -126,7 +126,12 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (crl, mut serials) = (find(request, &name)?, Map::new());
     for index in 0..crl.bucket_count {
         let bucket = bucket(request, &name, index)?;
-        serials.extend(bucket.serials.iter().map(|serial| (decimal(serial), json!({}))));
+        serials.extend(
+            bucket
+                .serials
+                .iter()
+                .map(|serial| (decimal(serial), json!({}))),
+        );
     }
     let valid_until = match crl.next_update_s {
         Some(at) => go_time::format(UnixMillis::new(at * 1000), "2006-01-02T15:04:05Z07:00"),
@@ -158,7 +163,11 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             HttpUrl::parse(&url).map_err(|problem| RequestError::argument(URL.name, problem))?;
             (URL, download(request, &url)?)
         }
-        _ => return Err(RequestError::invalid("exactly one of crl and url must be provided")),
+        _ => {
+            return Err(RequestError::invalid(
+                "exactly one of crl and url must be provided",
+            ));
+        }
     };
     let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
     let name = name(request);

@@ -61,7 +61,8 @@ fn add_crl(der: &[u8], all: &mut ParsedCrl) -> Option<()> {
     let _version = fields.next_if(|field| has_tag(field, Tag::Integer));
     let (_algorithm, _issuer) = (fields.next()?, fields.next()?);
     all.this_update = all.this_update.max(seconds(fields.next()?)?);
-    let is_time = |field: &&[u8]| has_tag(field, Tag::UtcTime) || has_tag(field, Tag::GeneralizedTime);
+    let is_time =
+        |field: &&[u8]| has_tag(field, Tag::UtcTime) || has_tag(field, Tag::GeneralizedTime);
     let next_update = fields.next_if(is_time).and_then(seconds);
     all.next_update = all.next_update.into_iter().chain(next_update).min();
     let Some(entries) = fields.next_if(|field| has_tag(field, Tag::Sequence)) else {
@@ -72,7 +73,8 @@ fn add_crl(der: &[u8], all: &mut ParsedCrl) -> Option<()> {
         if serial.tag() != Tag::Integer || serial.value().len() > CERT_SERIAL_BYTES_MAX {
             return None;
         }
-        all.serials.push(without_leading_zeros(serial.value()).to_vec());
+        all.serials
+            .push(without_leading_zeros(serial.value()).to_vec());
     }
     Some(())
 }

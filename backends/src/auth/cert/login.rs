@@ -80,7 +80,10 @@ fn login_error(request: &Request<'_>, config: &Config, rejection: Rejection) -> 
     RequestError::invalid(match leaf.and_then(|der| Certificate::parse(der).ok()) {
         Some(leaf) => format!(
             "{rejection} (common_name {:?}, serial_number {})",
-            leaf.common_name().chars().take(NAME_CHARS_SHOWN).collect::<String>(),
+            leaf.common_name()
+                .chars()
+                .take(NAME_CHARS_SHOWN)
+                .collect::<String>(),
             decimal(leaf.serial())
         ),
         None => rejection.to_string(),
@@ -163,7 +166,9 @@ fn fingerprint(der: &[u8]) -> Vec<u8> {
 pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
     let not_renewable = || RequestError::from(TokenError::from(TokenPrecondition::NoLogin));
     let stored = Renewal::decode(renewal).map_err(|_| not_renewable())?;
-    let role = request.get::<Role>(&stored.role)?.ok_or_else(not_renewable)?;
+    let role = request
+        .get::<Role>(&stored.role)?
+        .ok_or_else(not_renewable)?;
     let crls = Crls::load(request)?;
     let presented = request.context.client_certificates.first();
     let rejection = if Config::load(request)?.disable_binding {
@@ -181,7 +186,9 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
     };
     match rejection {
         // The client should try again, because the responder may recover before the token expires.
-        Some(rejection @ Rejection::Ocsp(_)) => Err(UNREACHABLE.with_message(rejection.to_string())),
+        Some(rejection @ Rejection::Ocsp(_)) => {
+            Err(UNREACHABLE.with_message(rejection.to_string()))
+        }
         Some(rejection) => Err(not_renewable().with_message(rejection.to_string())),
         None => Ok(Login {
             alias: stored.alias,
@@ -203,7 +210,10 @@ fn check_revocation(
             return Ok(Some(Rejection::Revoked));
         }
     }
-    let mut chain = stored.ocsp_chain.iter().filter_map(|der| Certificate::parse(der).ok());
+    let mut chain = stored
+        .ocsp_chain
+        .iter()
+        .filter_map(|der| Certificate::parse(der).ok());
     let status = match chain.next() {
         Some(leaf) => role.ocsp.status(request, &leaf, chain.next().as_ref())?,
         None if role.ocsp.enabled => {

@@ -33,7 +33,12 @@ pub static BACKEND: Backend = Backend {
     help: "Authenticates clients by their TLS client certificates. Roles define the trusted CAs \
          and the names that may log in.",
     endpoints: &[
-        Endpoint::new(Verb::Read, "config", config::read, "Read the auth method's settings."),
+        Endpoint::new(
+            Verb::Read,
+            "config",
+            config::read,
+            "Read the auth method's settings.",
+        ),
         Endpoint {
             fields: config::FIELDS,
             ..Endpoint::new(

@@ -1,11 +1,7 @@
 //! Asks OCSP responders (RFC 6960) whether a client certificate is revoked.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use der::{
-    Any, Decode, Encode,
-    asn1::OctetString,
-    oid::ObjectIdentifier,
-};
+use der::{Any, Decode, Encode, asn1::OctetString, oid::ObjectIdentifier};
 use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, types::UnixMillis};
 use tenure_url::HttpUrl;
@@ -252,7 +248,9 @@ impl OcspSettings {
             CertStatus::Revoked(_) => Status::Revoked,
             CertStatus::Good(_) if is_current => Status::Good,
             CertStatus::Good(_) => Status::Unknown("the response is outdated or from the future"),
-            CertStatus::Unknown(_) => Status::Unknown("the responder does not know the certificate"),
+            CertStatus::Unknown(_) => {
+                Status::Unknown("the responder does not know the certificate")
+            }
         }
     }
 
@@ -307,7 +305,11 @@ fn encode_request(leaf: &Certificate, issuer: &Certificate) -> der::Result<(Cert
 
 /// Returns the OCSP URLs in a certificate's authority information access extension.
 fn responder_urls(leaf: &Certificate) -> Vec<String> {
-    let access = leaf.fields.get::<AuthorityInfoAccessSyntax>().ok().flatten();
+    let access = leaf
+        .fields
+        .get::<AuthorityInfoAccessSyntax>()
+        .ok()
+        .flatten();
     let entries = access.into_iter().flat_map(|(_, access)| access.0);
     let urls = entries.filter_map(|entry| match entry.access_location {
         GeneralName::UniformResourceIdentifier(url) if entry.access_method == OCSP_ACCESS => {

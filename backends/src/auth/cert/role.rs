@@ -39,7 +39,11 @@ pub(super) const METADATA_EXTENSIONS: Field = Field::new(
     FieldKind::StringList,
     "OIDs of extensions to copy to the token's metadata. The key is the OID with dashes for dots.",
 );
-const LEASE: Field = Field::new("lease", FieldKind::Duration, "Deprecated name of token_ttl.");
+const LEASE: Field = Field::new(
+    "lease",
+    FieldKind::Duration,
+    "Deprecated name of token_ttl.",
+);
 
 pub(super) const FIELDS: [Field; 20] = [
     NAME,
@@ -95,7 +99,11 @@ impl Role {
 
     fn check(&self) -> Result<(), RequestError> {
         let trusted = parse_certificates(&CERTIFICATE, &self.certificate)?;
-        if trusted.iter().take(1).any(|first| !first.is_ca() && !first.allows_client_auth()) {
+        if trusted
+            .iter()
+            .take(1)
+            .any(|first| !first.is_ca() && !first.allows_client_auth())
+        {
             let problem = "a certificate that is not a CA must allow TLS client authentication \
                            as an extended key usage";
             return Err(RequestError::argument(CERTIFICATE.name, problem));

@@ -4,7 +4,7 @@ A `Client` makes calls, and fails over between nodes. A `Session` stays logged i
 always hold the current secret or a valid credential. `tenure.v1` has the protobuf messages.
 """
 
-from ._auth import AppRole, AuthMethod, GitHub, Kubernetes, Token, TokenInfo, Userpass
+from ._auth import AppRole, AuthMethod, Cert, GitHub, Jwt, Kubernetes, Token, TokenInfo, Userpass
 from ._client import Client, Response
 from ._credentials import AwsCredential, DatabaseCredential, Lease
 from ._errors import (
@@ -36,6 +36,7 @@ __all__ = [
     "AuthMethod",
     "AwsCredential",
     "CasMismatchError",
+    "Cert",
     "Client",
     "ClosedError",
     "CompactedError",
@@ -49,6 +50,7 @@ __all__ = [
     "Handle",
     "InvalidArgumentError",
     "InvalidTokenError",
+    "Jwt",
     "Kubernetes",
     "Kv",
     "KvChanges",

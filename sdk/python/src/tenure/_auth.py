@@ -102,14 +102,49 @@ class Kubernetes:
     mount: str = "kubernetes"
 
     def login(self, client: Client) -> TokenInfo:
-        try:
-            jwt = Path(self.token_file).read_text(errors="replace").strip()
-        except OSError as error:
-            raise ConfigError(
-                f"failed to read the service account token {self.token_file}: {error.strerror}"
-            ) from None
+        jwt = _read_token("the service account token", self.token_file)
         request = auth_pb2.LoginKubernetesRequest(mount=self.mount, role=self.role, jwt=jwt)
         return TokenInfo.from_auth(client.call(request, auth_pb2.LoginKubernetesResponse).auth)
+
+
+@dataclass(frozen=True)
+class Jwt:
+    """Logs in with a JSON Web Token: `token`, or the one that `token_file` has at each login.
+
+    An empty `role` selects the auth method's default role.
+    """
+
+    role: str = ""
+    token: str | Secret | None = field(default=None, repr=False)
+    token_file: StrPath | None = None
+    mount: str = "jwt"
+
+    def login(self, client: Client) -> TokenInfo:
+        if self.token is not None and self.token_file is None:
+            jwt = Secret(self.token).expose().strip()
+        elif self.token_file is not None and self.token is None:
+            jwt = _read_token("the JWT", self.token_file)
+        else:
+            raise ConfigError("exactly one of token and token_file must be set")
+        request = auth_pb2.LoginJwtRequest(mount=self.mount, role=self.role, jwt=jwt)
+        return TokenInfo.from_auth(client.call(request, auth_pb2.LoginJwtResponse).auth)
+
+
+@dataclass(frozen=True)
+class Cert:
+    """Logs in with the client's `client_cert` and `client_key`, which are read at every login.
+
+    If they have changed, the client and its copies reconnect with the new certificate. An empty
+    `role` selects the first role that accepts it.
+    """
+
+    role: str = ""
+    mount: str = "cert"
+
+    def login(self, client: Client) -> TokenInfo:
+        client._caller.transport.reload_client_certificate()
+        request = auth_pb2.LoginCertRequest(mount=self.mount, name=self.role)
+        return TokenInfo.from_auth(client.call(request, auth_pb2.LoginCertResponse).auth)
 
 
 @dataclass(frozen=True)
@@ -132,3 +167,10 @@ class Token:
 
     def login(self, client: Client) -> TokenInfo:
         return client.with_token(self.token).lookup_self()
+
+
+def _read_token(description: str, path: StrPath) -> str:
+    try:
+        return Path(path).read_text(errors="replace").strip()
+    except OSError as error:
+        raise ConfigError(f"failed to read {description} {path}: {error.strerror}") from None

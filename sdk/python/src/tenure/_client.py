@@ -17,7 +17,7 @@ from ._convert import from_json, to_duration, to_json, to_seconds
 from ._credentials import AwsCredential, DatabaseCredential, Lease
 from ._errors import ConfigError
 from ._kv import Kv
-from ._node import Node, StrPath, TlsSettings
+from ._node import StrPath, TlsSettings
 from ._secret import Secret
 from ._session import Session
 from ._transit import Transit
@@ -72,7 +72,7 @@ class Client:
             raise ConfigError("no server address is configured")
         secret, timeout = _check_token(token), _check_timeout(timeout)
         tls = TlsSettings(ca_cert, client_cert, client_key, tls_server_name)
-        transport = Transport([Node.create(url, tls) for url in urls])
+        transport = Transport(urls, tls)
         self._caller = Caller(transport, lambda: secret, timeout)
 
     @classmethod

@@ -58,6 +58,21 @@ class TlsSettings:
             _read_pem(self.client_cert, "CERTIFICATE"),
         )
 
+    def read_client_certificate(self) -> bytes | None:
+        return _read_pem(self.client_cert, "CERTIFICATE")
+
+    def check_client_key(self) -> None:
+        """Raises unless the key matches the certificate. gRPC would only fail to connect."""
+        if self.client_cert is None:
+            raise ConfigError("a cert login needs the client's client_cert and client_key")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        try:
+            context.load_cert_chain(self.client_cert, self.client_key, password="")
+        except OSError as error:
+            raise ConfigError(
+                f"{self.client_key} is unreadable or does not match {self.client_cert}: {error}"
+            ) from None
+
 
 @dataclass
 class Node:

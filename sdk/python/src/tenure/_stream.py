@@ -24,6 +24,8 @@ class ResumingStream(Generic[M]):
         self._response_type = response_type
         self._call: Any = None
         self._node = caller.transport.preferred()
+        # The channel of the open stream, which the node may have replaced since.
+        self._channel = self._node.channel
         self._token: Secret | None = None
         self._closed = threading.Event()
 
@@ -84,7 +86,7 @@ class ResumingStream(Generic[M]):
     def _open(self, request: Message) -> None:
         transport = self._caller.transport
         self._node, self._token = transport.preferred(), self._caller.token()
-        channel = self._node.channel
+        channel = self._channel = self._node.channel
         method: grpc.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(self._path)
         self._call = method(request.SerializeToString(), metadata=transport.metadata(self._token))
         # `close` may have run before the call was stored.

@@ -13,6 +13,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
+from weakref import WeakSet
 
 import grpc
 from google.protobuf.descriptor import MethodDescriptor
@@ -27,7 +28,7 @@ from ._errors import (
     UnavailableError,
     from_rpc_error,
 )
-from ._node import Node
+from ._node import Node, TlsSettings
 from ._secret import Secret
 
 M = TypeVar("M", bound=Message)
@@ -53,8 +54,14 @@ class Backoff:
 class Transport:
     """The connections to a cluster, which a client shares with its copies and sessions."""
 
-    def __init__(self, nodes: Sequence[Node]) -> None:
-        self.nodes = nodes
+    def __init__(self, addresses: Sequence[str], tls: TlsSettings) -> None:
+        self.nodes = [Node.create(address, tls) for address in addresses]
+        self._tls = tls
+        # The client certificate of the last cert login.
+        self._certificate: bytes | None = None
+        # Replaced channels, for as long as a stream uses them.
+        self._replaced: WeakSet[grpc.Channel] = WeakSet()
+        self._channels_lock = threading.Lock()
         self.closed = threading.Event()
         # Called when the transport is closed.
         self.on_close: set[Callable[[], None]] = set()
@@ -65,8 +72,23 @@ class Transport:
         self.closed.set()
         for callback in self.on_close.copy():
             callback()
-        for node in self.nodes:
-            node.channel.close()
+        with self._channels_lock:
+            for channel in [*self._replaced, *(node.channel for node in self.nodes)]:
+                channel.close()
+
+    def reload_client_certificate(self) -> None:
+        """Makes later calls use new connections, if the client certificate has changed."""
+        with self._channels_lock:
+            self.check_open()
+            certificate = self._tls.read_client_certificate()
+            if certificate is not None and certificate == self._certificate:
+                return
+            self._tls.check_client_key()
+            channels = [Node.create(node.address, self._tls).channel for node in self.nodes]
+            for node, channel in zip(self.nodes, channels, strict=True):
+                self._replaced.add(node.channel)
+                node.channel, node.is_responsive = channel, False
+            self._certificate = certificate
 
     def check_open(self) -> None:
         if self.closed.is_set():

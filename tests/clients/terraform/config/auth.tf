@@ -7,7 +7,7 @@ resource "vault_auth_backend" "userpass" {
 }
 
 resource "vault_auth_backend" "method" {
-  for_each    = toset(["approle", "aws", "kubernetes"])
+  for_each    = toset(["approle", "aws", "cert", "kubernetes"])
   type        = each.key
   description = local.text
 }

@@ -35,7 +35,11 @@ impl Identity {
             None => params.self_signed(&key),
         };
         let certificate = certificate.unwrap();
-        Self { params, key, certificate }
+        Self {
+            params,
+            key,
+            certificate,
+        }
     }
 
     fn ca(name: &str, issuer: Option<&Self>) -> Self {
@@ -77,7 +81,9 @@ fn set_role(cluster: &mut TestCluster, trusted: &Identity, mut fields: Value) {
 }
 
 fn present(cluster: &mut TestCluster, chain: &[&Identity]) {
-    let chain = chain.iter().map(|one| one.certificate.der().to_vec().into());
+    let chain = chain
+        .iter()
+        .map(|one| one.certificate.der().to_vec().into());
     cluster.client_certificates = chain.collect();
 }
 
@@ -106,19 +112,27 @@ fn a_login_needs_a_valid_chain_to_the_role() {
 
     // Only the first certificate was proved in the handshake.
     let stranger = Identity::new("orders", None, |_| {});
-    assert_fails(log_in(&mut cluster, &[&stranger, &orders, &prod]), UNTRUSTED);
+    assert_fails(
+        log_in(&mut cluster, &[&stranger, &orders, &prod]),
+        UNTRUSTED,
+    );
     let namesake = Identity::ca("root", None);
     for edit in [make_ca, |_: &mut CertificateParams| {}] {
         let forged = Identity::new("orders", Some(&namesake), edit);
         assert_fails(log_in(&mut cluster, &[&forged, &namesake]), UNTRUSTED);
     }
     let delegated = Identity::client("admin", &orders);
-    assert_fails(log_in(&mut cluster, &[&delegated, &orders, &prod]), UNTRUSTED);
+    assert_fails(
+        log_in(&mut cluster, &[&delegated, &orders, &prod]),
+        UNTRUSTED,
+    );
 
     let expired = Identity::new("orders", Some(&root), expire);
     assert_fails(log_in(&mut cluster, &[&expired]), "expired");
     let with_usage = |usage| {
-        Identity::new("a", Some(&root), |params| params.extended_key_usages = vec![usage])
+        Identity::new("a", Some(&root), |params| {
+            params.extended_key_usages = vec![usage]
+        })
     };
     let server = with_usage(ExtendedKeyUsagePurpose::ServerAuth);
     assert_fails(log_in(&mut cluster, &[&server]), "extended key usages");
@@ -163,7 +177,10 @@ fn the_limits_of_every_issuer_apply() {
     let below = Identity::ca("below", Some(&last));
     set_role(&mut cluster, &last, json!({}));
     log_in(&mut cluster, &[&Identity::client("a", &last)]).unwrap();
-    assert_fails(log_in(&mut cluster, &[&Identity::client("a", &below), &below]), UNTRUSTED);
+    assert_fails(
+        log_in(&mut cluster, &[&Identity::client("a", &below), &below]),
+        UNTRUSTED,
+    );
 }
 
 #[test]
@@ -177,13 +194,20 @@ fn a_role_can_trust_one_certificate() {
     }
     let trusted = Identity::new("backup", None, |_| {});
     set_role(&mut cluster, &trusted, json!({}));
-    assert_fails(log_in(&mut cluster, &[&Identity::client("a", &trusted)]), UNTRUSTED);
+    assert_fails(
+        log_in(&mut cluster, &[&Identity::client("a", &trusted)]),
+        UNTRUSTED,
+    );
 }
 
 fn detailed_client(ca: &Identity) -> Identity {
     Identity::new("orders.prod.test", Some(ca), |params| {
-        params.distinguished_name.push(DnType::OrganizationName, "Shop");
-        params.distinguished_name.push(DnType::OrganizationalUnitName, "payments");
+        params
+            .distinguished_name
+            .push(DnType::OrganizationName, "Shop");
+        params
+            .distinguished_name
+            .push(DnType::OrganizationalUnitName, "payments");
         params.subject_alt_names = vec![
             SanType::DnsName("orders.svc".try_into().unwrap()),
             SanType::Rfc822Name("ops@prod.test".try_into().unwrap()),
@@ -204,12 +228,24 @@ fn each_constraint_is_checked() {
         ("allowed_common_names", "x,orders.*", "orders.svc"),
         ("allowed_dns_sans", "*.svc", "orders.prod.test"),
         ("allowed_email_sans", "*@prod.test", "dev@*"),
-        ("allowed_uri_sans", "spiffe://prod.test/*", "spiffe://prod.test/order"),
+        (
+            "allowed_uri_sans",
+            "spiffe://prod.test/*",
+            "spiffe://prod.test/order",
+        ),
         ("allowed_organizational_units", "pay*", "Shop"),
         ("allowed_organizations", "Shop", "payments"),
         ("allowed_names", "ops@prod.test", "spiffe://*"),
-        ("required_extensions", "2.1.1.128:eu:*", "2.1.1.128:eu:*,2.1.1.2:*"),
-        ("required_extensions", "hex:2.1.1.128:0C0465753A31", "2.1.1.128:us*"),
+        (
+            "required_extensions",
+            "2.1.1.128:eu:*",
+            "2.1.1.128:eu:*,2.1.1.2:*",
+        ),
+        (
+            "required_extensions",
+            "hex:2.1.1.128:0C0465753A31",
+            "2.1.1.128:us*",
+        ),
     ] {
         set_role(&mut cluster, &ca, json!({field: allowing}));
         log_in(&mut cluster, &[&client]).unwrap();
@@ -226,9 +262,13 @@ fn a_login_selects_a_role_and_reports_metadata() {
             "certificate": ca.pem(), "allowed_common_names": allowed,
             "allowed_metadata_extensions": "2.1.1.128,2.1.1.2",
         });
-        cluster.write(&format!("auth/cert/certs/{name}"), role).unwrap();
+        cluster
+            .write(&format!("auth/cert/certs/{name}"), role)
+            .unwrap();
     }
-    cluster.write(CONFIG, json!({"enable_identity_alias_metadata": true})).unwrap();
+    cluster
+        .write(CONFIG, json!({"enable_identity_alias_metadata": true}))
+        .unwrap();
     present(&mut cluster, &[&detailed_client(&ca)]);
     let mut alias = |name: &str| {
         let token = cluster.log_in("auth/cert/login", json!({"name": name}))?;
@@ -245,7 +285,9 @@ fn a_login_selects_a_role_and_reports_metadata() {
     assert_eq!(alias("C").unwrap()["metadata"]["cert_name"], "c");
     assert_fails(alias("a"), "allowed_common_names");
     assert_fails(alias("missing"), UNTRUSTED);
-    cluster.write(CONFIG, json!({"enable_metadata_on_failures": true})).unwrap();
+    cluster
+        .write(CONFIG, json!({"enable_metadata_on_failures": true}))
+        .unwrap();
     let failed = cluster.log_in("auth/cert/login", json!({"name": "a"}));
     assert_fails(failed, "\"orders.prod.test\", serial_number 256");
 }
@@ -259,11 +301,18 @@ fn renewal_needs_the_same_certificate_and_a_role_that_accepts_it() {
     cluster.renew(&token).unwrap();
     for chain in [&[][..], &[&reissued], &[&reissued, &orders]] {
         present(&mut cluster, chain);
-        assert_fails(cluster.renew(&token), "only with the TLS client certificate");
+        assert_fails(
+            cluster.renew(&token),
+            "only with the TLS client certificate",
+        );
     }
-    cluster.write(CONFIG, json!({"disable_binding": true})).unwrap();
+    cluster
+        .write(CONFIG, json!({"disable_binding": true}))
+        .unwrap();
     cluster.renew(&token).unwrap();
-    cluster.write(CONFIG, json!({"disable_binding": false})).unwrap();
+    cluster
+        .write(CONFIG, json!({"disable_binding": false}))
+        .unwrap();
     present(&mut cluster, &[&orders]);
     set_role(&mut cluster, &ca, json!({"allowed_common_names": "search"}));
     assert_fails(cluster.renew(&token), "allowed_common_names");
@@ -276,10 +325,17 @@ fn a_role_is_validated_and_keeps_omitted_fields() {
     let (mut cluster, ca) = (new_cluster(), Identity::ca("ca", None));
     let path = "auth/cert/certs/app";
     assert_fails(cluster.write(path, json!({})), "certificate: ");
-    set_role(&mut cluster, &ca, json!({"allowed_dns_sans": "a,b", "lease": 60}));
+    set_role(
+        &mut cluster,
+        &ca,
+        json!({"allowed_dns_sans": "a,b", "lease": 60}),
+    );
     let before = cluster.read(path).unwrap();
     assert_eq!(before["allowed_dns_sans"], json!(["a", "b"]));
-    assert_eq!((&before["token_ttl"], &before["display_name"]), (&json!(60), &json!("app")));
+    assert_eq!(
+        (&before["token_ttl"], &before["display_name"]),
+        (&json!(60), &json!("app"))
+    );
     assert_eq!(before["ocsp_max_retries"], 4);
     let server = Identity::new("server", None, |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];

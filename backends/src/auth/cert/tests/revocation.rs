@@ -67,14 +67,22 @@ fn a_crl_stops_logins_and_renewals_for_the_whole_chain() {
     for serials in [1..1_200, 5_000..5_001] {
         upload(&mut cluster, &prod, serials.clone());
         let listed = cluster.read(CRL).unwrap();
-        assert_eq!(listed["serials"].as_object().unwrap().len(), serials.count());
+        assert_eq!(
+            listed["serials"].as_object().unwrap().len(),
+            serials.count()
+        );
         assert_fails(log_in(&mut cluster, &[&orders, &prod]), "revoked");
         for unbound in [true, false] {
-            cluster.write(CONFIG, json!({"disable_binding": unbound})).unwrap();
+            cluster
+                .write(CONFIG, json!({"disable_binding": unbound}))
+                .unwrap();
             assert_fails(cluster.renew(&token), "revoked");
         }
     }
-    assert_fails(cluster.write(CRL, json!({"crl": root.pem()})), "failed to parse CRL");
+    assert_fails(
+        cluster.write(CRL, json!({"crl": root.pem()})),
+        "failed to parse CRL",
+    );
     assert_fails(cluster.write(CRL, json!({})), "exactly one");
     assert_eq!(cluster.read(CRL).unwrap()["serials"], json!({"5000": {}}));
     upload(&mut cluster, &prod, []);
@@ -91,7 +99,10 @@ fn a_downloaded_crl_is_refreshed_and_survives_failures() {
     let orders = with_serial("orders", &ca, 7, false);
     set_role(&mut cluster, &ca, json!({}));
     let source = json!({"url": "http://crl.test/prod"});
-    assert_fails(cluster.write(CRL, source.clone()), "url: failed to download");
+    assert_fails(
+        cluster.write(CRL, source.clone()),
+        "url: failed to download",
+    );
     let serve = |cluster: &mut TestCluster, file: Result<Vec<u8>, String>| {
         cluster.downloads = Box::new(move |_| file.clone());
         cluster.advance_seconds(300);
@@ -102,7 +113,10 @@ fn a_downloaded_crl_is_refreshed_and_survives_failures() {
     for path in ["auth/cert/crls/first", CRL] {
         cluster.write(path, source.clone()).unwrap();
     }
-    assert_eq!(cluster.read(CRL).unwrap()["cdp"]["valid_until"], "2023-12-01T00:00:00Z");
+    assert_eq!(
+        cluster.read(CRL).unwrap()["cdp"]["valid_until"],
+        "2023-12-01T00:00:00Z"
+    );
     log_in(&mut cluster, &[&orders]).unwrap();
     serve(&mut cluster, Ok(crl(&ca, 2, [7]).der().to_vec()));
     cluster.delete("auth/cert/crls/first").unwrap();
@@ -141,7 +155,10 @@ impl Responder {
     }
 
     fn respond(&self, request: &[u8]) -> Vec<u8> {
-        let mut requests = OcspRequest::from_der(request).unwrap().tbs_request.request_list;
+        let mut requests = OcspRequest::from_der(request)
+            .unwrap()
+            .tbs_request
+            .request_list;
         let mut cert_id = requests.remove(0).req_cert;
         if self.is_confused {
             cert_id.serial_number = 1_u8.into();
@@ -171,7 +188,10 @@ impl Responder {
             signature: BitString::from_bytes(&signature).unwrap(),
             certs: Some(vec![self.certificate.clone()]),
         };
-        OcspResponse::successful(response).unwrap().to_der().unwrap()
+        OcspResponse::successful(response)
+            .unwrap()
+            .to_der()
+            .unwrap()
     }
 }
 
@@ -191,7 +211,9 @@ fn set_responders(cluster: &mut TestCluster, responders: [Option<&Responder>; 2]
     let responders = responders.map(Option::<&Responder>::cloned);
     cluster.downloads = Box::new(move |request| {
         let responder = responders[usize::from(request.url == "http://b.test")].as_ref();
-        Ok(responder.ok_or("refused")?.respond(&request.post.as_ref().unwrap().1))
+        Ok(responder
+            .ok_or("refused")?
+            .respond(&request.post.as_ref().unwrap().1))
     });
 }
 
@@ -212,8 +234,15 @@ fn an_ocsp_response_must_be_authentic_current_and_for_the_certificate() {
     };
     let other_ca = Identity::ca("ca", None);
     let good = |signer: &Identity| Responder::new(signer, CertStatus::good());
-    let at = |this_update| Responder { this_update, ..good(&ca) };
-    set_role(&mut cluster, &ca, ocsp_role(json!({"ocsp_this_update_max_age": "20m"})));
+    let at = |this_update| Responder {
+        this_update,
+        ..good(&ca)
+    };
+    set_role(
+        &mut cluster,
+        &ca,
+        ocsp_role(json!({"ocsp_this_update_max_age": "20m"})),
+    );
     for (responder, problem) in [
         (good(&ca), None),
         (good(&delegate(&ca)), None),
@@ -221,8 +250,17 @@ fn an_ocsp_response_must_be_authentic_current_and_for_the_certificate() {
         (good(&delegate(&other_ca)), Some("not signed by a trusted")),
         (at(NOW - 1_300), Some("outdated")),
         (at(NOW + 600), Some("outdated")),
-        (Responder { is_confused: true, ..good(&ca) }, Some("another certificate")),
-        (Responder::new(&ca, CertStatus::Unknown(Null)), Some("does not know")),
+        (
+            Responder {
+                is_confused: true,
+                ..good(&ca)
+            },
+            Some("another certificate"),
+        ),
+        (
+            Responder::new(&ca, CertStatus::Unknown(Null)),
+            Some("does not know"),
+        ),
         (Responder::new(&ca, revoked()), Some("revoked")),
     ] {
         set_responders(&mut cluster, [Some(&responder); 2]);
@@ -232,10 +270,17 @@ fn an_ocsp_response_must_be_authentic_current_and_for_the_certificate() {
         }
     }
     // A CA that may sign responses does not become trusted for logins.
-    set_role(&mut cluster, &ca, ocsp_role(json!({"ocsp_ca_certificates": other_ca.pem()})));
+    set_role(
+        &mut cluster,
+        &ca,
+        ocsp_role(json!({"ocsp_ca_certificates": other_ca.pem()})),
+    );
     set_responders(&mut cluster, [Some(&good(&delegate(&other_ca))); 2]);
     log_in(&mut cluster, &[&orders]).unwrap();
-    assert_fails(log_in(&mut cluster, &[&Identity::client("orders", &other_ca)]), UNTRUSTED);
+    assert_fails(
+        log_in(&mut cluster, &[&Identity::client("orders", &other_ca)]),
+        UNTRUSTED,
+    );
     set_responders(&mut cluster, [Some(&at(NOW - 3_700)); 2]);
     assert_fails(log_in(&mut cluster, &[&orders]), "outdated");
 }
@@ -259,7 +304,11 @@ fn ocsp_settings_decide_between_responders() {
         let settings = json!({"ocsp_query_all_servers": query_all, "ocsp_fail_open": fail_open});
         set_role(&mut cluster, &ca, ocsp_role(settings.clone()));
         set_responders(&mut cluster, responders);
-        assert_eq!(log_in(&mut cluster, &[&orders]).is_ok(), is_accepted, "{settings}");
+        assert_eq!(
+            log_in(&mut cluster, &[&orders]).is_ok(),
+            is_accepted,
+            "{settings}"
+        );
     }
     // A role that trusts only the client's certificate finds the issuer in the presented chain.
     set_role(&mut cluster, &orders, ocsp_role(json!({})));
@@ -267,7 +316,9 @@ fn ocsp_settings_decide_between_responders() {
     assert_fails(log_in(&mut cluster, &[&orders]), "issuer is not known");
     let token = log_in(&mut cluster, &[&orders, &ca]).unwrap().id;
     for unbound in [false, true] {
-        cluster.write(CONFIG, json!({"disable_binding": unbound})).unwrap();
+        cluster
+            .write(CONFIG, json!({"disable_binding": unbound}))
+            .unwrap();
         for (responder, reason) in [(None, "SYSTEM_UNREACHABLE"), (revoked, "NOT_RENEWABLE")] {
             set_responders(&mut cluster, [responder; 2]);
             assert_eq!(cluster.renew(&token).err().unwrap().reason, reason);
