@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
 .PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
-	bench-compare bench-growth bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
+	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
@@ -158,6 +158,9 @@ bench-agent: bench-build ## `tenure agent` beside `bao agent`: latency, rates, m
 
 bench-transit: bench-build ## encryptions by one node and by three: fails if a request is forwarded
 	$(BENCH) transit
+
+bench-pki: bench-build ## P-256 certificates issued beside OpenBao, and a CRL of 100,000 entries (about 3 minutes)
+	$(BENCH) pki --openbao "$$(.ci/bao)"
 
 bench-steady: bench-build ## ten minutes of full load: fails on a spurious election
 	$(BENCH) steady

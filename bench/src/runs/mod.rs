@@ -7,6 +7,7 @@ pub mod expiry;
 pub mod failover;
 pub mod growth;
 pub mod operations;
+pub mod pki;
 pub mod ready;
 pub mod steady;
 pub mod transit;
