@@ -30,6 +30,9 @@ pub(super) const VERSION_BYTES_MIN: usize = 200;
 const HKDF_SHA256: &str = "1";
 /// The `convergent_version` value for the supported nonce derivation.
 const CONVERGENT_VERSION: &str = "3";
+/// A field that only Tenure reads: a version's private key in PEM, instead of its numbers. It lets
+/// `tenure migrate` restore a key that the source exports but does not back up.
+const PEM_KEY: &str = "pem_key";
 /// Maximum size of an RSA key component.
 const RSA_BYTES_MAX: usize = 512;
 
@@ -166,6 +169,11 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
     let number = |name| policy.get(name).and_then(|text| text.parse::<u32>().ok());
     let boolean = |name| policy.get(name) == Some(&"true");
     let key_type = KeyType::try_from(i32::try_from(number("type")?).ok()?).ok()?;
+    // Vault numbers its hmac type as OpenBao does xchacha20-poly1305. Only hmac keys have a size.
+    let key_type = match key_type {
+        KeyType::XChaCha20Poly1305 if number("key_size").unwrap_or(0) > 0 => KeyType::Hmac,
+        key_type => key_type,
+    };
     let nanoseconds = policy
         .get("auto_rotate_period")
         .and_then(|text| text.parse::<u64>().ok());
@@ -239,9 +247,10 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
         return None;
     }
     let private = match (key_type.curve(), key_type.rsa()) {
+        (None, None) => bytes("key")?,
+        _ if entry.contains_key(PEM_KEY) => parse_pem_key(key_type, &text(PEM_KEY)?)?,
         (Some(curve), _) => parse_ecdsa_key(curve, entry)?,
         (_, Some(_)) => parse_rsa_key(&inner_object(entry.get("rsa_key")?)?)?,
-        _ => bytes("key")?,
     };
     let length = u64::try_from(private.expose().len()).ok()?;
     if key_type == KeyType::Hmac && !HMAC_KEY_BYTES.contains(&length) {
@@ -253,10 +262,30 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
         _ if matches!(entry.get("hmac_key"), None | Some(&"null")) => SecretBytes::default(),
         _ => bytes("hmac_key")?,
     };
+    let created_ms = match text("time") {
+        Some(time) => UnixMillis::from_rfc3339(&time)?.get(),
+        None => u64::from(entry.get("creation_time")?.parse::<u32>().ok()?) * 1_000,
+    };
     Some(Version {
-        created_ms: UnixMillis::from_rfc3339(&text("time")?)?.get(),
+        created_ms,
         material: Material::from_private(key_type, private, hmac)?,
     })
+}
+
+/// Converts an ECDSA or RSA key from the format of the `export` endpoint.
+fn parse_pem_key(key_type: KeyType, text: &str) -> Option<SecretBytes> {
+    let der = Zeroizing::new(::pem::parse(text).ok()?.into_contents());
+    let pkcs8 = match key_type.curve() {
+        Some(curve) => {
+            let pair = EcdsaKeyPair::from_private_key_der(curve.sign_asn1, &der).ok()?;
+            pair.to_pkcs8v1().ok()?.as_ref().to_vec()
+        }
+        None => {
+            let pkcs8: Pkcs8V1Der<'_> = rsa::KeyPair::from_der(&der).ok()?.as_der().ok()?;
+            pkcs8.as_ref().to_vec()
+        }
+    };
+    Some(SecretBytes::new(pkcs8))
 }
 
 fn parse_ecdsa_key(curve: &Curve, entry: &Object<'_>) -> Option<SecretBytes> {

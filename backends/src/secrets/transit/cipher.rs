@@ -6,14 +6,18 @@ use aws_lc_rs::{
     hmac, rand,
     rsa::{
         OAEP_SHA256_MGF1SHA256, OaepPrivateDecryptingKey, OaepPublicEncryptingKey,
-        PrivateDecryptingKey, PublicEncryptingKey,
+        Pkcs1PrivateDecryptingKey, PrivateDecryptingKey, PublicEncryptingKey,
     },
 };
+use chacha20::{cipher::consts::U10, hchacha};
+use zeroize::Zeroizing;
 
-use super::{job::Job, material::SecretBytes};
+use super::{job::Job, key_type::KeyType, material::SecretBytes};
 
 /// The size of the key that derives nonces for convergent encryption.
 const NONCE_KEY_BYTES: usize = 32;
+/// The size of an XChaCha20 nonce.
+const EXTENDED_NONCE_BYTES: usize = 24;
 
 /// Returns the nonce, ciphertext and tag, or the RSA-OAEP ciphertext. Returns `None` if the
 /// plaintext is too long.
@@ -28,16 +32,19 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
         return Some(SecretBytes::new(out));
     };
     let (key, nonce_key) = encryption_keys(job, algorithm)?;
-    let mut nonce = [0; NONCE_LEN];
+    let nonce_bytes = nonce_bytes(job);
+    let mut out = Vec::with_capacity(nonce_bytes + plaintext.len() + algorithm.tag_len());
+    out.resize(nonce_bytes, 0);
     match job.convergent {
-        true => nonce = convergent_nonce(&nonce_key, plaintext, &job.associated_data)?,
-        false => rand::fill(&mut nonce).ok()?,
+        true => {
+            let tag = convergent_nonce(&nonce_key, plaintext, &job.associated_data);
+            out.copy_from_slice(tag.as_ref().get(..nonce_bytes)?);
+        }
+        false => rand::fill(&mut out).ok()?,
     }
-    let mut out = Vec::with_capacity(NONCE_LEN + plaintext.len() + algorithm.tag_len());
-    out.extend_from_slice(&nonce);
+    let (key, nonce) = aead_inputs(algorithm, &key, &out)?;
     out.extend_from_slice(plaintext);
-    let (_, text) = out.split_at_mut_checked(NONCE_LEN)?;
-    let nonce = Nonce::assume_unique_for_key(nonce);
+    let (_, text) = out.split_at_mut_checked(nonce_bytes)?;
     let associated_data = Aad::from(job.associated_data.as_slice());
     let tag = key.seal_in_place_separate_tag(nonce, associated_data, text);
     out.extend_from_slice(tag.ok()?.as_ref());
@@ -46,19 +53,12 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
 
 /// Returns the plaintext, or `None` if the ciphertext, key and associated data do not match.
 pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
-    let ciphertext = job.input.expose();
     let Some(algorithm) = job.key_type().aead() else {
-        let key = PrivateDecryptingKey::from_pkcs8(job.key.expose()).ok()?;
-        let key = OaepPrivateDecryptingKey::new(key).ok()?;
-        let mut out = SecretBytes::new(vec![0; key.min_output_size()]);
-        let length = key.decrypt(&OAEP_SHA256_MGF1SHA256, ciphertext, out.expose_mut(), None);
-        let length = length.ok()?.len();
-        out.truncate(length);
-        return Some(out);
+        return decrypt_rsa(job);
     };
     let (key, _) = encryption_keys(job, algorithm)?;
-    let (nonce, text) = ciphertext.split_at_checked(NONCE_LEN)?;
-    let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
+    let (nonce, text) = job.input.expose().split_at_checked(nonce_bytes(job))?;
+    let (key, nonce) = aead_inputs(algorithm, &key, nonce)?;
     let mut out = SecretBytes::new(text.to_vec());
     let associated_data = Aad::from(job.associated_data.as_slice());
     let opened = key.open_in_place(nonce, associated_data, out.expose_mut());
@@ -67,17 +67,65 @@ pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
     Some(out)
 }
 
+fn decrypt_rsa(job: &Job) -> Option<SecretBytes> {
+    let ciphertext = job.input.expose();
+    let key = PrivateDecryptingKey::from_pkcs8(job.key.expose()).ok()?;
+    let mut out = SecretBytes::new(vec![0; key.key_size_bytes()]);
+    let plaintext = match job.scheme.pkcs1 {
+        true => {
+            let key = Pkcs1PrivateDecryptingKey::new(key).ok()?;
+            key.decrypt(ciphertext, out.expose_mut())
+        }
+        false => {
+            let key = OaepPrivateDecryptingKey::new(key).ok()?;
+            key.decrypt(&OAEP_SHA256_MGF1SHA256, ciphertext, out.expose_mut(), None)
+        }
+    };
+    let length = plaintext.ok()?.len();
+    out.truncate(length);
+    Some(out)
+}
+
+/// Returns the size of the nonce that a ciphertext starts with.
+fn nonce_bytes(job: &Job) -> usize {
+    match job.key_type() {
+        KeyType::XChaCha20Poly1305 => EXTENDED_NONCE_BYTES,
+        _ => NONCE_LEN,
+    }
+}
+
+/// Returns the AEAD key and nonce for one message. XChaCha20 is ChaCha20 with a subkey that is
+/// derived from the first 16 bytes of its longer nonce.
+fn aead_inputs(
+    algorithm: &'static Algorithm,
+    key: &SecretBytes,
+    nonce: &[u8],
+) -> Option<(LessSafeKey, Nonce)> {
+    let aead_key = |key: &[u8]| Some(LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?));
+    if nonce.len() == NONCE_LEN {
+        let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
+        return Some((aead_key(key.expose())?, nonce));
+    }
+    let key: &[u8; 32] = key.expose().first_chunk()?;
+    let (head, tail) = nonce.split_first_chunk::<16>()?;
+    let subkey = Zeroizing::new(<[u8; 32]>::from(hchacha::<U10>(key.into(), head.into())));
+    let nonce = Nonce::try_assume_unique_for_key(&[&[0; 4], tail].concat()).ok()?;
+    Some((aead_key(subkey.as_slice())?, nonce))
+}
+
 /// Returns the encryption key and, for convergent encryption, the nonce key. One derivation
 /// produces both.
-fn encryption_keys(job: &Job, algorithm: &'static Algorithm) -> Option<(LessSafeKey, SecretBytes)> {
-    let aead_key = |key: &[u8]| Some(LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?));
+fn encryption_keys(job: &Job, algorithm: &'static Algorithm) -> Option<(SecretBytes, SecretBytes)> {
     if job.context.is_empty() {
-        return Some((aead_key(job.key.expose())?, SecretBytes::default()));
+        return Some((job.key.clone(), SecretBytes::default()));
     }
     let nonce_key_bytes = if job.convergent { NONCE_KEY_BYTES } else { 0 };
     let derived = derive(job, algorithm.key_len() + nonce_key_bytes)?;
-    let (key, nonce_key) = derived.expose().split_at_checked(algorithm.key_len())?;
-    Some((aead_key(key)?, SecretBytes::new(nonce_key.to_vec())))
+    let keys = derived.expose().split_at_checked(algorithm.key_len())?;
+    Some((
+        SecretBytes::new(keys.0.to_vec()),
+        SecretBytes::new(keys.1.to_vec()),
+    ))
 }
 
 /// An HKDF output length, in bytes.
@@ -99,19 +147,14 @@ pub(super) fn derive(job: &Job, bytes: usize) -> Option<SecretBytes> {
     Some(out)
 }
 
-/// Returns the deterministic nonce for a plaintext. It also depends on the associated data, because
+/// Returns the tag that a plaintext's nonce is cut from. It depends on the associated data, because
 /// reusing a nonce with different associated data would reveal the AES-GCM authentication key.
 /// Without associated data, it matches OpenBao's nonce.
-fn convergent_nonce(
-    key: &SecretBytes,
-    plaintext: &[u8],
-    associated_data: &[u8],
-) -> Option<[u8; NONCE_LEN]> {
+fn convergent_nonce(key: &SecretBytes, plaintext: &[u8], associated_data: &[u8]) -> hmac::Tag {
     let mut key = hmac::Key::new(hmac::HMAC_SHA256, key.expose());
     if !associated_data.is_empty() {
         let tag = hmac::sign(&key, associated_data);
         key = hmac::Key::new(hmac::HMAC_SHA256, tag.as_ref());
     }
-    let tag = hmac::sign(&key, plaintext);
-    tag.as_ref().first_chunk().copied()
+    hmac::sign(&key, plaintext)
 }

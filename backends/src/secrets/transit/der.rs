@@ -1,8 +1,8 @@
-//! Reads DER private keys and writes PEM. Parsing borrows from its input and never copies a key.
+//! Reads DER keys and writes PEM. Parsing borrows from its input and never copies a key.
 
 use der::{
     Decode,
-    asn1::{AnyRef, OctetStringRef, UintRef},
+    asn1::{AnyRef, BitStringRef, OctetStringRef, UintRef},
 };
 use pem::{EncodeConfig, LineEnding, Pem};
 use zeroize::Zeroize;
@@ -19,6 +19,13 @@ pub(super) fn inner_key(pkcs8: &[u8]) -> Option<&[u8]> {
     let fields = Vec::<AnyRef<'_>>::from_der(pkcs8).ok()?;
     let key: OctetStringRef<'_> = fields.get(2)?.decode_as().ok()?;
     Some(key.as_bytes())
+}
+
+/// Returns the algorithm-specific public key inside a SubjectPublicKeyInfo structure.
+pub(super) fn inner_public_key(info: &[u8]) -> Option<&[u8]> {
+    let fields = Vec::<AnyRef<'_>>::from_der(info).ok()?;
+    let key: BitStringRef<'_> = fields.get(1)?.decode_as().ok()?;
+    key.as_bytes()
 }
 
 /// Encodes DER as PEM with the given label, formatted as OpenSSL does.

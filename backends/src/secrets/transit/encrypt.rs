@@ -36,11 +36,22 @@ pub(super) const ASSOCIATED_DATA: Field = Field::new(
     "Base64-encoded associated data. The same value is required for decryption.",
 )
 .secret();
+pub(super) const PADDING_SCHEME: Field = Field::new(
+    "padding_scheme",
+    FieldKind::Choice(&["oaep", "pkcs1v15"]),
+    "Padding of an RSA ciphertext: oaep (the default), or pkcs1v15 for a ciphertext from Vault. \
+     pkcs1v15 requires an exportable key, which every migrated key is.",
+);
+pub(super) const DECRYPT_PADDING_SCHEME: Field = Field::new(
+    "decrypt_padding_scheme",
+    PADDING_SCHEME.kind,
+    PADDING_SCHEME.help,
+);
 pub(super) const NEW_TYPE: Field = Field::new(
     "type",
     FieldKind::Choice(&TYPES),
-    "Type of key to create if it does not exist: aes256-gcm96 (the default), aes128-gcm96 \
-     or chacha20-poly1305.",
+    "Type of key to create if it does not exist: aes256-gcm96 (the default), aes128-gcm96, \
+     chacha20-poly1305 or xchacha20-poly1305.",
 );
 pub(super) const NEW_CONVERGENT: Field = Field::new(
     "convergent_encryption",
@@ -118,10 +129,10 @@ pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 }
 
 pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA];
+    let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA, PADDING_SCHEME];
     let batch = Batch::from_request(request, &item_fields, unsupported::DECRYPT)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
-    let plaintexts = decrypt_each(request, &mut loaded, &batch)?;
+    let plaintexts = decrypt_each(request, &mut loaded, &batch, &PADDING_SCHEME)?;
     let outcomes = plaintexts.into_iter().map(|text| {
         let text = STANDARD.encode(text?.expose());
         Ok(fields(json!({ "plaintext": text })))
@@ -130,10 +141,16 @@ pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 }
 
 pub(super) fn rewrap(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
+    let item_fields = [
+        CIPHERTEXT,
+        CONTEXT,
+        ASSOCIATED_DATA,
+        KEY_VERSION,
+        DECRYPT_PADDING_SCHEME,
+    ];
     let batch = Batch::from_request(request, &item_fields, unsupported::ENCRYPT)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
-    let plaintexts = decrypt_each(request, &mut loaded, &batch)?;
+    let plaintexts = decrypt_each(request, &mut loaded, &batch, &DECRYPT_PADDING_SCHEME)?;
     let outcomes = encrypt_each(request, &mut loaded, &batch, plaintexts)?;
     batch.reply(outcomes)
 }
@@ -205,6 +222,7 @@ fn decrypt_each(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
+    padding: &Field,
 ) -> Result<Vec<Result<SecretBytes, RequestError>>, RequestError> {
     let jobs = batch.map_items(|item| {
         let text = required(item.text(&CIPHERTEXT)?, &CIPHERTEXT)?;
@@ -212,7 +230,16 @@ fn decrypt_each(
         let bytes = base64(text)
             .ok_or_else(|| RequestError::invalid("invalid ciphertext: could not decode base64"))?;
         let input = SecretBytes::new(bytes);
-        build_job(request, loaded, item, Task::Decrypt, version, input)
+        let mut job = build_job(request, loaded, item, Task::Decrypt, version, input)?;
+        job.scheme.pkcs1 = item.text(padding)?.as_deref() == Some("pkcs1v15");
+        // Whether this padding is valid is an oracle, with which a caller can forge signatures and
+        // decrypt any ciphertext of the key. Keys that never left the server do not need it.
+        if job.scheme.pkcs1 && !(loaded.key.exportable && job.key_type().rsa().is_some()) {
+            let problem =
+                "pkcs1v15 is accepted only for an exportable RSA key, such as a migrated one";
+            return Err(RequestError::argument(padding.name, problem));
+        }
+        Ok(job)
     })?;
     let outputs = run(request, jobs)?.into_iter();
     Ok(outputs.map(|output| Ok(output?.bytes)).collect())

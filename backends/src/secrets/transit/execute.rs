@@ -1,7 +1,7 @@
 //! Executes cryptographic jobs. Large batches and slow operations run in the bounded compute
 //! pool, so that they do not block other requests.
 
-use aws_lc_rs::hmac;
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use prost::Message;
 use tenure_core::{
     request_error::RequestError,
@@ -81,9 +81,11 @@ impl Job {
             Task::Decrypt => cipher::decrypt(self)?,
             Task::Sign => signature::sign(self, &mut public_key)?,
             Task::Verify => encode_bool(signature::verify(self)?),
-            Task::Hmac => sign_hmac(self),
-            Task::VerifyHmac => encode_bool(verify_hmac(self)),
-            Task::Hash => digest(self),
+            Task::Hmac => SecretBytes::new(hmac(self)?),
+            Task::VerifyHmac => {
+                encode_bool(verify_slices_are_equal(&hmac(self)?, &self.signature).is_ok())
+            }
+            Task::Hash => SecretBytes::new(self.scheme.hash().digest(self.input.expose())),
         };
         Some(Output {
             bytes,
@@ -120,25 +122,9 @@ impl Job {
     }
 }
 
-fn hmac_key(job: &Job) -> hmac::Key {
-    hmac::Key::new(job.scheme.hash().hmac(), job.key.expose())
-}
-
 /// Returns the HMAC of the job's input.
-fn sign_hmac(job: &Job) -> SecretBytes {
-    let tag = hmac::sign(&hmac_key(job), job.input.expose());
-    SecretBytes::new(tag.as_ref().to_vec())
-}
-
-/// Returns whether the job's HMAC matches its input.
-fn verify_hmac(job: &Job) -> bool {
-    hmac::verify(&hmac_key(job), job.input.expose(), &job.signature).is_ok()
-}
-
-/// Returns the digest of the job's input.
-fn digest(job: &Job) -> SecretBytes {
-    let digest = job.scheme.hash().digest(job.input.expose());
-    SecretBytes::new(digest.as_ref().to_vec())
+fn hmac(job: &Job) -> Option<Vec<u8>> {
+    job.scheme.hash().hmac(job.key.expose(), job.input.expose())
 }
 
 fn compute(jobs: &[u8]) -> Option<Zeroizing<Vec<u8>>> {

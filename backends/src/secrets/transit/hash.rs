@@ -1,6 +1,8 @@
 //! Hash algorithms and their API names.
 
 use aws_lc_rs::{digest, hmac as aws_hmac};
+use hmac::{Hmac, Mac, digest::KeyInit};
+use sha3::{Digest, Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use tenure_core::request_error::RequestError;
 
 use crate::{fields::Field, request::Request};
@@ -17,21 +19,20 @@ pub(super) enum Hash {
     Sha3With256 = 5,
     Sha3With384 = 6,
     Sha3With512 = 7,
+    Sha3With224 = 8,
+    /// For Ed25519, and for RSA signatures of an input that names no hash algorithm.
+    None = 9,
 }
 
-const SHA2: [&str; 4] = ["sha2-256", "sha2-224", "sha2-384", "sha2-512"];
-const SHA3: [&str; 3] = ["sha3-256", "sha3-384", "sha3-512"];
-
-/// The algorithms for `hash`.
-pub(super) const HASHES: [&str; 7] = [
-    SHA2[0], SHA2[1], SHA2[2], SHA2[3], SHA3[0], SHA3[1], SHA3[2],
+/// The algorithms for signatures.
+pub(super) const SIGNED_HASHES: &[&str] = &[
+    "sha2-256", "sha2-224", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512",
+    "sha1", "none",
 ];
-/// The algorithms for HMAC.
-pub(super) const HMAC_HASHES: [&str; 5] = [SHA2[0], SHA2[1], SHA2[2], SHA2[3], "sha1"];
-/// The algorithms for signatures. "none" is valid only for Ed25519, which has its own hash.
-pub(super) const SIGNED_HASHES: [&str; 9] = [
-    SHA2[0], SHA2[1], SHA2[2], SHA2[3], SHA3[0], SHA3[1], SHA3[2], "sha1", "none",
-];
+/// The algorithms for HMAC: all but "none".
+pub(super) const HMAC_HASHES: &[&str] = SIGNED_HASHES.split_at(SIGNED_HASHES.len() - 1).0;
+/// The algorithms for `hash`: all but "none" and SHA-1.
+pub(super) const HASHES: &[&str] = HMAC_HASHES.split_at(HMAC_HASHES.len() - 1).0;
 
 impl Hash {
     /// Returns the algorithm in the path, or else in the first of `fields` that is set. It must be
@@ -57,41 +58,52 @@ impl Hash {
             "sha2-224" => Self::Sha224,
             "sha2-384" => Self::Sha384,
             "sha2-512" => Self::Sha512,
+            "sha3-224" => Self::Sha3With224,
             "sha3-256" => Self::Sha3With256,
             "sha3-384" => Self::Sha3With384,
             "sha3-512" => Self::Sha3With512,
-            "none" => Self::Sha512,
+            "none" => Self::None,
             _ => Self::Sha256,
         })
     }
 
-    /// Returns the digest implementation.
-    pub fn algorithm(self) -> &'static digest::Algorithm {
-        match self {
+    /// Returns the digest of `bytes`.
+    pub fn digest(self, bytes: &[u8]) -> Vec<u8> {
+        let algorithm = match self {
             Self::Sha1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
             Self::Sha224 => &digest::SHA224,
             Self::Sha256 => &digest::SHA256,
             Self::Sha384 => &digest::SHA384,
             Self::Sha512 => &digest::SHA512,
+            Self::Sha3With224 => return Sha3_224::digest(bytes).to_vec(),
             Self::Sha3With256 => &digest::SHA3_256,
             Self::Sha3With384 => &digest::SHA3_384,
             Self::Sha3With512 => &digest::SHA3_512,
-        }
+            Self::None => return bytes.to_vec(),
+        };
+        digest::digest(algorithm, bytes).as_ref().to_vec()
     }
 
-    /// Returns the digest of `bytes`.
-    pub fn digest(self, bytes: &[u8]) -> digest::Digest {
-        digest::digest(self.algorithm(), bytes)
-    }
-
-    /// Returns the HMAC implementation. SHA-3 is not available for HMAC.
-    pub fn hmac(self) -> aws_hmac::Algorithm {
-        match self {
+    /// Returns the HMAC of `bytes`, or `None` for [`Hash::None`].
+    pub fn hmac(self, key: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+        let algorithm = match self {
             Self::Sha1 => aws_hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
             Self::Sha224 => aws_hmac::HMAC_SHA224,
+            Self::Sha256 => aws_hmac::HMAC_SHA256,
             Self::Sha384 => aws_hmac::HMAC_SHA384,
             Self::Sha512 => aws_hmac::HMAC_SHA512,
-            _ => aws_hmac::HMAC_SHA256,
-        }
+            Self::Sha3With224 => return mac::<Hmac<Sha3_224>>(key, bytes),
+            Self::Sha3With256 => return mac::<Hmac<Sha3_256>>(key, bytes),
+            Self::Sha3With384 => return mac::<Hmac<Sha3_384>>(key, bytes),
+            Self::Sha3With512 => return mac::<Hmac<Sha3_512>>(key, bytes),
+            Self::None => return None,
+        };
+        let tag = aws_hmac::sign(&aws_hmac::Key::new(algorithm, key), bytes);
+        Some(tag.as_ref().to_vec())
     }
+}
+
+fn mac<M: Mac + KeyInit>(key: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+    let mac = <M as KeyInit>::new_from_slice(key).ok()?;
+    Some(mac.chain_update(bytes).finalize().into_bytes().to_vec())
 }

@@ -19,9 +19,9 @@ use crate::{
 /// The `algorithm` field of `hash`.
 pub(super) const ALGORITHM: Field = Field::new(
     "algorithm",
-    FieldKind::Choice(&HASHES),
-    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-256, \
-     sha3-384 or sha3-512. An algorithm in the path takes precedence.",
+    FieldKind::Choice(HASHES),
+    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-224, \
+     sha3-256, sha3-384 or sha3-512. An algorithm in the path takes precedence.",
 );
 /// The `format` field.
 pub(super) const FORMAT: Field = Field::new(
@@ -48,7 +48,7 @@ pub(super) fn encode_output(
 }
 
 pub(super) fn hash(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let hash = Hash::from_request(request, &[&ALGORITHM], &HASHES)?;
+    let hash = Hash::from_request(request, &[&ALGORITHM], HASHES)?;
     let input = required(Item::from_request(request).bytes(&INPUT)?, &INPUT)?;
     let job = Job {
         task: Task::Hash.into(),

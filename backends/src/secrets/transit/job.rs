@@ -15,12 +15,12 @@ pub(super) enum Task {
     Hash = 6,
 }
 
-/// The parameters of a signature.
+/// The parameters of a signature or of RSA decryption.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Scheme {
     #[prost(enumeration = "Hash", tag = "1")]
     pub hash: i32,
-    /// For RSA: use PKCS #1 v1.5 instead of PSS.
+    /// For RSA: use PKCS #1 v1.5 instead of PSS or OAEP.
     #[prost(bool, tag = "2")]
     pub pkcs1: bool,
     /// For PSS: use a salt of the digest's length instead of the maximum length.
@@ -32,6 +32,9 @@ pub(super) struct Scheme {
     /// Whether the input is already a digest.
     #[prost(bool, tag = "5")]
     pub prehashed: bool,
+    /// For PSS verification: the required salt length. If 0, any length is accepted.
+    #[prost(uint32, tag = "6")]
+    pub salt_bytes: u32,
 }
 
 /// One operation with all of its inputs.

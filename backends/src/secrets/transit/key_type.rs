@@ -28,13 +28,15 @@ pub(super) enum KeyType {
     Aes128Gcm = 8,
     Rsa3072 = 9,
     Hmac = 10,
+    XChaCha20Poly1305 = 11,
 }
 
 /// The API name of each type.
-const NAMES: [(KeyType, &str); 11] = [
+const NAMES: [(KeyType, &str); 12] = [
     (KeyType::Aes256Gcm, "aes256-gcm96"),
     (KeyType::Aes128Gcm, "aes128-gcm96"),
     (KeyType::ChaCha20Poly1305, "chacha20-poly1305"),
+    (KeyType::XChaCha20Poly1305, "xchacha20-poly1305"),
     (KeyType::Ed25519, "ed25519"),
     (KeyType::EcdsaP256, "ecdsa-p256"),
     (KeyType::EcdsaP384, "ecdsa-p384"),
@@ -113,12 +115,12 @@ impl KeyType {
         found.map_or("", |(_, name)| name)
     }
 
-    /// Returns the AEAD cipher, for symmetric encryption keys.
+    /// Returns the AEAD cipher, for symmetric encryption keys. XChaCha20 uses it with a subkey.
     pub fn aead(self) -> Option<&'static aead::Algorithm> {
         match self {
             Self::Aes128Gcm => Some(&AES_128_GCM),
             Self::Aes256Gcm => Some(&AES_256_GCM),
-            Self::ChaCha20Poly1305 => Some(&CHACHA20_POLY1305),
+            Self::ChaCha20Poly1305 | Self::XChaCha20Poly1305 => Some(&CHACHA20_POLY1305),
             _ => None,
         }
     }
@@ -162,6 +164,7 @@ impl KeyType {
     pub fn cpu_us(self) -> u64 {
         match self {
             Self::Aes128Gcm | Self::Aes256Gcm | Self::ChaCha20Poly1305 | Self::Hmac => 5,
+            Self::XChaCha20Poly1305 => 6,
             Self::Ed25519 => 60,
             Self::EcdsaP256 => 100,
             Self::EcdsaP384 => 500,

@@ -24,8 +24,8 @@ use crate::{
 pub(super) const TYPE: Field = Field::new(
     "type",
     FieldKind::Choice(&TYPES),
-    "Key type: aes256-gcm96 (the default), aes128-gcm96, chacha20-poly1305, ed25519, \
-     ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.",
+    "Key type: aes256-gcm96 (the default), aes128-gcm96, chacha20-poly1305, \
+     xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.",
 );
 pub(super) const DERIVED: Field = Field::new(
     "derived",

@@ -19,6 +19,7 @@ mod key_type;
 mod manage;
 mod material;
 mod random;
+mod rsa_fallback;
 mod sign;
 mod signature;
 pub mod tools;
@@ -33,8 +34,8 @@ use self::{
     backup::{BACKUP, FORCE, NAME, backup, restore},
     batch::{BATCH_INPUT, CONTEXT, INPUT, KEY_VERSION, PARTIAL_STATUS},
     encrypt::{
-        ASSOCIATED_DATA, BITS, CIPHERTEXT, NEW_CONVERGENT, NEW_TYPE, PLAINTEXT, datakey, decrypt,
-        encrypt, exists, rewrap,
+        ASSOCIATED_DATA, BITS, CIPHERTEXT, DECRYPT_PADDING_SCHEME, NEW_CONVERGENT, NEW_TYPE,
+        PADDING_SCHEME, PLAINTEXT, datakey, decrypt, encrypt, exists, rewrap,
     },
     export::export,
     manage::{
@@ -223,6 +224,7 @@ pub static BACKEND: Backend = Backend {
                 BATCH_INPUT,
                 CONTEXT,
                 ASSOCIATED_DATA,
+                PADDING_SCHEME,
                 PARTIAL_STATUS,
             ],
             unsupported::DECRYPT,
@@ -237,6 +239,7 @@ pub static BACKEND: Backend = Backend {
                 CONTEXT,
                 ASSOCIATED_DATA,
                 KEY_VERSION,
+                DECRYPT_PADDING_SCHEME,
             ],
             unsupported::ENCRYPT,
             "Re-encrypt a ciphertext with the key's latest version, without revealing the \
@@ -320,7 +323,7 @@ pub static BACKEND: Backend = Backend {
             "backup/{name}",
             backup,
             "Return a plaintext backup of a key. It can be restored in Tenure, in OpenBao \
-             and, except for type hmac, in Vault.",
+             and, except for the types hmac and xchacha20-poly1305, in Vault.",
         ),
         Endpoint {
             fields: &[BACKUP.required(), FORCE, NAME],
@@ -328,8 +331,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "restore",
                 restore,
-                "Restore a key from a backup made by Tenure, by OpenBao or, except for type \
-                 hmac, by Vault.",
+                "Restore a key from a backup made by Tenure, Vault or OpenBao.",
             )
         },
         Endpoint {

@@ -26,21 +26,22 @@ use crate::{
 
 pub(super) const HASH_ALGORITHM: Field = Field::new(
     "hash_algorithm",
-    FieldKind::Choice(&SIGNED_HASHES),
-    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-256, \
-     sha3-384, sha3-512 or sha1. Ed25519 uses its own. An algorithm in the path takes \
-     precedence.",
+    FieldKind::Choice(SIGNED_HASHES),
+    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-224, \
+     sha3-256, sha3-384, sha3-512 or sha1. RSA keys verify all of these, and none with \
+     prehashed pkcs1v15, but sign only with sha2-256, sha2-384 and sha2-512. Ed25519 uses its \
+     own. An algorithm in the path takes precedence.",
 );
 pub(super) const OLD_HASH_ALGORITHM: Field = Field::new(
     "algorithm",
-    FieldKind::Choice(&SIGNED_HASHES),
+    FieldKind::Choice(SIGNED_HASHES),
     "Deprecated name of hash_algorithm.",
 );
 pub(super) const HMAC_ALGORITHM: Field = Field::new(
     "algorithm",
-    FieldKind::Choice(&HMAC_HASHES),
-    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512 or sha1. An \
-     algorithm in the path takes precedence.",
+    FieldKind::Choice(HMAC_HASHES),
+    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-224, \
+     sha3-256, sha3-384, sha3-512 or sha1. An algorithm in the path takes precedence.",
 );
 pub(super) const PREHASHED: Field = Field::new(
     "prehashed",
@@ -59,9 +60,9 @@ pub(super) const MARSHALING_ALGORITHM: Field = Field::new(
 );
 pub(super) const SALT_LENGTH: Field = Field::new(
     "salt_length",
-    FieldKind::Choice(&["auto", "hash", "0", "-1"]),
+    FieldKind::Text,
     "Salt length for pss: auto (or 0) for the maximum, or hash (or -1) for the digest \
-     length. Verification detects it automatically.",
+     length. Verification detects it automatically, and also accepts a number of bytes.",
 );
 pub(super) const SIGNATURE: Field = Field::new(
     "signature",
@@ -83,29 +84,42 @@ struct SignatureOptions {
 }
 
 impl SignatureOptions {
-    fn read(request: &Request<'_>, loaded: &LoadedKey) -> Result<Self, RequestError> {
+    fn read(request: &Request<'_>, loaded: &LoadedKey, task: Task) -> Result<Self, RequestError> {
         let key_type = loaded.key.checked_type()?;
         if !key_type.signs() {
             let message = format!("key type {} does not support signing", key_type.name());
             return Err(RequestError::invalid(message));
         }
         let hash_fields = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
-        let allowed = match key_type {
-            KeyType::Ed25519 => &SIGNED_HASHES[..],
-            _ => &SIGNED_HASHES[..SIGNED_HASHES.len() - 1],
-        };
-        let hash = Hash::from_request(request, &hash_fields, allowed)?;
         let field_equals =
             |field, text| Ok::<_, RequestError>(request.text(field)?.as_deref() == Some(text));
+        let pkcs1 = field_equals(&SIGNATURE_ALGORITHM, "pkcs1v15")?;
+        let prehashed = request.boolean(&PREHASHED)?.unwrap_or(false);
+        let is_raw_rsa = key_type.rsa().is_some() && task == Task::Verify && pkcs1 && prehashed;
+        let allowed = match key_type == KeyType::Ed25519 || is_raw_rsa {
+            true => SIGNED_HASHES,
+            false => HMAC_HASHES,
+        };
+        let hash = Hash::from_request(request, &hash_fields, allowed)?;
+        let salt_length = request.text(&SALT_LENGTH)?.unwrap_or_default();
+        let (short_salt, salt_bytes) = match (salt_length.as_str(), salt_length.parse()) {
+            ("" | "auto" | "0", _) => (false, 0),
+            ("hash" | "-1", _) => (true, 0),
+            (_, Ok(bytes)) if task == Task::Verify => (false, bytes),
+            _ => {
+                let problem = "must be auto, hash, 0 or -1, or a number of bytes when verifying";
+                return Err(RequestError::argument(SALT_LENGTH.name, problem));
+            }
+        };
         Ok(Self {
             key_type,
             scheme: Scheme {
                 hash: hash.into(),
-                pkcs1: field_equals(&SIGNATURE_ALGORITHM, "pkcs1v15")?,
-                short_salt: field_equals(&SALT_LENGTH, "hash")?
-                    || field_equals(&SALT_LENGTH, "-1")?,
+                pkcs1,
+                short_salt,
+                salt_bytes,
                 jws_encoding: field_equals(&MARSHALING_ALGORITHM, "jws")?,
-                prehashed: request.boolean(&PREHASHED)?.unwrap_or(false),
+                prehashed,
             },
         })
     }
@@ -161,7 +175,7 @@ pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [INPUT, CONTEXT];
     let batch = Batch::from_request(request, &item_fields, unsupported::SIGN)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
-    let options = SignatureOptions::read(request, &loaded)?;
+    let options = SignatureOptions::read(request, &loaded, Task::Sign)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let jobs =
         batch.map_items(|item| options.job(request, &mut loaded, (Task::Sign, version), item))?;
@@ -191,7 +205,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         1.. => hmacs_to_verify(request, &mut loaded, &batch)?,
         0 => {
-            let options = SignatureOptions::read(request, &loaded)?;
+            let options = SignatureOptions::read(request, &loaded, Task::Verify)?;
             batch.map_items(|item| {
                 let signature = required(item.text(&SIGNATURE)?, &SIGNATURE)?;
                 let (version, signature) = loaded.key.split_version(&signature, "signature")?;
@@ -209,7 +223,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn hmac(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let batch = Batch::from_request(request, &[INPUT], unsupported::HASH)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
-    let hash = Hash::from_request(request, &[&HMAC_ALGORITHM], &HMAC_HASHES)?;
+    let hash = Hash::from_request(request, &[&HMAC_ALGORITHM], HMAC_HASHES)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let jobs = batch.map_items(|item| {
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
@@ -228,7 +242,7 @@ fn hmacs_to_verify(
     batch: &Batch<'_>,
 ) -> Result<Vec<Result<Job, RequestError>>, RequestError> {
     let hash_fields = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
-    let hash = Hash::from_request(request, &hash_fields, &HMAC_HASHES)?;
+    let hash = Hash::from_request(request, &hash_fields, HMAC_HASHES)?;
     batch.map_items(|item| {
         if item.has(&SIGNATURE) {
             let problem = "cannot be combined with hmac";

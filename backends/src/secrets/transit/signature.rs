@@ -19,6 +19,7 @@ use super::{
     job::{Job, Scheme},
     key_type::{Curve, KeyType},
     material::SecretBytes,
+    rsa_fallback,
 };
 
 /// The size of an Ed25519 seed.
@@ -28,10 +29,7 @@ const SEED_BYTES: usize = 32;
 fn message(job: &Job) -> SecretBytes {
     match job.key_type() == KeyType::Ed25519 || job.scheme.prehashed {
         true => job.input.clone(),
-        false => {
-            let digest = job.scheme.hash().digest(job.input.expose());
-            SecretBytes::new(digest.as_ref().to_vec())
-        }
+        false => SecretBytes::new(job.scheme.hash().digest(job.input.expose())),
     }
 }
 
@@ -101,15 +99,20 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
                 .is_ok()
         }
         (_, Some(_)) => {
-            let (parameters, algorithm) = rsa_verification_parameters(scheme)?;
+            let fallback = || rsa_fallback::verify(key, scheme, input, signature);
+            let parameters = rsa_verification_parameters(scheme);
+            let Some((parameters, algorithm)) = parameters else {
+                return Some(fallback());
+            };
             let Ok(digest) = Digest::import_less_safe(input, algorithm) else {
                 return Some(false);
             };
-            // A signature does not state its salt length, so try each.
-            parameters.iter().any(|parameters| {
+            // A signature does not state its salt length, so try the usual ones first.
+            let is_valid = parameters.iter().any(|parameters| {
                 let key = UnparsedPublicKey::new(*parameters, key);
                 key.verify_digest(&digest, signature).is_ok()
-            })
+            });
+            is_valid || !scheme.pkcs1 && fallback()
         }
         _ => {
             let key = match job.context.is_empty() {
@@ -141,6 +144,16 @@ fn fit_digest_to_curve(digest: &[u8], curve: &Curve) -> Option<Digest> {
     Digest::import_less_safe(&bytes, curve.digest).ok()
 }
 
+/// Returns the digests that the library supports for RSA.
+fn rsa_digest(hash: Hash) -> Option<&'static digest::Algorithm> {
+    match hash {
+        Hash::Sha256 => Some(&digest::SHA256),
+        Hash::Sha384 => Some(&digest::SHA384),
+        Hash::Sha512 => Some(&digest::SHA512),
+        _ => None,
+    }
+}
+
 type Encoding = (&'static RsaSignatureEncoding, &'static digest::Algorithm);
 
 fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
@@ -158,7 +171,7 @@ fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
         (Hash::Sha512, ..) => &const { RSA_PSS_SHA512.with_pss_salt_length(MAX) },
         _ => return None,
     };
-    Some((encoding, hash.algorithm()))
+    Some((encoding, rsa_digest(hash)?))
 }
 
 type Parameters = (
@@ -170,6 +183,7 @@ fn rsa_verification_parameters(scheme: &Scheme) -> Option<Parameters> {
     const MAX: RsaPssSaltLength = RsaPssSaltLength::Max;
     let hash = scheme.hash();
     let parameters: &[&RsaParameters] = match (hash, scheme.pkcs1) {
+        (_, false) if scheme.salt_bytes > 0 => return None,
         (Hash::Sha256, true) => &[&RSA_PKCS1_2048_8192_SHA256],
         (Hash::Sha384, true) => &[&RSA_PKCS1_2048_8192_SHA384],
         (Hash::Sha512, true) => &[&RSA_PKCS1_2048_8192_SHA512],
@@ -187,5 +201,5 @@ fn rsa_verification_parameters(scheme: &Scheme) -> Option<Parameters> {
         ],
         _ => return None,
     };
-    Some((parameters, hash.algorithm()))
+    Some((parameters, rsa_digest(hash)?))
 }

@@ -3,12 +3,8 @@
 use crate::unsupported::Unsupported;
 
 const PADDING: Unsupported = Unsupported::rejected(
-    &[
-        "padding_scheme",
-        "encrypt_padding_scheme",
-        "decrypt_padding_scheme",
-    ],
-    "RSA keys encrypt and decrypt only with oaep",
+    &["padding_scheme", "encrypt_padding_scheme"],
+    "RSA keys encrypt only with oaep",
 )
 .with_default("oaep");
 const EXTERNAL_KEY: Unsupported = Unsupported::rejected(
@@ -40,7 +36,7 @@ pub(super) const ENCRYPT: &[Unsupported] = &[
     ),
 ];
 /// The nonce is part of the ciphertext.
-pub(super) const DECRYPT: &[Unsupported] = &[PADDING, Unsupported::ignored(&["nonce"])];
+pub(super) const DECRYPT: &[Unsupported] = &[Unsupported::ignored(&["nonce"])];
 pub(super) const SIGN: &[Unsupported] = &[URL_ALGORITHM, SIGNATURE_CONTEXT];
 pub(super) const VERIFY: &[Unsupported] = &[
     URL_ALGORITHM,

@@ -2,6 +2,7 @@
 
 mod input;
 mod keys;
+mod old_data;
 mod openbao;
 mod operations;
 
