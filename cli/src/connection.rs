@@ -8,7 +8,7 @@ use tenure_client::{Client, Secret};
 use crate::{console::Console, env::Env, failure::Failure, token_file};
 
 /// The server address if neither a flag nor the environment sets one.
-const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
+pub(crate) const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
 /// The timeout of each request.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// How long a failed request is retried. Longer than a failover takes.

@@ -1,32 +1,49 @@
 //! Environment variables, in their `TENURE_` and `VAULT_` forms, and the home directory.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, rc::Rc};
 
 /// Returns the value of a variable.
 type Lookup = dyn Fn(&str) -> Option<String>;
 
 /// A source of environment variables that tests can replace.
-pub(crate) struct Env(Box<Lookup>);
+pub(crate) struct Env {
+    lookup: Rc<Lookup>,
+    /// The prefixes of settings, in order of precedence.
+    prefixes: &'static [&'static str],
+}
 
 impl Env {
     /// Returns the environment of this process.
     pub(crate) fn process() -> Self {
-        Self(Box::new(|name| std::env::var(name).ok()))
+        Self::new(|name| std::env::var(name).ok())
+    }
+
+    fn new(lookup: impl Fn(&str) -> Option<String> + 'static) -> Self {
+        Self {
+            lookup: Rc::new(lookup),
+            prefixes: &["TENURE_", "VAULT_"],
+        }
+    }
+
+    /// Returns this environment with other prefixes for [`Self::setting`].
+    pub(crate) fn with_prefixes(&self, prefixes: &'static [&'static str]) -> Self {
+        let lookup = Rc::clone(&self.lookup);
+        Self { lookup, prefixes }
     }
 
     #[cfg(test)]
     pub(crate) fn from_pairs(pairs: &'static [(&'static str, &'static str)]) -> Self {
-        Self(Box::new(|name| {
+        Self::new(|name| {
             pairs
                 .iter()
                 .find(|(key, _)| *key == name)
                 .map(|(_, value)| (*value).to_owned())
-        }))
+        })
     }
 
     /// Returns `TENURE_<name>`, or else `VAULT_<name>`. An empty variable counts as unset.
     pub(crate) fn setting(&self, name: &str) -> Option<String> {
-        ["TENURE_", "VAULT_"]
+        self.prefixes
             .iter()
             .find_map(|prefix| self.get(&format!("{prefix}{name}")))
     }
@@ -37,7 +54,7 @@ impl Env {
     }
 
     fn get(&self, name: &str) -> Option<String> {
-        (self.0)(name).filter(|value| !value.is_empty())
+        (self.lookup)(name).filter(|value| !value.is_empty())
     }
 }
 

@@ -15,16 +15,25 @@ use zeroize::Zeroizing;
 use crate::{console::Console, env::Env, failure::Failure};
 
 /// Tenure's token file. It is read first, and is the only one that is written.
-const TENURE_TOKEN_FILE: &str = ".tenure-token";
+pub(crate) const TENURE_TOKEN_FILE: &str = ".tenure-token";
 /// The Vault CLI's token file.
-const VAULT_TOKEN_FILE: &str = ".vault-token";
+pub(crate) const VAULT_TOKEN_FILE: &str = ".vault-token";
 
 /// Returns the current token, if there is one.
 pub(crate) fn find(env: &Env, console: &mut Console) -> Result<Option<Secret>, Failure> {
+    find_in(env, &[TENURE_TOKEN_FILE, VAULT_TOKEN_FILE], console)
+}
+
+/// Returns the token from the environment, or else from the first of these files that has one.
+pub(crate) fn find_in(
+    env: &Env,
+    files: &[&str],
+    console: &mut Console,
+) -> Result<Option<Secret>, Failure> {
     if let Some(token) = env.setting("TOKEN") {
         return Ok(Some(Secret::new(token)));
     }
-    for name in [TENURE_TOKEN_FILE, VAULT_TOKEN_FILE] {
+    for name in files {
         let Some(path) = env.home_file(name) else {
             continue;
         };

@@ -15,6 +15,7 @@ mod lease;
 mod list;
 mod login;
 mod man;
+mod migrate;
 mod mounts;
 mod operator;
 mod patch;
@@ -111,6 +112,9 @@ pub(crate) enum Command {
     /// Initialize, unseal, back up and manage the cluster
     #[command(subcommand, arg_required_else_help = true)]
     Operator(operator::OperatorCommand),
+    /// Copy the data of a running Vault or OpenBao into Tenure
+    #[command(after_help = migrate::HELP)]
+    Migrate(Box<migrate::MigrateArgs>),
     /// Print the CLI's version
     Version(version::VersionArgs),
     /// List the versions that the cluster has run
@@ -170,6 +174,7 @@ fn dispatch(
             interruptible(mounts::run(mounts::Kind::Secrets, command, context))
         }
         Command::PathHelp(args) => interruptible(path_help::run(args, context)),
+        Command::Migrate(args) => interruptible(migrate::run(*args, context)),
         Command::Operator(command) => interruptible(operator::run(command, context)),
     }
 }

@@ -60,7 +60,7 @@ pub(crate) fn or_na(text: &str) -> String {
 
 /// Escapes control characters, so that a value from the server cannot move the cursor or start a
 /// new row.
-fn escape_controls(cell: &str) -> String {
+pub(crate) fn escape_controls(cell: &str) -> String {
     cell.chars()
         .flat_map(|letter| {
             let escaped = letter.is_control().then(|| letter.escape_default());

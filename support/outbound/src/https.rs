@@ -17,9 +17,12 @@ use hyper_util::{
     client::legacy::{Client, connect::capture_connection},
     rt::{TokioExecutor, TokioTimer},
 };
-use rustls::ClientConfig;
+use rustls::{
+    ClientConfig,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+};
 use tenure_core::outbound::HttpsRequest;
-use tenure_tls::{ServerVerifier, client_config_builder};
+use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
 use tenure_url::HttpUrl;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -147,6 +150,33 @@ impl HttpClient {
         Ok(Self::with_connector(url, connector))
     }
 
+    /// Creates a client for a server that the user named. It trusts the CA certificates in `ca`, or
+    /// the system's if that is empty. `identity` is a client certificate and its key. All are PEM.
+    ///
+    /// # Errors
+    /// The proxy, a certificate or the key is invalid.
+    pub fn with_pem(
+        url: &HttpUrl,
+        ca: &[u8],
+        identity: Option<(&[u8], &[u8])>,
+        server_name: Option<String>,
+    ) -> Result<Self, String> {
+        let tls = || {
+            let config = client_config_builder(ServerVerifier::new(ca)?)?;
+            let Some((certificate, key)) = identity else {
+                return Ok(config.with_no_client_auth());
+            };
+            let chain = CertificateDer::pem_slice_iter(&without_byte_order_marks(certificate))
+                .collect::<Result<_, _>>()
+                .map_err(|error| format!("invalid client certificate: {error}"))?;
+            let key = PrivateKeyDer::from_pem_slice(&Zeroizing::new(without_byte_order_marks(key)))
+                .map_err(|_| "the client key is not a private key in PEM".to_owned())?;
+            let config = config.with_client_auth_cert(chain, key);
+            config.map_err(|error| format!("invalid client certificate or key: {error}"))
+        };
+        Self::new(url, EgressPolicy::Unrestricted, tls, server_name)
+    }
+
     fn with_connector(url: &HttpUrl, connector: Connector) -> Self {
         let proxy = connector.proxy.as_ref();
         let mut builder = Client::builder(TokioExecutor::new());
@@ -202,9 +232,24 @@ impl HttpClient {
         delivery: Delivery,
         time_limit: Duration,
     ) -> Result<StatusAndBody, SendError> {
+        self.request_up_to(outgoing, delivery, OUTBOUND_RESPONSE_BYTES_MAX, time_limit)
+            .await
+    }
+
+    /// Like [`Self::request`], with another limit on the size of the response.
+    ///
+    /// # Errors
+    /// A header is invalid, or no complete response arrived.
+    pub async fn request_up_to(
+        &self,
+        outgoing: &HttpsRequest,
+        delivery: Delivery,
+        body_max: usize,
+        time_limit: Duration,
+    ) -> Result<StatusAndBody, SendError> {
         let body = Bytes::from_owner(outgoing.body.clone());
         let request = build_request(outgoing.method, &outgoing.url, &outgoing.headers, body)?;
-        let response = self.send(request, delivery, OUTBOUND_RESPONSE_BYTES_MAX, time_limit);
+        let response = self.send(request, delivery, body_max, time_limit);
         let (head, body) = response.await?.into_parts();
         let mut body = body.aggregate();
         let mut bytes = Zeroizing::new(vec![0; body.remaining()]);

@@ -1,0 +1,257 @@
+//! Lists what each type of mount contains, and copies it.
+
+use serde_json::{Value, json};
+
+use super::{
+    error::{Error, Result},
+    fields::{self, Adapter},
+    kv, leftovers,
+    migration::Migration,
+    mounts::Mount,
+    record::Record,
+    report::{Kind, Outcome},
+    transit,
+};
+
+const STATIC_ROLES: (&str, &str) = (
+    "A static role is not copied, because creating it rotates a credential that the source manages.",
+    "When you move its clients, delete the role on the source and create it in Tenure.",
+);
+
+/// The contents of one mount. Paths are relative to the mount.
+struct Contents<'a> {
+    migration: &'a Migration,
+    mount: &'a Mount,
+}
+
+pub(super) async fn copy(migration: &Migration, mount: &Mount) {
+    let contents = Contents { migration, mount };
+    match mount.is_auth() {
+        true => contents.copy_auth_method().await,
+        false => contents.copy_engine().await,
+    }
+}
+
+impl Contents<'_> {
+    async fn copy_engine(&self) {
+        let (migration, mount) = (self.migration, self.mount);
+        match mount.backend.as_str() {
+            "kv" => {
+                if mount.is_versioned {
+                    self.settings("config", Some(json!({})), fields::kv_config)
+                        .await;
+                }
+                kv::copy(migration, mount).await;
+            }
+            "transit" => {
+                self.settings("config/keys", Some(json!({})), fields::unchanged)
+                    .await;
+                transit::copy(migration, mount).await;
+            }
+            "database" => {
+                self.each(Kind::Settings, "config/", fields::database_connection)
+                    .await;
+                self.roles("roles/", fields::unchanged).await;
+                self.report("static-roles/", STATIC_ROLES).await;
+            }
+            "aws" => {
+                self.settings("config/root", None, fields::aws_config).await;
+                self.settings("config/lease", None, fields::unchanged).await;
+                self.roles("roles/", fields::unchanged).await;
+                let finding = (
+                    "Tenure has no static AWS roles.",
+                    "Keep them on the source, or use dynamic credentials.",
+                );
+                self.report("static-roles/", finding).await;
+            }
+            "pki" => self.copy_pki().await,
+            "totp" => {
+                let finding = (
+                    "The seed of a TOTP key cannot be read.",
+                    "Import the key from its original URL, or enroll the user again.",
+                );
+                self.report("keys/", finding).await;
+            }
+            _ => {}
+        }
+    }
+
+    async fn copy_pki(&self) {
+        let crl_defaults = json!({
+            "auto_rebuild_grace_period": "12h",
+            "delta_rebuild_interval": "15m",
+            "expiry": "72h",
+            "max_crl_entries": 100_000,
+            "ocsp_expiry": "12h",
+        });
+        let tidy_defaults = json!({
+            "interval_duration": "12h",
+            "issuer_safety_buffer": "8760h",
+            "revoked_safety_buffer": "72h",
+            "safety_buffer": "72h",
+        });
+        self.settings("config/cluster", Some(json!({})), fields::if_any_is_set)
+            .await;
+        self.settings("config/urls", Some(json!({})), fields::if_any_is_set)
+            .await;
+        self.settings("config/crl", Some(crl_defaults), fields::unchanged)
+            .await;
+        self.settings("config/auto-tidy", Some(tidy_defaults), fields::if_enabled)
+            .await;
+        self.roles("roles/", fields::role).await;
+        let finding = (
+            "A CA's private key cannot be read, so issuers, certificates and revocations are not copied.",
+            "Create an intermediate CA in Tenure and have the old CA sign it, or import the key if you have it. Keep serving the old CRL until its certificates expire.",
+        );
+        self.report("issuers/", finding).await;
+    }
+
+    async fn copy_auth_method(&self) {
+        match self.mount.backend.as_str() {
+            "token" => self.roles("roles/", fields::token_role).await,
+            "userpass" => self.roles("users/", fields::user).await,
+            "approle" => self.copy_approles().await,
+            "kubernetes" => {
+                self.settings("config", None, fields::kubernetes_config)
+                    .await;
+                self.roles("role/", fields::kubernetes_role).await;
+            }
+            "github" => {
+                self.settings("config", None, fields::role).await;
+                self.roles("map/teams/", fields::github_mapping).await;
+                self.roles("map/users/", fields::github_mapping).await;
+            }
+            "aws" => {
+                // Its server ID header restricts logins, so roles must not exist without it.
+                if self
+                    .settings("config/client", None, fields::aws_config)
+                    .await
+                {
+                    self.each(Kind::Settings, "config/sts/", fields::aws_sts)
+                        .await;
+                    self.roles("role/", fields::aws_role).await;
+                }
+            }
+            "jwt" => {
+                self.settings("config", None, fields::jwt_config).await;
+                self.roles("role/", fields::role).await;
+            }
+            "cert" => {
+                self.settings("config", Some(json!({})), fields::unchanged)
+                    .await;
+                let name = format!("{}certs", self.mount.path);
+                if self
+                    .migration
+                    .step(&name, self.require_crls())
+                    .await
+                    .is_some()
+                {
+                    self.roles("certs/", fields::role).await;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Fails if Tenure lacks one of the source's CRLs, because revoked certificates could log in.
+    async fn require_crls(&self) -> Result<()> {
+        let directory = format!("{}crls/", self.mount.path);
+        let mut missing = self.migration.source.list(&directory).await?;
+        missing.retain(|name| !self.migration.skips(&format!("{directory}{name}")));
+        if !missing.is_empty() {
+            let present = self.migration.target.list(&directory).await?;
+            missing.retain(|name| !present.contains(name));
+        }
+        match missing.is_empty() {
+            true => Ok(()),
+            false => Err(Error::new(
+                format!(
+                    "The roles are not copied, because they would accept certificates that these CRLs revoke: {}. A CRL cannot be read back.",
+                    missing.join(", ")
+                ),
+                format!(
+                    "Write each CRL to {directory}NAME in Tenure, and run the migration again."
+                ),
+            )),
+        }
+    }
+
+    async fn copy_approles(&self) {
+        let (migration, directory) = (self.migration, format!("{}role/", self.mount.path));
+        let copy_one = async |name: &String| {
+            let (path, id_path) = (
+                format!("{directory}{name}"),
+                format!("{directory}{name}/role-id"),
+            );
+            let role = async {
+                let mut record = Record::at(&path, migration.source.fields(&path).await?);
+                fields::approle(migration, &mut record)?;
+                // The role is created with its ID, so that an interruption leaves no other one.
+                record.on_create = migration.source.fields(&id_path).await?;
+                Ok(record.copy(migration).await?.0)
+            };
+            let role_id = async {
+                let record = Record {
+                    source_path: None,
+                    ..Record::at(&id_path, migration.source.fields(&id_path).await?)
+                };
+                record.copy(migration).await.map(drop)
+            };
+            match migration.copy(Kind::Roles, &path, role).await {
+                None | Some(Outcome::Skipped) => {}
+                Some(Outcome::Created) if migration.options.dry_run => {}
+                Some(_) => drop(migration.step(&id_path, role_id).await),
+            }
+        };
+        let names = migration.walk(&directory, &directory).await;
+        migration.for_each(&directory, &names, copy_one).await;
+    }
+
+    /// Copies the settings at a path, if the source has them. Returns whether that succeeded.
+    /// `defaults` are those of [`Record`].
+    async fn settings(&self, path: &str, defaults: Option<Value>, adapt: Adapter) -> bool {
+        let (migration, path) = (self.migration, format!("{}{path}", self.mount.path));
+        let data = match migration.step(&path, migration.source.read(&path)).await {
+            Some(Some(data)) => data,
+            Some(None) => return true,
+            None => return migration.skips(&path),
+        };
+        let copy = async {
+            let mut record = Record::at(&path, data.parse()?);
+            record.defaults = defaults;
+            match adapt(migration, &mut record)? {
+                true => Ok(record.copy(migration).await?.0),
+                false => Ok(Outcome::Unchanged),
+            }
+        };
+        migration.copy(Kind::Settings, &path, copy).await.is_some()
+    }
+
+    async fn roles(&self, directory: &str, adapt: Adapter) {
+        self.each(Kind::Roles, directory, adapt).await;
+    }
+
+    /// Copies each object in a directory.
+    async fn each(&self, kind: Kind, directory: &str, adapt: Adapter) {
+        let (migration, directory) = (self.migration, format!("{}{directory}", self.mount.path));
+        let copy_one = async |name: &String| {
+            let path = format!("{directory}{name}");
+            let copy = async {
+                let mut record = Record::at(&path, migration.source.fields(&path).await?);
+                match adapt(migration, &mut record)? {
+                    true => Ok(record.copy(migration).await?.0),
+                    false => Ok(Outcome::Skipped),
+                }
+            };
+            migration.copy(kind, &path, copy).await;
+        };
+        let names = migration.walk(&directory, &directory).await;
+        migration.for_each(&directory, &names, copy_one).await;
+    }
+
+    /// Reports each object in a directory as not copied.
+    async fn report(&self, directory: &str, (problem, remedy): (&str, &str)) {
+        let directory = format!("{}{directory}", self.mount.path);
+        leftovers::report_each(self.migration, &directory, problem, remedy).await;
+    }
+}

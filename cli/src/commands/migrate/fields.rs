@@ -1,0 +1,345 @@
+//! Adapts the objects of each backend from the form that the source returns to the form that Tenure
+//! accepts. Unknown fields are passed on, so that Tenure rejects those it must not ignore.
+
+use serde_json::{Value, json};
+
+use super::{
+    compare::{Fields, is_empty, is_set, select, text},
+    error::{Error, Result},
+    kv_plan::VERSIONS_MAX,
+    migration::Migration,
+    record::Record,
+};
+
+/// Adapts a record and reports what differs. Returns whether to copy it.
+pub(super) type Adapter = fn(&Migration, &mut Record) -> Result<bool>;
+
+const DATABASE_PLUGINS: [&str; 5] = [
+    "mysql-aurora-database-plugin",
+    "mysql-database-plugin",
+    "mysql-legacy-database-plugin",
+    "mysql-rds-database-plugin",
+    "postgresql-database-plugin",
+];
+
+pub(super) fn unchanged(_: &Migration, _: &mut Record) -> Result<bool> {
+    Ok(true)
+}
+
+pub(super) fn if_any_is_set(migration: &Migration, record: &mut Record) -> Result<bool> {
+    Ok(!record.fields.values().all(is_empty) || was_copied(migration, record))
+}
+
+pub(super) fn if_enabled(migration: &Migration, record: &mut Record) -> Result<bool> {
+    Ok(is_set(&record.fields, "enabled") || was_copied(migration, record))
+}
+
+fn was_copied(migration: &Migration, record: &Record) -> bool {
+    migration.state.get(&record.name).is_some()
+}
+
+/// Drops the deprecated names of token fields, and rewrites the identifiers in templates.
+pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
+    let fields = &mut record.fields;
+    let deprecated = [
+        "bound_cidrs",
+        "explicit_max_ttl",
+        "max_ttl",
+        "num_uses",
+        "period",
+        "policies",
+        "ttl",
+    ];
+    for name in deprecated {
+        if fields.contains_key(&format!("token_{name}")) {
+            fields.remove(name);
+        }
+    }
+    let items = fields
+        .values_mut()
+        .filter_map(Value::as_array_mut)
+        .flatten();
+    for item in items {
+        let Some(template) = item.as_str().filter(|item| item.contains("{{")) else {
+            continue;
+        };
+        let rewritten = migration.ids.borrow().rewrite(template);
+        for id in rewritten.missing {
+            let problem =
+                format!("A template refers to {id}, which was not copied, so it never matches.");
+            migration.differs(
+                &record.name,
+                &problem,
+                "Replace the accessor or ID in the role.",
+            );
+        }
+        *item = rewritten.text.into();
+    }
+    Ok(true)
+}
+
+/// Adds fields that a server omits when they are empty, so that they are compared and cleared.
+fn add_missing(fields: &mut Fields, names: &[&str]) {
+    for name in names {
+        fields.entry(*name).or_insert(Value::Null);
+    }
+}
+
+/// Applies `normalize` to both servers' fields.
+fn normalize_both(record: &mut Record, normalize: fn(&mut Fields)) {
+    normalize(&mut record.fields);
+    record.normalize = normalize;
+}
+
+pub(super) fn token_role(migration: &Migration, record: &mut Record) -> Result<bool> {
+    record.fields.remove("name");
+    normalize_both(record, |fields| {
+        add_missing(fields, &["token_bound_cidrs", "token_num_uses"])
+    });
+    role(migration, record)
+}
+
+pub(super) fn approle(migration: &Migration, record: &mut Record) -> Result<bool> {
+    record.fields.remove("bound_cidr_list");
+    if is_set(&record.fields, "bind_secret_id") {
+        migration.not_copied(
+            &record.name,
+            "Secret IDs cannot be read. The role ID is copied.",
+            "Issue new secret IDs, or register the old ones with custom-secret-id.",
+        );
+    }
+    role(migration, record)
+}
+
+pub(super) fn user(migration: &Migration, record: &mut Record) -> Result<bool> {
+    let mut password = [0; 32];
+    aws_lc_rs::rand::fill(&mut password)
+        .map_err(|_| Error::fatal("Failed to get random bytes."))?;
+    record
+        .on_create
+        .insert("password".into(), hex::encode(password).into());
+    migration.not_copied(
+        &record.name,
+        "Passwords cannot be read, so each user is created with a random one that nobody knows.",
+        "Set a password with `tenure write PATH/password password=-`.",
+    );
+    role(migration, record)
+}
+
+pub(super) fn kubernetes_config(migration: &Migration, record: &mut Record) -> Result<bool> {
+    if record.fields.remove("token_reviewer_jwt_set") == Some(Value::Bool(true)) {
+        migration.not_copied(
+            &record.name,
+            "token_reviewer_jwt cannot be read.",
+            "Write the whole configuration again, with that token.",
+        );
+    }
+    Ok(true)
+}
+
+pub(super) fn kubernetes_role(migration: &Migration, record: &mut Record) -> Result<bool> {
+    normalize_both(record, |fields| add_missing(fields, &["audience"]));
+    role(migration, record)
+}
+
+pub(super) fn github_mapping(_: &Migration, record: &mut Record) -> Result<bool> {
+    normalize_both(record, |fields| {
+        let policies = text(fields, "value").split(',').map(str::trim);
+        let policies: Vec<_> = policies.filter(|name| !name.is_empty()).collect();
+        *fields = Fields::from_iter([("value".to_owned(), json!(policies))]);
+    });
+    Ok(true)
+}
+
+pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<bool> {
+    record.fields.remove("status");
+    // A client ID is valid only together with its secret.
+    if record
+        .fields
+        .remove("oidc_client_id")
+        .is_some_and(|id| !is_empty(&id))
+    {
+        migration.not_copied(
+            &record.name,
+            "oidc_client_secret cannot be read, so OIDC logins do not work yet.",
+            "Write the whole configuration again, with oidc_client_id and oidc_client_secret. Add Tenure's redirect URIs to the provider and the roles.",
+        );
+    }
+    Ok(true)
+}
+
+pub(super) fn aws_config(migration: &Migration, record: &mut Record) -> Result<bool> {
+    drop_root_rotation(migration, record);
+    record.update_body = Some(|changed| changed);
+    if record
+        .fields
+        .remove("access_key")
+        .is_some_and(|key| !is_empty(&key))
+    {
+        migration.not_copied(
+            &record.name,
+            "The AWS secret key cannot be read. Until it has a key, Tenure uses the credentials of its node.",
+            "Write access_key and secret_key. Use a new key, so that a rotation on one server does not lock out the other.",
+        );
+    }
+    Ok(true)
+}
+
+pub(super) fn aws_sts(_: &Migration, record: &mut Record) -> Result<bool> {
+    normalize_both(record, |fields| add_missing(fields, &["external_id"]));
+    Ok(true)
+}
+
+pub(super) fn aws_role(migration: &Migration, record: &mut Record) -> Result<bool> {
+    if text(&record.fields, "auth_type") == "ec2" {
+        migration.not_copied(
+            &record.name,
+            "Tenure has no EC2 logins.",
+            "Create a role with auth_type=iam.",
+        );
+        return Ok(false);
+    }
+    record.fields.remove("role_id");
+    role(migration, record)
+}
+
+pub(super) fn kv_config(migration: &Migration, record: &mut Record) -> Result<bool> {
+    limit_versions(migration, &record.name, &mut record.fields);
+    Ok(true)
+}
+
+/// Lowers `max_versions` to Tenure's limit.
+pub(super) fn limit_versions(migration: &Migration, name: &str, fields: &mut Fields) {
+    if fields.get("max_versions").and_then(Value::as_u64) > Some(VERSIONS_MAX) {
+        fields.insert("max_versions".into(), VERSIONS_MAX.into());
+        migration.differs(
+            name,
+            &format!("max_versions is lowered to Tenure's limit of {VERSIONS_MAX}."),
+            "Archive older versions elsewhere if you need them.",
+        );
+    }
+}
+
+pub(super) fn database_connection(migration: &Migration, record: &mut Record) -> Result<bool> {
+    let plugin = text(&record.fields, "plugin_name").to_owned();
+    if !DATABASE_PLUGINS.contains(&plugin.as_str()) {
+        let problem = format!("Tenure does not support {plugin}.");
+        migration.not_copied(
+            &record.name,
+            &problem,
+            "Keep this connection and its roles on the source.",
+        );
+        return Ok(false);
+    }
+    normalize_both(record, flatten_connection);
+    drop_root_rotation(migration, record);
+    record.fields.remove("skip_static_role_import_rotation");
+    record.fields.remove("verify_connection");
+    // Tenure does not contact the database during the migration.
+    record
+        .on_write
+        .insert("verify_connection".into(), false.into());
+    record.update_body = Some(|changed| changed);
+    migration.not_copied(
+        &record.name,
+        "The database password and client key cannot be read.",
+        "Write username and password. Use a new account, so that rotate-root on one server does not lock out the other.",
+    );
+    let url = text(&record.fields, "connection_url");
+    let is_postgres = plugin.starts_with("postgresql");
+    let tls_settings: &[&str] = match is_postgres {
+        true => &["sslmode=disable", "sslmode=verify-"],
+        false => &["tls="],
+    };
+    if !tls_settings.iter().any(|setting| url.contains(setting)) {
+        migration.differs(
+            &record.name,
+            "Tenure requires TLS to the database, and verifies its certificate.",
+            "Set tls_ca for a private CA. Without TLS, add sslmode=disable (PostgreSQL) or tls=false (MySQL) to connection_url.",
+        );
+    }
+    Ok(true)
+}
+
+/// Converts a connection's response to the fields of a write request.
+fn flatten_connection(fields: &mut Fields) {
+    if let Some(Value::Object(details)) = fields.remove("connection_details") {
+        fields.extend(details);
+    }
+    if let Some(statements) = fields.remove("root_credentials_rotate_statements") {
+        fields.insert("root_rotation_statements".into(), statements);
+    }
+    // A client certificate is valid only together with its key.
+    for name in [
+        "tls_certificate",
+        "tls_certificate_key",
+        "private_key",
+        "password",
+    ] {
+        fields.remove(name);
+    }
+    if let Some((user, url)) = without_inline_password(text(fields, "connection_url")) {
+        fields.insert("username".into(), user.into());
+        fields.insert("connection_url".into(), url.into());
+    }
+}
+
+/// Returns the user of a URL with a literal or redacted password, and the URL with placeholders.
+fn without_inline_password(url: &str) -> Option<(String, String)> {
+    let start = url.find("://").map_or(0, |index| index + "://".len());
+    let (scheme, rest) = url.split_at_checked(start)?;
+    let (credentials, address) = rest.rsplit_once('@')?;
+    let (user, password) = credentials.split_once(':')?;
+    let url = format!("{scheme}{{{{username}}}}:{{{{password}}}}@{address}");
+    let user = percent_encoding::percent_decode_str(user).decode_utf8_lossy();
+    (!password.contains("{{password}}") && !user.contains("{{")).then(|| (user.into_owned(), url))
+}
+
+/// Drops the schedule on which the source rotates its own credential.
+fn drop_root_rotation(migration: &Migration, record: &mut Record) {
+    let names = [
+        "rotation_period",
+        "rotation_policy",
+        "rotation_schedule",
+        "rotation_window",
+    ];
+    if !select(record.fields.clone(), &names).values().all(is_empty) {
+        migration.not_copied(
+            &record.name,
+            "Tenure does not rotate root credentials automatically.",
+            "Call rotate-root on a schedule.",
+        );
+    }
+    record
+        .fields
+        .retain(|name, _| !names.contains(&name.as_str()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_in_a_connection_url_becomes_a_placeholder() {
+        for (url, expected) in [
+            (
+                "postgresql://a%40b:xxxxx@db/app",
+                Some(("a@b", "postgresql://{{username}}:{{password}}@db/app")),
+            ),
+            (
+                "root:p@ss@tcp(db:3306)/",
+                Some(("root", "{{username}}:{{password}}@tcp(db:3306)/")),
+            ),
+            ("postgresql://{{username}}:{{password}}@db/app", None),
+            ("postgresql://db:5432/app", None),
+        ] {
+            let found = without_inline_password(url);
+            assert_eq!(
+                found
+                    .as_ref()
+                    .map(|(user, url)| (user.as_str(), url.as_str())),
+                expected
+            );
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Maps the source's mount accessors, entity IDs and group IDs to Tenure's.
+
+use std::collections::HashMap;
+
+/// The new value of each of the source's identifiers. `None` if its object is not in Tenure.
+#[derive(Default)]
+pub(super) struct IdMap(HashMap<String, Option<String>>);
+
+/// A text with its identifiers replaced.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Rewritten {
+    pub text: String,
+    /// The identifiers that have no replacement.
+    pub missing: Vec<String>,
+}
+
+impl IdMap {
+    pub fn insert(&mut self, old: &str, new: Option<&str>) {
+        if !old.is_empty() {
+            self.0.insert(old.to_owned(), new.map(str::to_owned));
+        }
+    }
+
+    /// Returns whether the source has this identifier.
+    pub fn contains(&self, old: &str) -> bool {
+        self.0.contains_key(old)
+    }
+
+    pub fn get(&self, old: &str) -> Option<String> {
+        self.0.get(old).cloned().flatten()
+    }
+
+    /// Replaces the identifiers in a policy or template. One that is a segment of another engine's
+    /// path stays, because secrets keep their paths.
+    pub fn rewrite(&self, text: &str) -> Rewritten {
+        let is_separator =
+            |letter: char| !(letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        let mut out = Rewritten::default();
+        for part in text.split_inclusive(is_separator) {
+            let word = part.strip_suffix(is_separator).unwrap_or(part);
+            let is_reference = !out.text.ends_with('/')
+                || [
+                    "identity/entity/id/",
+                    "identity/group/id/",
+                    "sys/locked-users/",
+                ]
+                .iter()
+                .any(|prefix| out.text.ends_with(prefix));
+            match self.0.get(word).filter(|_| is_reference) {
+                Some(Some(new)) => out.text.push_str(&part.replacen(word, new, 1)),
+                Some(None) => {
+                    out.missing.push(word.to_owned());
+                    out.text.push_str(part);
+                }
+                None => out.text.push_str(part),
+            }
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_identifiers_are_replaced_except_in_the_paths_of_secrets() {
+        let mut ids = IdMap::default();
+        ids.insert("auth_jwt_1", Some("auth_jwt_2"));
+        ids.insert("auth_jwt_2", Some("auth_jwt_3"));
+        ids.insert("a-1", Some("b-1"));
+        ids.insert("auth_ldap_1", None);
+        for (before, after) in [
+            (
+                "é/{{identity.entity.aliases.auth_jwt_1.name}}",
+                "é/{{identity.entity.aliases.auth_jwt_2.name}}",
+            ),
+            (
+                "{{identity.groups.ids.a-1.name}}/a-1",
+                "{{identity.groups.ids.b-1.name}}/a-1",
+            ),
+            (
+                r#"identity/group/id/a-1" = ["a-1"]"#,
+                r#"identity/group/id/b-1" = ["b-1"]"#,
+            ),
+            ("auth_jwt_11 xa-1", "auth_jwt_11 xa-1"),
+        ] {
+            assert_eq!(ids.rewrite(before).text, after);
+        }
+        assert_eq!(
+            ids.rewrite("aliases.auth_ldap_1.id").missing,
+            ["auth_ldap_1"]
+        );
+    }
+}

@@ -1,0 +1,179 @@
+//! Reports what is never copied, and handles copies whose originals have been deleted.
+
+use std::collections::HashSet;
+
+use super::{
+    compare::Fields, error::Result, migration::Migration, mounts::Mount, record::fingerprint,
+    state::Entry,
+};
+
+/// The directories outside mounts whose objects are not copied, with the problem and the remedy.
+const UNSUPPORTED: [(&str, &str, &str); 8] = [
+    (
+        "sys/namespaces/",
+        "Tenure has no namespaces.",
+        "Copy each one to its own cluster with -source-namespace.",
+    ),
+    ("sys/policies/egp/", SENTINEL.0, SENTINEL.1),
+    ("sys/policies/rgp/", SENTINEL.0, SENTINEL.1),
+    ("sys/quotas/rate-limit/", QUOTAS.0, QUOTAS.1),
+    ("sys/quotas/lease-count/", QUOTAS.0, QUOTAS.1),
+    (
+        "identity/mfa/login-enforcement/",
+        "Tenure has no MFA, so these logins need no second factor.",
+        "Use an OIDC provider that enforces MFA, and disable the other auth methods.",
+    ),
+    ("identity/oidc/role/", IDENTITY_TOKENS.0, IDENTITY_TOKENS.1),
+    (
+        "identity/oidc/client/",
+        IDENTITY_TOKENS.0,
+        IDENTITY_TOKENS.1,
+    ),
+];
+const SENTINEL: (&str, &str) = (
+    "Tenure does not enforce Sentinel policies.",
+    "Express the restrictions in ACL policies.",
+);
+const QUOTAS: (&str, &str) = (
+    "Quotas are not copied, because they could throttle the migration.",
+    "Create them afterwards with `tenure quota`.",
+);
+const IDENTITY_TOKENS: (&str, &str) = (
+    "Tenure issues no identity tokens and is not an OIDC provider.",
+    "Keep their clients on the source.",
+);
+
+pub(super) async fn report_unsupported(migration: &Migration) {
+    migration.not_copied(
+        "auth/token/",
+        "Tokens, their leases and their cubbyholes cannot be read.",
+        "Have clients log in again. Keep the source running until it has revoked its dynamic credentials.",
+    );
+    for (directory, problem, remedy) in UNSUPPORTED {
+        report_each(migration, directory, problem, remedy).await;
+    }
+    let devices = async {
+        let devices = optional(
+            migration,
+            "sys/audit",
+            migration.source.read("sys/audit").await,
+        )?;
+        let devices: Option<Fields> = devices.map(|data| data.parse()).transpose()?;
+        for name in devices.unwrap_or_default().keys() {
+            migration.not_copied(
+                &format!("sys/audit/{name}"),
+                "Audit devices are part of each Tenure node's configuration.",
+                "Add an audit block to the configuration file.",
+            );
+        }
+        Ok(())
+    };
+    migration.step("sys/audit", devices).await;
+}
+
+/// Reports each object in one of the source's directories as not copied.
+pub(super) async fn report_each(
+    migration: &Migration,
+    directory: &str,
+    problem: &str,
+    remedy: &str,
+) {
+    let list = async { optional(migration, directory, migration.source.list(directory).await) };
+    for name in migration.step(directory, list).await.unwrap_or_default() {
+        migration.not_copied(&format!("{directory}{name}"), problem, remedy);
+    }
+}
+
+/// Tolerates a read that only serves the report, if the source lacks the feature or denies access.
+fn optional<T: Default>(migration: &Migration, path: &str, result: Result<T>) -> Result<T> {
+    match result.as_ref().err().and_then(|error| error.status) {
+        Some(400 | 405 | 501) => Ok(T::default()),
+        Some(403) => {
+            migration.not_copied(
+                path,
+                "Objects under this path cannot be copied, and the source's token may not check for any.",
+                "Check by hand, or grant the token access.",
+            );
+            Ok(T::default())
+        }
+        _ => result,
+    }
+}
+
+/// Reports the copies whose originals no longer exist, or deletes them if `-prune` is set.
+pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
+    let entries = migration.state.under("").into_iter();
+    let (seen, unseen): (Vec<_>, Vec<_>) = entries.partition(|(name, _)| migration.has_seen(name));
+    let in_use = seen.iter().filter_map(|(_, entry)| entry.paths.as_ref());
+    let in_use: HashSet<_> = in_use.map(|(_, target)| target).collect();
+    let mut candidates = Vec::new();
+    for (name, entry) in &unseen {
+        // If a mount is gone, its clients have probably moved, and Tenure has the only copy.
+        let is_in_mount = |mount: &Mount| name.starts_with(&mount.path);
+        let has_mount = name.starts_with("sys/")
+            || name.starts_with("identity/")
+            || mounts.iter().any(is_in_mount);
+        match &entry.paths {
+            None if name.ends_with('/') && !has_mount => migration.differs(
+                name,
+                "The mount no longer exists on the source.",
+                "If it is no longer needed, disable it in Tenure.",
+            ),
+            // An alias that was created again has a new name here, but the same copy.
+            Some(paths) if has_mount && !in_use.contains(&paths.1) => {
+                candidates.push((name, entry, paths))
+            }
+            _ => {}
+        }
+    }
+    let check = async |(name, entry, paths): &(&String, &Entry, &(String, String))| {
+        migration
+            .step(name, handle_one(migration, name, entry, paths))
+            .await;
+    };
+    migration
+        .for_each("Checking for deletions", &candidates, check)
+        .await;
+}
+
+async fn handle_one(
+    migration: &Migration,
+    name: &str,
+    entry: &Entry,
+    (source_path, target_path): &(String, String),
+) -> Result<()> {
+    // An object is also unseen if its directory could not be listed.
+    if migration.source.read(source_path).await?.is_some() {
+        return Ok(());
+    }
+    if let Some(copy) = migration.target.read(target_path).await? {
+        let problem =
+            "It was deleted on the source after it was copied, and still exists in Tenure.";
+        if fingerprint(migration, name, &copy)? != entry.target {
+            migration.differs(
+                name,
+                problem,
+                "If it is no longer needed, delete it in Tenure.",
+            );
+            return Ok(());
+        }
+        if !migration.options.prune {
+            migration.differs(
+                name,
+                problem,
+                "To delete it, run the migration with -prune.",
+            );
+            return Ok(());
+        }
+        if !migration.options.dry_run {
+            migration.target.delete(target_path).await?;
+        }
+        migration.count_pruned();
+    }
+    // An AppRole's role ID has its own entry.
+    let role_id = format!("{name}/role-id");
+    if name.starts_with("auth/") {
+        migration.state.set(&role_id, None)?;
+    }
+    migration.state.set(name, None)
+}

@@ -1,0 +1,106 @@
+//! `tenure migrate`: copies a running Vault or OpenBao through its HTTP API.
+//!
+//! Every object goes through the same steps: read it from both servers, decide whether it may be
+//! written (`decision`), write it, read it back, and record both sides' fingerprints (`state`).
+
+mod backends;
+mod compare;
+mod connect;
+mod decision;
+mod error;
+mod fields;
+mod http;
+mod id_map;
+mod identity;
+mod kv;
+mod kv_plan;
+mod leftovers;
+mod migration;
+mod mounts;
+mod policies;
+mod record;
+mod report;
+mod source;
+mod state;
+mod target;
+mod transit;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use self::{
+    connect::SourceArgs,
+    migration::{Migration, Options},
+    state::State,
+};
+use super::common::Context;
+use crate::{
+    connection::ConnectionArgs,
+    failure::{Failure, code},
+    output::OutputArgs,
+};
+
+pub(super) const HELP: &str = "\
+The source is only read. Run the command again to resume after an interruption, or to catch up with
+the source. It updates its own copies, and reports a conflict for anything else that differs.
+
+The VAULT_ and BAO_ variables and ~/.vault-token apply only to the source. Tenure is selected only by
+the connection flags, the TENURE_ variables and ~/.tenure-token.
+
+The report lists what failed, what cannot be copied and what behaves differently, each with a
+remedy. The exit code is 2 if anything failed or is in conflict.";
+
+/// Flags of `tenure migrate`.
+#[derive(Args, Debug)]
+pub(crate) struct MigrateArgs {
+    #[command(flatten)]
+    options: Options,
+
+    /// File that records what was copied. It contains paths, but no secrets. Default: a file for
+    /// this pair of clusters in ~/.tenure-migrate
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
+
+    #[command(flatten)]
+    source: SourceArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    args.output.format(context.env)?;
+    let dry_run = args.options.dry_run;
+    let servers = connect::connect(&args.source, &args.connection, dry_run, context).await?;
+    let default_path = || (context.env).home_file(&format!(".tenure-migrate/{}", servers.pair));
+    let path = args.state.or_else(default_path);
+    let path = path.ok_or_else(|| Failure::local("Error: HOME is not set; use -state"))?;
+    let state = State::open(&path, &servers.pair, &servers.state_key, dry_run)
+        .map_err(|error| Failure::local(format!("Error in {}: {error}", path.display())))?;
+    let migration = Migration::new(servers.source, servers.target, state, args.options);
+    copy_all(&migration).await;
+    let summary = migration.finish();
+    args.output
+        .show(&summary.report()?, context.env, context.console)?;
+    Ok(match summary.has_failures() {
+        true => code::REJECTED,
+        false => code::OK,
+    })
+}
+
+/// Copies everything, in dependency order: policies refer to mount accessors and identity IDs, and
+/// a role must not allow logins before its policies exist.
+async fn copy_all(migration: &Migration) {
+    let Some(mounts) = mounts::copy(migration).await else {
+        return;
+    };
+    identity::copy(migration, &mounts).await;
+    policies::copy(migration, &mounts).await;
+    for mount in mounts.iter().filter(|mount| mount.is_ready) {
+        backends::copy(migration, mount).await;
+    }
+    leftovers::report_unsupported(migration).await;
+    leftovers::handle_deleted(migration, &mounts).await;
+}

@@ -1,0 +1,43 @@
+//! The server that is copied. Its client is private to this file, which sends only GET requests, so
+//! no other code can write to it.
+
+use super::{
+    compare::Fields,
+    error::{Error, Result},
+    http::{Data, Http},
+};
+
+/// A read-only client.
+///
+/// Some endpoints create credentials when they are read. Callers read only the paths of stored
+/// objects, and [`Http`] rejects a name that would lead elsewhere.
+pub(super) struct Source(Http);
+
+impl Source {
+    pub fn new(http: Http) -> Self {
+        Self(http)
+    }
+
+    /// Reads a path. Returns `None` if nothing exists there.
+    pub async fn read(&self, path: &str) -> Result<Option<Data>> {
+        self.0.get(path, "").await
+    }
+
+    /// Reads the fields of an object that must exist, because it was listed.
+    pub async fn fields(&self, path: &str) -> Result<Fields> {
+        self.read(path)
+            .await?
+            .ok_or_else(Error::source_changed)?
+            .parse()
+    }
+
+    /// Reads one version of a kv secret. Returns `None` if it is deleted.
+    pub async fn read_version(&self, path: &str, version: u64) -> Result<Option<Data>> {
+        self.0.get(path, &format!("?version={version}")).await
+    }
+
+    /// Returns the names under a path.
+    pub async fn list(&self, path: &str) -> Result<Vec<String>> {
+        self.0.list(path).await
+    }
+}
