@@ -37,7 +37,7 @@ pub use framework::{
     backend::{
         Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, RawBody, Reply, Verb,
     },
-    database, external_call,
+    database, document, external_call,
     failed_logins::{FailedLogins, LoginAttempt},
     fields, follow_up, help, hooks,
     hooks::{CredentialRevocation, DuePasswords},

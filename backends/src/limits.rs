@@ -142,6 +142,17 @@ pub const CERT_OCSP_BYTES_MAX: usize = 64 << 10;
 pub const CERT_OCSP_MS_MAX: u64 = 5_000;
 /// Default number of retries of an OCSP query. Matches Vault.
 pub const CERT_OCSP_RETRIES_DEFAULT: u32 = 4;
+/// Maximum number of static keys of a jwt mount, and of the published keys that are tried for one
+/// token.
+pub const JWT_KEYS_MAX: usize = 64;
+/// Maximum number of key sets in `jwks_pairs`.
+pub const JWT_KEY_SETS_MAX: usize = 32;
+/// Default tolerance for the time claims of a JWT. Matches Vault.
+pub const JWT_CLOCK_SKEW_SECONDS_DEFAULT: i64 = 60;
+/// Default validity of a JWT that has only a start or only an expiry time. Matches Vault.
+pub const JWT_LEEWAY_SECONDS_DEFAULT: i64 = 150;
+/// Time within which an OIDC login must finish. Matches Vault.
+pub const OIDC_LOGIN_MS_MAX: u64 = 10 * 60_000;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.
 pub const GITHUB_PAGE_ROWS: usize = 50;
 /// Maximum number of pages fetched for a user's organizations, and for their teams.

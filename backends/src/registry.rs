@@ -32,6 +32,8 @@ pub static ALL: &[&Backend] = &[
     &auth::cert::BACKEND,
     &auth::userpass::BACKEND,
     &auth::approle::BACKEND,
+    &auth::jwt::JWT,
+    &auth::jwt::OIDC,
     &auth::kubernetes::BACKEND,
     &auth::github::BACKEND,
 ];

@@ -24,6 +24,7 @@ use crate::{
     Backend, FailedLogins, Login, Page, Reply, Target, Verb,
     aws::{AwsCall, AwsOutcome},
     database::DatabaseOutcome,
+    document::{Document, DocumentRequest, DocumentResult},
     external_call::{
         Download, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
     },
@@ -287,14 +288,19 @@ impl TestCluster {
                         let outputs = inputs.iter().map(|input| (work.run)(input));
                         ExternalResult::ComputedParts(outputs.collect())
                     }
-                    ExternalCall::Https(request) => match (self.https_mock)(request) {
-                        Some((status, body)) => {
-                            ExternalResult::Https(status, body.to_string().into_bytes().into())
+                    ExternalCall::Https(request) | ExternalCall::HttpOnce(request) => {
+                        match (self.https_mock)(request) {
+                            Some((status, body)) => {
+                                ExternalResult::Https(status, body.to_string().into_bytes().into())
+                            }
+                            None => ExternalResult::Unreachable,
                         }
-                        None => ExternalResult::Unreachable,
-                    },
+                    }
                     ExternalCall::Download(request) => {
                         ExternalResult::Downloaded((self.downloads)(request))
+                    }
+                    ExternalCall::Document(request) => {
+                        ExternalResult::Document(self.document(request))
                     }
                     ExternalCall::ServiceAccount => {
                         ExternalResult::ServiceAccount(self.service_account.clone())
@@ -323,6 +329,17 @@ impl TestCluster {
                 failed.forget(attempt.hash);
             }
             return outcome;
+        }
+    }
+
+    /// Fetches a document from the HTTPS mock. Nothing is cached.
+    fn document(&self, request: &DocumentRequest) -> DocumentResult {
+        match (self.https_mock)(&request.to_https()) {
+            Some((200, body)) => Ok(Document {
+                body: body.to_string().into_bytes().into(),
+                is_cached: false,
+            }),
+            _ => Err("connection refused".to_owned()),
         }
     }
 

@@ -74,6 +74,20 @@ impl Client {
             .await
     }
 
+    /// Completes an OIDC login at the auth method `mount`, such as `oidc`.
+    ///
+    /// Start the login by writing `auth/<mount>/oidc/auth_url`. `data` is a JSON object with the
+    /// `state` and `code` of the provider's response, and the `client_nonce` if the login has one.
+    pub async fn login_oidc_callback(&self, mount: &str, data: &[u8]) -> Result<Login, Error> {
+        let request = v1::ReadRequest {
+            path: format!("auth/{mount}/oidc/callback"),
+            data: data.to_vec(),
+            request_id: String::new(),
+        };
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
     /// Sends a login request. `split` returns the token and the warnings of its response.
     async fn log_in<R: Rpc>(
         &self,

@@ -166,6 +166,16 @@ pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
 pub use tenure_outbound::limits::OUTBOUND_REQUEST_MS_MAX;
 /// Retries of an auth method's HTTPS request after a transient failure.
 pub const HTTPS_RETRIES: u32 = 3;
+/// How long a cached document, such as an issuer's keys, is used before it is fetched again.
+pub const DOCUMENT_FRESH_MS: u64 = 5 * 60_000;
+/// How long a cached document is used if it cannot be fetched again.
+pub const DOCUMENT_USABLE_MS: u64 = 60 * 60_000;
+/// Number of times that a cached document can be fetched in quick succession.
+pub const DOCUMENT_FETCH_BURST: u32 = 3;
+/// Minimum average interval between further fetches of that document.
+pub const DOCUMENT_FETCH_INTERVAL_MS: u64 = 5_000;
+/// Maximum number of cached documents of one mount. Every key set of a jwt mount must fit.
+pub const DOCUMENTS_PER_MOUNT_MAX: usize = tenure_backends::limits::JWT_KEY_SETS_MAX;
 /// Time limit for logging in at one address of a database host, unless `connect_timeout` sets another.
 pub const DATABASE_CONNECT_MS_MAX: u64 = 5_000;
 /// Statement timeout, as measured by the database.

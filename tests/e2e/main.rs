@@ -37,6 +37,7 @@ mod http_words;
 mod https_stub;
 mod input;
 mod join_after_rekey;
+mod jwt;
 mod keys;
 mod kubernetes;
 mod kv_watch;

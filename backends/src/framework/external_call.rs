@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
+    document::{DocumentRequest, DocumentResult},
     errors::UNREACHABLE,
     failed_logins::{FailedLogins, LoginAttempt},
     follow_up::FollowUp,
@@ -43,6 +44,11 @@ pub enum ExternalCall {
     Https(HttpsRequest),
     /// Downloads a public document.
     Download(Download),
+    /// A request that must not be repeated, such as one that redeems a code. It may use plain HTTP.
+    /// Runs only on the active node, because a standby's result is lost when it forwards the call.
+    HttpOnce(HttpsRequest),
+    /// Reads a JSON document through the node's cache.
+    Document(DocumentRequest),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
@@ -60,7 +66,7 @@ impl ExternalCall {
     pub fn is_for_active_node(&self) -> bool {
         matches!(
             self,
-            Self::Database(_) | Self::Aws(_) | Self::WriteIntent(_)
+            Self::Database(_) | Self::Aws(_) | Self::HttpOnce(_) | Self::WriteIntent(_)
         )
     }
 
@@ -133,6 +139,8 @@ pub enum ExternalResult {
     Https(u16, Zeroizing<Vec<u8>>),
     /// The downloaded document, or why the download failed.
     Downloaded(Result<Vec<u8>, String>),
+    /// A JSON document, or why it is unavailable.
+    Document(DocumentResult),
     /// The result of a database call.
     Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.

@@ -5,6 +5,7 @@ pub mod aws;
 pub(crate) mod aws_unsupported;
 pub mod backend;
 pub mod database;
+pub mod document;
 pub(crate) mod errors;
 pub(crate) mod expiring;
 pub mod external_call;

@@ -36,6 +36,10 @@ pub async fn execute(
         }
         ExternalCall::Https(request) => https::send(request, deadline).await,
         ExternalCall::Download(request) => download::execute(request, deadline).await,
+        ExternalCall::HttpOnce(request) => https::send_once(request, deadline).await,
+        ExternalCall::Document(request) => {
+            ExternalResult::Document(drivers.documents.get(request, deadline).await)
+        }
         ExternalCall::ServiceAccount => {
             ExternalResult::ServiceAccount(service_account::read().await)
         }

@@ -27,6 +27,24 @@ pub async fn send(outgoing: &HttpsRequest, deadline: Instant) -> ExternalResult 
     }
 }
 
+/// Sends a request that must not be repeated. It is retried only if it cannot have reached the
+/// server.
+pub async fn send_once(outgoing: &HttpsRequest, deadline: Instant) -> ExternalResult {
+    let mut backoff = Backoff::new(HTTPS_RETRIES, deadline);
+    loop {
+        let (policy, timeout) = (EgressPolicy::AllowHttp, request_timeout(deadline));
+        let error = match request(outgoing, policy, Delivery::AtMostOnce, timeout).await {
+            Ok((status, body)) => return ExternalResult::Https(status, body),
+            Err(error) => error,
+        };
+        if error.was_sent || !backoff.wait().await {
+            let problem = error.problem;
+            tracing::warn!(problem, "request to an external system failed");
+            return ExternalResult::Unreachable;
+        }
+    }
+}
+
 /// Returns the timeout for one request.
 pub(super) fn request_timeout(deadline: Instant) -> Duration {
     let remaining = deadline.saturating_duration_since(Instant::now());

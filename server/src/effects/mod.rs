@@ -4,6 +4,7 @@ mod aws;
 pub mod calls;
 pub mod cloud_driver;
 pub mod credentials;
+mod documents;
 mod download;
 pub mod driver;
 pub mod https;

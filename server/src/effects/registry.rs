@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{
     aws::AwsDriver,
     cloud_driver::CloudDriver,
+    documents::DocumentCache,
     driver::{ClusterId, CreationResult, DatabaseDriver, IsInTime},
 };
 use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
@@ -21,6 +22,8 @@ use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
 pub struct Drivers {
     databases: Vec<Box<dyn DatabaseDriver>>,
     aws: AwsDriver,
+    /// The cache of documents that backends fetch.
+    pub(super) documents: DocumentCache,
 }
 
 impl Default for Drivers {
@@ -33,6 +36,7 @@ impl Default for Drivers {
                 Box::new(super::mysql::MysqlDriver::default()),
             ],
             aws: AwsDriver::default(),
+            documents: DocumentCache::default(),
         }
     }
 }

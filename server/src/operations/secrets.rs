@@ -122,7 +122,7 @@ path_calls! {
         ) -> Option<Result<Planned<Self::Answer>, Error>> {
             let target =
                 Target::find_unauthenticated(scope.context, &self.path, Verb::Read, &self.data)?;
-            Some(read_unauthenticated(scope, &target))
+            Some(read_unauthenticated(scope, &target, &self.path))
         }
     };
     PatchRequest, Write, Patch, |call| &call.data, |call| &call.request_id, |reply| v1::PatchResponse {
@@ -134,16 +134,19 @@ path_calls! {
     };
 }
 
-/// Plans a read that needs no token.
+/// Plans a read that needs no token. It may be a login.
 fn read_unauthenticated(
     scope: &UnauthenticatedScope<'_>,
     target: &Target<'_>,
+    path: &str,
 ) -> Result<Planned<v1::ReadResponse>, Error> {
-    let run =
-        target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
+    let (run, auth) = run_unauthenticated(scope, target, path)?;
     Ok(Planned {
         txn: run.txn,
-        response: read(run.reply),
+        response: v1::ReadResponse {
+            auth,
+            ..read(run.reply)
+        },
     })
 }
 
@@ -287,20 +290,32 @@ fn write_response(reply: Reply) -> v1::WriteResponse {
     }
 }
 
-/// Plans an unauthenticated call. If it is a successful login, issues the token in the same
-/// transaction.
+/// Plans a write that needs no token. It may be a login.
 pub(super) fn log_in(
     scope: &UnauthenticatedScope<'_>,
     target: &Target<'_>,
     path: &str,
 ) -> Result<Planned<v1::WriteResponse>, Error> {
+    let (run, auth) = run_unauthenticated(scope, target, path)?;
+    Ok(Planned {
+        txn: run.txn,
+        response: v1::WriteResponse {
+            auth,
+            ..write_response(run.reply)
+        },
+    })
+}
+
+/// Runs an endpoint that needs no token. If it is a successful login, issues the token in the same
+/// transaction.
+fn run_unauthenticated(
+    scope: &UnauthenticatedScope<'_>,
+    target: &Target<'_>,
+    path: &str,
+) -> Result<(Run, Option<v1::Auth>), Error> {
     let mut run =
         target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
-    let login = run.reply.login.take();
-    let mut planned = Planned {
-        txn: run.txn,
-        response: write_response(run.reply),
-    };
+    let (login, mut new_token) = (run.reply.login.take(), None);
     if let Some(Login {
         alias,
         token_params,
@@ -326,14 +341,14 @@ pub(super) fn log_in(
             );
         }
         let issued = issued.map_err(|error| target.login_error(error))?;
-        planned.txn.append(issued.txn);
-        planned.response.auth = Some(v1::Auth {
+        run.txn.append(issued.txn);
+        new_token = Some(v1::Auth {
             client_token: issued.response.id.expose().to_owned(),
             warnings: issued.response.warnings,
             ..auth(&issued.response.info)
         });
     }
-    Ok(planned)
+    Ok((run, new_token))
 }
 
 /// Implements a call that returns a page of names.

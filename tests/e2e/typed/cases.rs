@@ -12,6 +12,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use super::{Caller, request, strings};
 use crate::aws::login::{STS_REQUEST_BODY, signed_headers};
 use crate::github::FakeGitHub;
+use crate::jwt::IssuerKey;
 use crate::kubernetes::{FakeKubernetes, pod_token};
 use crate::{seconds, text};
 
@@ -281,10 +282,14 @@ pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSy
     fn is_token(auth: Option<v1::Auth>) -> bool {
         auth.is_some_and(|auth| !auth.client_token.is_empty())
     }
-    for method in ["approle", "userpass", "github", "kubernetes", "aws"] {
+    for method in ["approle", "userpass", "github", "kubernetes", "jwt", "aws"] {
         root.write(&format!("sys/auth/{method}"), json!({"type": method})).await?;
     }
+    let issuer_key = IssuerKey::generate("1")?;
+    let ci_token = issuer_key.sign(json!({}))?;
     for (path, data) in [
+        ("auth/jwt/config", json!({"jwt_validation_pubkeys": issuer_key.pem()})),
+        ("auth/jwt/role/ci", json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "tenure"})),
         ("auth/approle/role/app", json!({"role_id": "app-id"})),
         ("auth/approle/role/app/custom-secret-id", json!({"secret_id": "app-secret"})),
         ("auth/userpass/users/ann", json!({"password": "ann-password"})),
@@ -317,6 +322,9 @@ pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSy
             |got| is_token(got.auth)),
         case(request!(LoginKubernetesRequest { role: "shop", jwt: &jwt }),
             (Login, "auth/kubernetes/login", json!({"role": "shop", "jwt": jwt})),
+            |got| is_token(got.auth)),
+        case(request!(LoginJwtRequest { role: "ci", jwt: &ci_token }),
+            (Login, "auth/jwt/login", json!({"role": "ci", "jwt": ci_token})),
             |got| is_token(got.auth)),
         case(request!(LoginAwsRequest { role: "admin", url: url, body: STS_REQUEST_BODY, headers: headers }),
             (Login, "auth/aws/login", json!({

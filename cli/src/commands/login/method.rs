@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tenure_client::Secret;
 use zeroize::Zeroizing;
 
-use super::{super::common::Context, aws};
+use super::{super::common::Context, aws, oidc};
 use crate::{
     failure::Failure,
     secret_input::{Source, password, prompt},
@@ -24,6 +24,10 @@ pub(crate) enum Method {
     Cert,
     /// A Kubernetes service account token.
     Kubernetes,
+    /// A signed JSON Web Token.
+    Jwt,
+    /// A login at an OpenID Connect provider, in a browser.
+    Oidc,
     /// A GitHub personal access token.
     Github,
     /// A request signed with AWS credentials.
@@ -45,6 +49,8 @@ impl Method {
             "approle" => Some(Self::Approle),
             "cert" => Some(Self::Cert),
             "kubernetes" => Some(Self::Kubernetes),
+            "jwt" => Some(Self::Jwt),
+            "oidc" => Some(Self::Oidc),
             "github" => Some(Self::Github),
             "aws" => Some(Self::Aws),
             _ => None,
@@ -59,6 +65,8 @@ impl Method {
             Self::Approle => APPROLE_HELP,
             Self::Cert => CERT_HELP,
             Self::Kubernetes => KUBERNETES_HELP,
+            Self::Jwt => JWT_HELP,
+            Self::Oidc => oidc::HELP,
             Self::Github => GITHUB_HELP,
             Self::Aws => aws::HELP,
         }
@@ -124,6 +132,18 @@ Parameters:
   role    Role to log in to.
   jwt     Service account token. Default: the token mounted in the pod. Use jwt=- to read it from
           standard input, or jwt=@file.";
+
+const JWT_HELP: &str = "\
+Usage: tenure login -method=jwt [role=ROLE] [jwt=TOKEN]
+
+  Logs in with a signed JSON Web Token, such as the ID token of a CI job.
+
+      $ tenure login -method=jwt role=deploy jwt=@token.jwt
+
+Parameters:
+
+  role    Role to log in to. Default: the auth method's default_role.
+  jwt     The token. Default: prompt. Use jwt=- to read it from standard input, or jwt=@file.";
 
 const GITHUB_HELP: &str = "\
 Usage: tenure login -method=github [token=TOKEN]
@@ -226,6 +246,24 @@ pub(super) async fn kubernetes(
         "login".to_owned(),
         &[("role", *role), ("jwt", jwt.expose())],
     )
+}
+
+/// Builds a JWT login request.
+pub(super) async fn jwt(
+    arguments: &[String],
+    context: &mut Context<'_>,
+) -> Result<LoginCredentials, Failure> {
+    let label = "JWT";
+    let provided = parameters(arguments, &["role", "jwt"])?;
+    let jwt = match provided.get("jwt") {
+        Some(text) => {
+            let source = Source::parse(text, label)?;
+            source.read(label, context.console).await?
+        }
+        None => prompt(label, context.console).await?,
+    };
+    let role = provided.get("role").copied().unwrap_or_default();
+    credentials("login".to_owned(), &[("role", role), ("jwt", jwt.expose())])
 }
 
 /// Builds a GitHub login request.

@@ -1,10 +1,15 @@
 //! `tenure login`: obtains a token from an auth method, or verifies an existing one, and stores it.
 
 mod aws;
+mod callback_listener;
 mod method;
+mod oidc;
 
 use clap::Args;
-use tenure_client::proto::{Auth, TokenInfo};
+use tenure_client::{
+    Client,
+    proto::{Auth, TokenInfo},
+};
 
 pub(super) use self::method::Method;
 use super::common::{CommonArgs, Context};
@@ -85,6 +90,8 @@ async fn log_in(
     context: &mut Context<'_>,
 ) -> Result<(Auth, Option<String>), Failure> {
     let failed = |error| Failure::call("authenticating", &error);
+    let mount = args.path.as_deref().unwrap_or(&args.method);
+    let mount = mount.trim_matches('/');
     let credentials = match method {
         Method::Token => {
             let token = method::token(&args.words, context).await?;
@@ -105,20 +112,35 @@ async fn log_in(
         Method::Cert => method::cert(&args.words)?,
         Method::Kubernetes => method::kubernetes(&args.words, context).await?,
         Method::Github => method::github(&args.words, context).await?,
+        Method::Jwt => method::jwt(&args.words, context).await?,
+        Method::Oidc => {
+            let login = oidc::OidcLogin {
+                mount,
+                client: &context.anonymous_client(&args.common)?,
+                login_client: &login_client(args, context)?,
+            };
+            let auth = login.run(&args.words, context.console).await?;
+            return Ok((auth, login.login_client.last_request_id()));
+        }
         Method::Aws => aws::signed_request(&args.words).await?,
     };
-    let mut client = context.anonymous_client(&args.common)?;
-    // Wrap only if the token is not stored: a stored token must be directly usable.
-    if args.no_store || args.token_only {
-        client = context.with_requested_wrapping(client, &args.common)?;
-    }
-    let mount = args.path.as_deref().unwrap_or(&args.method);
-    let path = format!("{}/{}", mount.trim_matches('/'), credentials.path);
+    let client = login_client(args, context)?;
+    let path = format!("{mount}/{}", credentials.path);
     let login = client
         .login(&path, &credentials.data)
         .await
         .map_err(failed)?;
     Ok((login.auth, client.last_request_id()))
+}
+
+/// Returns the client for the request that issues the token.
+fn login_client(args: &LoginArgs, context: &mut Context<'_>) -> Result<Client, Failure> {
+    let client = context.anonymous_client(&args.common)?;
+    // Wrap only if the token is not stored: a stored token must be directly usable.
+    match args.no_store || args.token_only {
+        true => context.with_requested_wrapping(client, &args.common),
+        false => Ok(client),
+    }
 }
 
 /// Converts the lookup of an existing token to a login response.

@@ -67,6 +67,9 @@ impl HttpCall for v1::ReadRequest {
         if let Some(raw) = response.raw.take() {
             return Reply::raw(raw);
         }
+        if let Some(auth) = response.auth.take() {
+            return token::login_reply(auth, std::mem::take(&mut response.warnings));
+        }
         let data = std::mem::take(&mut response.data);
         let ttl_seconds = seconds(response.lease_duration.as_ref());
         let lease = std::mem::take(&mut response.lease_id);

@@ -1,0 +1,177 @@
+//! Public keys, and the verification of a JWT's signature. This uses aws-lc-rs directly, because
+//! jsonwebtoken lacks ES512 and would check times against the local clock.
+
+use aws_lc_rs::{
+    encoding::AsDer,
+    rsa::PublicEncryptingKey,
+    signature::{self, ParsedPublicKey, UnparsedPublicKey, VerificationAlgorithm},
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use der::{Decode, Encode, asn1::UintRef};
+use serde_json::Value;
+use tenure_core::request_error::RequestError;
+use x509_cert::Certificate;
+
+use super::claims::{Claims, invalid_token};
+use crate::limits::JWT_KEYS_MAX;
+
+/// The supported signature algorithms. All are asymmetric, and each accepts only its own type of
+/// key, so a token's header cannot change how a key is interpreted.
+static ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 10] = [
+    ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
+    ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
+    ("RS512", &signature::RSA_PKCS1_2048_8192_SHA512),
+    ("PS256", &signature::RSA_PSS_2048_8192_SHA256),
+    ("PS384", &signature::RSA_PSS_2048_8192_SHA384),
+    ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
+    ("ES256", &signature::ECDSA_P256_SHA256_FIXED),
+    ("ES384", &signature::ECDSA_P384_SHA384_FIXED),
+    ("ES512", &signature::ECDSA_P521_SHA512_FIXED),
+    ("EdDSA", &signature::ED25519),
+];
+
+/// Returns the names of the supported signature algorithms.
+pub(super) fn algorithm_names() -> Vec<&'static str> {
+    ALGORITHMS.iter().map(|(name, _)| *name).collect()
+}
+
+/// A public key, in an encoding that aws-lc-rs reads.
+pub(super) struct PublicKey(Vec<u8>);
+
+impl PublicKey {
+    /// Returns the keys in PEM-encoded public keys and certificates, or `None` if the text has no
+    /// PEM block, or one of another kind.
+    pub fn from_pem(text: &str) -> Option<Vec<Self>> {
+        let blocks = pem::parse_many(text).ok().filter(|all| !all.is_empty())?;
+        let keys = blocks.iter().map(|block| match block.tag() {
+            "PUBLIC KEY" | "RSA PUBLIC KEY" => Some(Self(block.contents().to_vec())),
+            "CERTIFICATE" => {
+                let certificate = Certificate::from_der(block.contents()).ok()?;
+                let key = certificate.tbs_certificate.subject_public_key_info;
+                key.to_der().ok().map(Self)
+            }
+            _ => None,
+        });
+        keys.collect()
+    }
+
+    /// Returns the key in a JSON Web Key, or `None` if it is not a supported signing key.
+    pub fn from_jwk(jwk: &Value) -> Option<Self> {
+        if jwk["use"].as_str().is_some_and(|usage| usage != "sig") {
+            return None;
+        }
+        let bytes = |name: &str| decode(jwk[name].as_str()?);
+        let key = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
+            ("RSA", _) => {
+                let (modulus, exponent) = (bytes("n")?, bytes("e")?);
+                let integers = vec![UintRef::new(&modulus).ok()?, UintRef::new(&exponent).ok()?];
+                integers.to_der().ok()?
+            }
+            // An uncompressed curve point.
+            ("EC", Some("P-256" | "P-384" | "P-521")) => {
+                [vec![4], bytes("x")?, bytes("y")?].concat()
+            }
+            ("OKP", Some("Ed25519")) => bytes("x")?,
+            _ => return None,
+        };
+        Some(Self(key))
+    }
+
+    /// Returns whether one of the algorithms can use the key.
+    pub fn is_supported(&self) -> bool {
+        let parse = |algorithm| ParsedPublicKey::new(algorithm, &self.0);
+        match parse(&signature::RSA_PKCS1_2048_8192_SHA256 as &'static dyn VerificationAlgorithm) {
+            // Unlike a verification key, an encryption key has its size checked when it is parsed.
+            Ok(rsa) => rsa
+                .as_der()
+                .is_ok_and(|der| PublicEncryptingKey::from_der(der.as_ref()).is_ok()),
+            Err(_) => ALGORITHMS
+                .iter()
+                .any(|(_, algorithm)| parse(*algorithm).is_ok()),
+        }
+    }
+}
+
+/// Decodes base64url. Some issuers, such as AWS load balancers, add padding.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+fn decode_object(text: &str) -> Option<Value> {
+    let value: Value = serde_json::from_slice(&decode(text)?).ok()?;
+    value.is_object().then_some(value)
+}
+
+/// A JWT whose signature has not been verified. Its claims are available only from
+/// [`Self::verify`].
+pub(super) struct UnverifiedToken<'a> {
+    header: Value,
+    algorithm: &'static dyn VerificationAlgorithm,
+    /// The header and payload, as they were signed.
+    signed_text: &'a str,
+    payload: Value,
+    signature: Vec<u8>,
+}
+
+impl<'a> UnverifiedToken<'a> {
+    /// Parses a token in compact form. An empty `allowed_algorithms` allows all supported ones.
+    pub fn parse(text: &'a str, allowed_algorithms: &[String]) -> Result<Self, RequestError> {
+        let parts = text.trim().rsplit_once('.');
+        let parts = parts.and_then(|(signed_text, signature)| {
+            let (header, payload) = signed_text.split_once('.')?;
+            let (header, payload) = (decode_object(header)?, decode_object(payload)?);
+            Some((signed_text, header, payload, decode(signature)?))
+        });
+        let (signed_text, header, payload, signature) = parts.ok_or_else(|| {
+            invalid_token("malformed JWT: expected a header, claims and a signature in base64url")
+        })?;
+        if !header["crit"].is_null() {
+            return Err(invalid_token(
+                "critical header extensions (crit) are not supported",
+            ));
+        }
+        let Some((name, algorithm)) = ALGORITHMS.iter().find(|(name, _)| header["alg"] == *name)
+        else {
+            let names = algorithm_names().join(", ");
+            return Err(invalid_token(format!(
+                "the signature algorithm (alg) must be one of {names}"
+            )));
+        };
+        if !allowed_algorithms.is_empty() && !allowed_algorithms.iter().any(|one| one == name) {
+            return Err(invalid_token(format!(
+                "the signature algorithm {name} is not in jwt_supported_algs"
+            )));
+        }
+        Ok(Self {
+            header,
+            algorithm: *algorithm,
+            signed_text,
+            payload,
+            signature,
+        })
+    }
+
+    /// Returns the claims if one of the keys signed the token.
+    pub fn verify(&self, keys: impl Iterator<Item = PublicKey>) -> Option<Claims> {
+        let is_signer = |key: PublicKey| {
+            let key = UnparsedPublicKey::new(self.algorithm, key.0);
+            key.verify(self.signed_text.as_bytes(), &self.signature)
+                .is_ok()
+        };
+        let is_signed = keys.take(JWT_KEYS_MAX).any(is_signer);
+        is_signed.then(|| Claims::new(self.payload.clone()))
+    }
+
+    /// Like [`Self::verify`], with those JSON Web Keys that fit the token's key ID and algorithm.
+    pub fn verify_with_jwks(&self, jwks: &[Value]) -> Option<Claims> {
+        let fits = |jwk: &Value, name: &str| match (jwk[name].as_str(), self.header[name].as_str())
+        {
+            (None | Some(""), _) | (_, None | Some("")) => true,
+            (in_key, in_token) => in_key == in_token,
+        };
+        let candidates = jwks
+            .iter()
+            .filter(|jwk| fits(jwk, "kid") && fits(jwk, "alg"));
+        self.verify(candidates.filter_map(PublicKey::from_jwk))
+    }
+}

@@ -1,0 +1,145 @@
+//! The jwt and oidc auth methods, which differ only in name. Machines log in with a signed JSON Web
+//! Token, and people through an OpenID Connect provider.
+
+mod claims;
+mod config;
+mod keys;
+mod login;
+mod oidc;
+mod provider;
+mod role;
+
+#[cfg(test)]
+mod tests;
+
+use tenure_core::types::ClusterVersion;
+
+use crate::{
+    auth::token_fields,
+    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    errors::{LOGIN_DENIED, NO_SUCH_PATH},
+};
+
+/// The auth method under the name `jwt`.
+pub static JWT: Backend = backend(
+    "jwt",
+    "Authenticates clients that present a signed JSON Web Token, such as CI jobs. Tokens are \
+     verified with static keys or with the keys that their issuer publishes. The oidc auth method \
+     has the same endpoints.",
+);
+
+/// The auth method under the name `oidc`.
+pub static OIDC: Backend = backend(
+    "oidc",
+    "Authenticates people in their browser, through an OpenID Connect provider. The jwt auth \
+     method has the same endpoints.",
+);
+
+const fn backend(name: &'static str, help: &'static str) -> Backend {
+    Backend {
+        name,
+        kind: MountKind::Auth,
+        version: None,
+        built_in: false,
+        help,
+        endpoints: ENDPOINTS,
+        no_such_path: NO_SUCH_PATH,
+        logins: Some(LoginSupport {
+            case_insensitive: false,
+            refusal: LOGIN_DENIED,
+            renew: login::renew,
+        }),
+        periodic: Some(oidc::delete_expired),
+        credentials: None,
+        min_cluster_version: ClusterVersion::V4,
+    }
+}
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config",
+        config::read,
+        "Read the configuration, without the client secret.",
+    ),
+    Endpoint {
+        fields: config::FIELDS,
+        unsupported: config::UNSUPPORTED,
+        ..Endpoint::new(
+            Verb::Write,
+            "config",
+            config::write,
+            "Replace the configuration. Omitted fields are reset to their defaults. Cached keys \
+             are dropped, and OIDC logins in progress must start again.",
+        )
+    },
+    Endpoint::new(Verb::List, "role", role::list, "List all roles."),
+    Endpoint::new(
+        Verb::Read,
+        "role/{name}",
+        role::read,
+        "Read a role's bindings and token settings.",
+    ),
+    Endpoint {
+        fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
+            &role::FIELDS,
+        ),
+        unsupported: role::UNSUPPORTED,
+        exists: Some(role::exists),
+        ..Endpoint::new(
+            Verb::Write,
+            "role/{name}",
+            role::write,
+            "Create or update a role. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "role/{name}",
+        role::delete,
+        "Delete a role. Its tokens can no longer be renewed.",
+    ),
+    Endpoint {
+        fields: login::FIELDS,
+        unsupported: login::UNSUPPORTED,
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Write,
+            "login",
+            login::log_in,
+            "Log in with a JWT and receive a token.",
+        )
+    },
+    Endpoint {
+        fields: oidc::AUTH_URL_FIELDS,
+        caller: EndpointAuth::Unauthenticated,
+        runs_on_standby: true,
+        ..Endpoint::new(
+            Verb::Write,
+            "oidc/auth_url",
+            oidc::auth_url,
+            "Start an OIDC login, and return the provider's URL to open in a browser.",
+        )
+    },
+    Endpoint {
+        fields: oidc::CALLBACK_FIELDS,
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Read,
+            "oidc/callback",
+            oidc::callback,
+            "Complete an OIDC login with the provider's response, and receive a token.",
+        )
+    },
+    Endpoint {
+        fields: oidc::CALLBACK_FIELDS,
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Write,
+            "oidc/callback",
+            oidc::form_post,
+            "Accept the provider's response in the form_post mode. A read with the same state then \
+             returns the token.",
+        )
+    },
+];

@@ -1,0 +1,340 @@
+//! The OpenID Connect login: the authorization code flow with PKCE, or the implicit flow.
+
+mod exchange;
+mod state;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::json;
+use tenure_core::request_error::RequestError;
+use tenure_url::HttpUrl;
+use zeroize::Zeroizing;
+
+use self::{
+    exchange::{Tokens, add_user_info, encode_parameters, redeem_code},
+    state::{AuthenticatedUser, LoginState, UsedState, invalid_state},
+};
+use super::{
+    claims::{Claims, invalid_token},
+    config::Config,
+    login::{ROLE, authorize, find_role, role_name},
+    provider::Provider,
+    role::Role,
+};
+use crate::{
+    backend::{Login, Reply},
+    errors::{UNSUPPORTED, external_rejection},
+    fields::{Field, FieldKind},
+    request::Request,
+};
+
+const REDIRECT_URI: Field = Field::new(
+    "redirect_uri",
+    FieldKind::Text,
+    "Where the provider sends its response. Must be in the role's allowed_redirect_uris.",
+)
+.required();
+const CLIENT_NONCE: Field = Field::new(
+    "client_nonce",
+    FieldKind::Text,
+    "Random value of the client. If auth_url received one, only a callback with the same value \
+     receives the token.",
+)
+.secret();
+const STATE: Field = Field::new(
+    "state",
+    FieldKind::Text,
+    "The state parameter of the authorization URL.",
+)
+.required()
+.secret();
+const CODE: Field = Field::new("code", FieldKind::Text, "The authorization code.").secret();
+const ID_TOKEN: Field = Field::new(
+    "id_token",
+    FieldKind::Text,
+    "The ID token, in the implicit flow. It is accepted only in a write.",
+)
+.secret();
+const ISSUER: Field = Field::new(
+    "iss",
+    FieldKind::Text,
+    "The provider's issuer, if its response has one.",
+);
+const ERROR: Field = Field::new(
+    "error",
+    FieldKind::Text,
+    "The provider's error code, if the login failed there.",
+);
+const OTHER_PARAMETERS: Field =
+    Field::others("Other parameters of the provider's response, which are ignored.").secret();
+
+pub(super) const AUTH_URL_FIELDS: &[Field] = &[ROLE, REDIRECT_URI, CLIENT_NONCE];
+pub(super) const CALLBACK_FIELDS: &[Field] = &[
+    STATE,
+    CODE,
+    ID_TOKEN,
+    CLIENT_NONCE,
+    ISSUER,
+    ERROR,
+    OTHER_PARAMETERS,
+];
+
+/// The error codes of OAuth and OpenID Connect that an error message may repeat.
+const AUTHORIZATION_ERRORS: [&str; 10] = [
+    "access_denied",
+    "consent_required",
+    "interaction_required",
+    "invalid_request",
+    "invalid_scope",
+    "login_required",
+    "server_error",
+    "temporarily_unavailable",
+    "unauthorized_client",
+    "unsupported_response_type",
+];
+
+/// The page that a browser shows after it has posted the provider's response.
+const FORM_POST_PAGE: &str = "<!DOCTYPE html>\n<html lang=\"en\"><title>Tenure</title>\n\
+     <p>The provider has confirmed your identity. You can close this window.</p></html>\n";
+
+fn load_config(request: &Request<'_>) -> Result<Config, RequestError> {
+    let config = Config::load(request)?;
+    match config.client_id.is_empty() {
+        true => Err(RequestError::invalid(
+            "OIDC login is not configured for this mount; set oidc_discovery_url, oidc_client_id \
+             and oidc_client_secret",
+        )),
+        false => Ok(config),
+    }
+}
+
+/// Returns a field's value, unless it is absent or empty.
+fn non_empty(request: &Request<'_>, field: &Field) -> Result<Option<String>, RequestError> {
+    Ok(request.text(field)?.filter(|text| !text.is_empty()))
+}
+
+/// Returns whether a redirect URI matches an allowed one. A native application listens on any free
+/// loopback port (RFC 8252, section 7.3).
+fn is_same_redirect(allowed: &str, requested: &str) -> bool {
+    match (HttpUrl::parse(allowed), HttpUrl::parse(requested)) {
+        (Ok(allowed), Ok(requested)) if allowed.is_loopback() => {
+            allowed.scheme() == requested.scheme()
+                && allowed.host() == requested.host()
+                && allowed.uri().path_and_query() == requested.uri().path_and_query()
+        }
+        _ => allowed.eq_ignore_ascii_case(requested),
+    }
+}
+
+/// Starts a login. It writes nothing.
+pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let config = load_config(request)?;
+    let name = role_name(request, &config)?;
+    let role = find_role(request, &name)?;
+    let redirect_uri = non_empty(request, &REDIRECT_URI)?;
+    let redirect_uri = redirect_uri
+        .ok_or_else(|| RequestError::argument(REDIRECT_URI.name, "this field is required"))?;
+    let mut allowed_uris = role.redirect_uris.iter();
+    if !allowed_uris.any(|allowed| is_same_redirect(allowed, &redirect_uri)) {
+        // Vault's clients recognize this case by the empty URL.
+        return Ok(Reply {
+            warnings: vec!["redirect_uri is not in the role's allowed_redirect_uris".to_owned()],
+            ..Reply::json(json!({"auth_url": ""}).to_string())
+        });
+    }
+    let discovery = Provider::cached(request, &config).discovery()?;
+    let endpoint = discovery.authorization_endpoint;
+    let endpoint =
+        endpoint.ok_or_else(|| external_rejection("it has no authorization_endpoint"))?;
+    let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
+    let state = LoginState::new(request, &config, name, redirect_uri, &client_nonce);
+    let separator = if endpoint.contains('?') { '&' } else { '?' };
+    let query = authorization_query(&config, &role, &state);
+    let url = format!("{endpoint}{separator}{query}");
+    Ok(Reply::json(json!({"auth_url": url}).to_string()))
+}
+
+fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> String {
+    let scopes = role.scopes.iter().map(String::as_str);
+    let scopes = std::iter::once("openid").chain(scopes.filter(|scope| *scope != "openid"));
+    let scope = scopes.collect::<Vec<_>>().join(" ");
+    let challenge = digest(&SHA256, state.code_verifier(config).as_bytes());
+    let challenge = URL_SAFE_NO_PAD.encode(challenge);
+    let (nonce, parameter) = (state.nonce(config), state.to_parameter(config));
+    let max_age = role.max_age_s.to_string();
+    let mut parameters = vec![
+        ("client_id", config.client_id.as_str()),
+        ("redirect_uri", state.redirect_uri.as_str()),
+        ("scope", scope.as_str()),
+        ("state", parameter.as_str()),
+        ("nonce", nonce.as_str()),
+    ];
+    match config.uses_implicit_flow() {
+        true => parameters.push(("response_type", "id_token")),
+        false => parameters.extend([
+            ("response_type", "code"),
+            ("code_challenge", challenge.as_str()),
+            ("code_challenge_method", "S256"),
+        ]),
+    }
+    if config.uses_form_post() {
+        parameters.push(("response_mode", "form_post"));
+    }
+    if role.max_age_s > 0 {
+        parameters.push(("max_age", max_age.as_str()));
+    }
+    encode_parameters(&parameters)
+}
+
+/// A request with the provider's response to a login in progress.
+struct Callback {
+    config: Config,
+    state: LoginState,
+    role: Role,
+}
+
+impl Callback {
+    fn load(request: &Request<'_>, config: Config) -> Result<Self, RequestError> {
+        let parameter = request.text(&STATE)?.unwrap_or_default();
+        let state = LoginState::from_parameter(&parameter, &config, request.context.now);
+        let state = state.ok_or_else(invalid_state)?;
+        let role = find_role(request, &state.role)?;
+        Ok(Self {
+            config,
+            state,
+            role,
+        })
+    }
+
+    /// Verifies the provider's response, and returns the user's claims.
+    fn authenticate(
+        &self,
+        request: &Request<'_>,
+        id_token: Option<String>,
+    ) -> Result<AuthenticatedUser, RequestError> {
+        let config = &self.config;
+        if let Some(error) = non_empty(request, &ERROR)? {
+            let known = AUTHORIZATION_ERRORS.into_iter().find(|one| *one == error);
+            let error = known.unwrap_or("an unknown error");
+            return Err(RequestError::invalid(format!(
+                "the provider ended the login with {error}"
+            )));
+        }
+        let provider = Provider::cached(request, config);
+        let discovery = provider.discovery()?;
+        if non_empty(request, &ISSUER)?.is_some_and(|issuer| issuer != discovery.issuer) {
+            let problem = "the response comes from another provider";
+            return Err(RequestError::argument(ISSUER.name, problem));
+        }
+        let tokens = match (
+            config.uses_implicit_flow(),
+            non_empty(request, &CODE)?,
+            id_token,
+        ) {
+            (true, _, Some(id_token)) => Tokens {
+                id_token: Zeroizing::new(id_token),
+                access_token: None,
+            },
+            // Vault's clients send `no_code` to collect the token after a form post.
+            (false, Some(code), _) if code != "no_code" => {
+                let endpoint = discovery.token_endpoint.as_deref();
+                let endpoint =
+                    endpoint.ok_or_else(|| external_rejection("it has no token_endpoint"))?;
+                redeem_code(request, config, endpoint, &self.state, &code)?
+            }
+            _ => return Err(RequestError::invalid("no code or id_token received")),
+        };
+        let mut claims = provider.verify(&tokens.id_token)?;
+        claims.check_issuer(&discovery.issuer)?;
+        self.check_id_token(request, &claims)?;
+        let warning = match (&discovery.userinfo_endpoint, &tokens.access_token) {
+            (Some(endpoint), Some(token)) => {
+                add_user_info(request, config, endpoint, token, &mut claims)?
+            }
+            _ => None,
+        };
+        Ok(AuthenticatedUser {
+            claims_json: claims.as_json().to_string(),
+            warnings: warning.into_iter().collect(),
+        })
+    }
+
+    /// Checks that an ID token was issued to this client for this login (OpenID Connect Core,
+    /// section 3.1.3.7).
+    fn check_id_token(&self, request: &Request<'_>, claims: &Claims) -> Result<(), RequestError> {
+        let (config, now) = (&self.config, request.context.now);
+        claims.check_issuer(&config.bound_issuer)?;
+        let is_for_other_party = claims.text("azp").is_some_and(|id| id != config.client_id);
+        if !claims.has_audience(&config.client_id) || is_for_other_party {
+            return Err(invalid_token(
+                "the audience (aud) or authorized party (azp) claim is not oidc_client_id",
+            ));
+        }
+        if claims.text("nonce") != Some(self.state.nonce(config).as_str()) {
+            return Err(invalid_token("the nonce belongs to another login"));
+        }
+        if claims.text("sub").is_none() || claims.time("exp")?.is_none() {
+            return Err(invalid_token("an ID token must have sub and exp claims"));
+        }
+        claims.check_times(&self.role, now)?;
+        claims.check_max_age(&self.role, now)
+    }
+
+    /// Checks the user against the role. A failure may be due to missing UserInfo claims, so the
+    /// error includes the warnings.
+    fn authorize(&self, user: &AuthenticatedUser) -> Result<Login, RequestError> {
+        let claims = Claims::new(serde_json::from_str(&user.claims_json).unwrap_or_default());
+        authorize(&self.state.role, &self.role, &claims).map_err(|error| {
+            let message = [&[error.to_string()][..], &user.warnings[..]].concat();
+            error.with_message(message.join("; "))
+        })
+    }
+}
+
+/// Completes a login. The state is marked as used in the transaction that creates the token, so
+/// only one of several concurrent callbacks succeeds.
+pub(super) fn callback(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let callback = Callback::load(request, load_config(request)?)?;
+    let state = &callback.state;
+    let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
+    if !state.accepts_client_nonce(&callback.config, &client_nonce) {
+        let problem = "invalid client_nonce: it differs from the one that started the login";
+        return Err(RequestError::invalid(problem));
+    }
+    let user = match state.record(request)? {
+        Some(used) => used.pending.ok_or_else(invalid_state)?,
+        None => callback.authenticate(request, None)?,
+    };
+    let login = callback.authorize(&user)?;
+    state.mark_used(request, None)?;
+    Ok(Reply {
+        login: Some(login),
+        warnings: user.warnings,
+        ..Reply::default()
+    })
+}
+
+/// Accepts a response that the browser posts. It is verified before anything is stored.
+pub(super) fn form_post(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let config = load_config(request)?;
+    if !config.uses_form_post() {
+        let message = "the callback accepts a POST only if oidc_response_mode is form_post";
+        return Err(UNSUPPORTED.with_message(message));
+    }
+    let callback = Callback::load(request, config)?;
+    if callback.state.record(request)?.is_some() {
+        return Err(invalid_state());
+    }
+    let user = callback.authenticate(request, non_empty(request, &ID_TOKEN)?)?;
+    callback.authorize(&user)?;
+    callback.state.mark_used(request, Some(user))?;
+    Ok(Reply::raw(
+        "text/html; charset=utf-8",
+        FORM_POST_PAGE.into(),
+    ))
+}
+
+/// Deletes the records of expired states.
+pub(super) fn delete_expired(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.delete_expired::<UsedState>()
+}

@@ -1,0 +1,319 @@
+//! Tests of the OIDC login, against a mock provider.
+
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use percent_encoding::percent_decode_str;
+use tenure_core::{state::BackendRows, token::Plan};
+
+use super::*;
+use crate::{Reply, Target, Verb, external_call::HttpsRequest};
+
+const REDIRECT_URI: &str = "http://localhost:8250/oidc/callback";
+const USED: &str = "Expired or missing OAuth state";
+
+type Parameters = BTreeMap<String, String>;
+
+fn parse(query: &str) -> Parameters {
+    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    let decode = |text| percent_decode_str(text).decode_utf8().unwrap().into_owned();
+    pairs
+        .map(|(key, text)| (decode(key), decode(text)))
+        .collect()
+}
+
+/// A provider that accepts the code `good` any number of times.
+struct MockProvider {
+    key: Key,
+    /// The last authorization request.
+    authorization: Parameters,
+    id_token_changes: Value,
+    user_info: (u16, Value),
+    accepts_basic: bool,
+}
+
+impl MockProvider {
+    fn id_token(&self) -> String {
+        let base = claims(json!({"sub": "u1", "nonce": self.authorization["nonce"]}));
+        self.key.sign(&changed(base, self.id_token_changes.clone()))
+    }
+
+    fn respond(&self, request: &HttpsRequest) -> (u16, Value) {
+        let mut headers = request.headers.iter();
+        let authorization = headers.find(|(name, _)| name == "authorization");
+        let authorization = authorization.map_or("", |(_, value)| value.as_str());
+        let url = |path| format!("{ISSUER}/{path}");
+        match request.url.strip_prefix(ISSUER).unwrap() {
+            "/keys" => (200, json!({"keys": [self.key.jwk("a")]})),
+            "/me" if authorization == "Bearer access" => self.user_info.clone(),
+            "/token" => {
+                let form = parse(std::str::from_utf8(&request.body).unwrap());
+                let is_client = match self.accepts_basic {
+                    // tenure:s%26%3A
+                    true => authorization == "Basic dGVudXJlOnMlMjYlM0E=",
+                    false => form.get("client_secret").is_some_and(|text| text == "s&:"),
+                };
+                let challenge = encode(digest(&SHA256, form["code_verifier"].as_bytes()));
+                let is_granted = form["code"] == "good"
+                    && challenge == self.authorization["code_challenge"]
+                    && form["redirect_uri"] == self.authorization["redirect_uri"];
+                match (is_client, is_granted) {
+                    (false, _) => (401, json!({"error": "invalid_client"})),
+                    (_, false) => (400, json!({"error": "invalid_grant"})),
+                    _ => (
+                        200,
+                        json!({"id_token": self.id_token(), "access_token": "access"}),
+                    ),
+                }
+            }
+            _ => (
+                200,
+                json!({
+                    "issuer": ISSUER, "jwks_uri": url("keys"), "token_endpoint": url("token"),
+                    "authorization_endpoint": url("auth?tenant=1"), "userinfo_endpoint": url("me"),
+                }),
+            ),
+        }
+    }
+}
+
+struct Fixture {
+    cluster: TestCluster,
+    provider: Rc<RefCell<MockProvider>>,
+}
+
+impl Fixture {
+    fn new(config: Value) -> Self {
+        let provider = Rc::new(RefCell::new(MockProvider {
+            key: Key::generate("P-256"),
+            authorization: Parameters::new(),
+            id_token_changes: json!({}),
+            user_info: (200, json!({"sub": "u1", "email": "ann@acme.test"})),
+            accepts_basic: true,
+        }));
+        let (mut cluster, mock) = (new_cluster(), Rc::clone(&provider));
+        cluster.https_mock = Box::new(move |request| Some(mock.borrow().respond(request)));
+        let uris = [REDIRECT_URI, "https://app.test/callback"];
+        let role =
+            json!({"role_type": "oidc", "allowed_redirect_uris": uris, "bound_audiences": []});
+        cluster.write(ROLE, role).unwrap();
+        let mut fixture = Self { cluster, provider };
+        fixture.configure(config);
+        fixture
+    }
+
+    fn configure(&mut self, changes: Value) {
+        let base = json!({
+            "oidc_discovery_url": ISSUER, "oidc_client_id": "tenure", "oidc_client_secret": "s&:\n",
+            "default_role": "ci",
+        });
+        self.cluster.write(CONFIG, changed(base, changes)).unwrap();
+    }
+
+    fn send(&mut self, verb: Verb, endpoint: &str, data: Value) -> Result<Reply, RequestError> {
+        let (path, data) = (format!("auth/jwt/oidc/{endpoint}"), data.to_string());
+        self.cluster.execute(|context, random, calls| {
+            let target = Target::find_unauthenticated(context, &path, verb, data.as_bytes());
+            let planned = target
+                .unwrap()
+                .run_unauthenticated(context, random, calls)?;
+            Ok(Plan {
+                txn: planned.txn,
+                response: planned.reply,
+            })
+        })
+    }
+
+    fn auth_url(&mut self, redirect_uri: &str) -> String {
+        let data = json!({"redirect_uri": redirect_uri, "client_nonce": "mine"});
+        let data = reply_json(self.send(Verb::Write, "auth_url", data).unwrap());
+        data["auth_url"].as_str().unwrap().to_owned()
+    }
+
+    /// Starts a login, and returns the parameters of its callback.
+    fn start(&mut self) -> Value {
+        let query = parse(self.auth_url(REDIRECT_URI).split_once('?').unwrap().1);
+        let callback = json!({"state": query["state"], "code": "good", "client_nonce": "mine"});
+        self.provider.borrow_mut().authorization = query;
+        callback
+    }
+
+    fn get(&mut self, callback: &Value, changes: Value) -> Result<Reply, RequestError> {
+        self.send(Verb::Read, "callback", changed(callback.clone(), changes))
+    }
+
+    fn post(&mut self, callback: &Value, changes: Value) -> Result<Reply, RequestError> {
+        self.send(Verb::Write, "callback", changed(callback.clone(), changes))
+    }
+
+    fn log_in(&mut self) -> Result<Reply, RequestError> {
+        let callback = self.start();
+        self.get(&callback, json!({}))
+    }
+
+    fn rows(&self) -> usize {
+        self.cluster.rows::<BackendRows>().len()
+    }
+}
+
+#[test]
+fn a_state_is_genuine_single_use_and_expires() {
+    let mut fixture = Fixture::new(json!({}));
+    let before = fixture.cluster.store.records().clone();
+    let (other, callback) = (fixture.start(), fixture.start());
+    let state = callback["state"].as_str().unwrap();
+    let mut forged = URL_SAFE_NO_PAD.decode(state).unwrap();
+    forged[5] ^= 1;
+    for (changes, expected) in [
+        (json!({"state": encode(forged)}), USED),
+        (json!({"state": ""}), USED),
+        (json!({"state": other["state"]}), "invalid_grant"),
+        (json!({"client_nonce": null}), "invalid client_nonce"),
+        (json!({"code": "bad"}), "invalid_grant"),
+        (json!({"code": "no_code"}), "no code"),
+        (json!({"iss": "https://other.test"}), "another provider"),
+        (json!({"error": "access_denied"}), "with access_denied"),
+    ] {
+        assert_outcome(fixture.get(&callback, changes), expected);
+    }
+    assert_outcome(fixture.post(&callback, json!({})), "only if");
+    assert!(*fixture.cluster.store.records() == before);
+
+    let rows = fixture.rows();
+    let reply = fixture
+        .get(&callback, json!({"session_state": "a"}))
+        .unwrap();
+    assert!(reply.warnings.is_empty());
+    assert_eq!(reply.login.unwrap().alias, "u1");
+    assert_outcome(fixture.get(&callback, json!({})), USED);
+
+    let late = fixture.start();
+    fixture.cluster.advance_seconds(600);
+    fixture.cluster.run_periodic("auth/jwt");
+    assert_eq!(fixture.rows(), rows);
+    assert_outcome(fixture.get(&late, json!({})), USED);
+    assert_outcome(fixture.get(&callback, json!({})), USED);
+
+    let superseded = fixture.start();
+    fixture.configure(json!({}));
+    assert_outcome(fixture.get(&superseded, json!({})), USED);
+}
+
+#[test]
+fn only_allowed_redirect_uris_get_a_url() {
+    let mut fixture = Fixture::new(json!({}));
+    for (uri, is_allowed) in [
+        ("http://localhost:9999/oidc/callback", true),
+        ("https://app.test/callback", true),
+        ("https://app.test:8443/callback", false),
+        ("https://app.test/callback?next=a", false),
+        ("http://localhost:8250/oidc/callback/..", false),
+        ("http://localhost:8250/oidc/callback#a", false),
+        ("http://localhost.other.test:8250/oidc/callback", false),
+        ("http://localhost:8250@other.test/oidc/callback", false),
+    ] {
+        let url = fixture.auth_url(uri);
+        assert_eq!(url.is_empty(), !is_allowed, "{uri}");
+        assert!(!is_allowed || url.starts_with("https://issuer.test/auth?tenant=1&client_id="));
+    }
+}
+
+#[test]
+fn the_id_token_must_be_for_this_client_and_login() {
+    let mut fixture = Fixture::new(json!({}));
+    for (changes, expected) in [
+        (json!({"aud": ["other", "tenure"], "azp": "tenure"}), "OK"),
+        (json!({"aud": "other"}), "oidc_client_id"),
+        (json!({"azp": "other"}), "oidc_client_id"),
+        (json!({"iss": "https://other.test"}), "invalid issuer"),
+        (json!({"nonce": "other"}), "another login"),
+        (json!({"nonce": null}), "another login"),
+        (json!({"exp": NOW - 61}), "expired"),
+        (json!({"exp": null, "iat": NOW}), "must have sub and exp"),
+    ] {
+        fixture.provider.borrow_mut().id_token_changes = changes;
+        assert_outcome(fixture.log_in(), expected);
+    }
+    let role = json!({"max_age": 100, "oidc_scopes": "email,openid"});
+    fixture.cluster.write(ROLE, role).unwrap();
+    for (time, expected) in [
+        (Some(NOW - 160), "OK"),
+        (Some(NOW - 161), "max_age"),
+        (None, "max_age"),
+    ] {
+        fixture.provider.borrow_mut().id_token_changes = json!({"auth_time": time});
+        assert_outcome(fixture.log_in(), expected);
+    }
+    let query = fixture.provider.borrow().authorization.clone();
+    assert_eq!(
+        (&*query["max_age"], &*query["scope"]),
+        ("100", "openid email")
+    );
+}
+
+#[test]
+fn the_client_secret_can_go_in_the_form_and_is_never_returned() {
+    let mut fixture = Fixture::new(json!({}));
+    fixture.provider.borrow_mut().accepts_basic = false;
+    assert_outcome(fixture.log_in(), "OK");
+    let config = fixture.cluster.read(CONFIG).unwrap();
+    assert!(!config.to_string().contains("s&:"));
+    fixture.configure(json!({"oidc_client_secret": "wrong"}));
+    assert_outcome(fixture.log_in(), "invalid_client");
+}
+
+#[test]
+fn user_info_is_used_only_if_it_describes_the_same_subject() {
+    let mut fixture = Fixture::new(json!({}));
+    let role = json!({"user_claim": "email", "bound_audiences": "tenure"});
+    fixture.cluster.write(ROLE, role).unwrap();
+    for (status, changes, expected) in [
+        (200, json!({"aud": "other"}), "OK"),
+        (
+            200,
+            json!({"sub": "u2"}),
+            "not found in token; the provider's",
+        ),
+        (200, json!({"sub": null}), "did not describe"),
+        (500, json!({}), "responded 500"),
+    ] {
+        let user_info = changed(json!({"sub": "u1", "email": "ann@acme.test"}), changes);
+        fixture.provider.borrow_mut().user_info = (status, user_info);
+        assert_outcome(fixture.log_in(), expected);
+    }
+    fixture.provider.borrow_mut().id_token_changes = json!({"email": "ann@acme.test"});
+    assert!(fixture.log_in().unwrap().warnings[0].contains("responded 500"));
+}
+
+#[test]
+fn a_posted_response_is_verified_stored_and_collected_once() {
+    for response_type in ["code", "id_token"] {
+        let config =
+            json!({"oidc_response_mode": "form_post", "oidc_response_types": response_type});
+        let mut fixture = Fixture::new(config);
+        let callback = changed(fixture.start(), json!({"code": null}));
+        let id_token = fixture.provider.borrow().id_token();
+        let forged = Key::generate("P-256").sign(&claims(json!({})));
+        let (good, bad) = match response_type {
+            "code" => (json!({"code": "good"}), json!({"code": "bad"})),
+            _ => (json!({"id_token": id_token}), json!({"id_token": forged})),
+        };
+        let rows = fixture.rows();
+        assert_outcome(fixture.post(&callback, bad), "error ");
+        assert_outcome(
+            fixture.get(&callback, json!({"id_token": id_token})),
+            "no code",
+        );
+        assert_eq!(fixture.rows(), rows);
+
+        let page = fixture.post(&callback, good.clone()).unwrap();
+        assert!(page.login.is_none() && page.raw.is_some());
+        assert_outcome(fixture.post(&callback, good.clone()), USED);
+        let stranger = json!({"client_nonce": "other"});
+        assert_outcome(fixture.get(&callback, stranger), "invalid client_nonce");
+        let reply = fixture.get(&callback, json!({"code": "no_code"})).unwrap();
+        assert_eq!(reply.login.unwrap().alias, "u1");
+        assert_outcome(fixture.get(&callback, json!({})), USED);
+        assert_outcome(fixture.post(&callback, good), USED);
+    }
+}
