@@ -213,6 +213,35 @@ def write_auth_methods(r: Recorder) -> None:
     principal = {"bound_iam_principal_arn": "arn:aws:iam::123456789012:role/app"}
     r.store("auth/aws/role/app", principal | {"resolve_aws_unique_ids": False} | grants)
     write_cloud_settings(r)
+    write_jwt(r)
+
+
+def write_jwt(r: Recorder) -> None:
+    """Stores the records of the jwt and oidc auth methods, which need cluster version 4."""
+    path = "sys/cluster-version"
+    if not r.supports(path) or r.node.call("GET", path)["data"]["cluster_version"] < 4:
+        return
+    key = "MCowBQYDK2VwAyEAsp/Ex+oQsO9yjp83z2/FUJxWvKXUBfVbIUohDvpLqys="
+    pem = f"-----BEGIN PUBLIC KEY-----\n{key}\n-----END PUBLIC KEY-----"
+    jwt = (
+        "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJjaSIsImF1ZCI6ImEiLCJpYXQiOjEsImV4cCI6OTAwMDAwMDAwMH0."
+        "fIQPPmYvzqbELSUi7D4s7rZL9G0bSzMKEUGrjhTL-bClo0If0rBmjlU9oPxP9DBW1cA_T2kNBeLIxCA2ezFQBw"
+    )
+    r.write("sys/auth/jwt", {"type": "jwt"})
+    r.store("auth/jwt/config", {"jwt_validation_pubkeys": [pem], "default_role": "ci"})
+    role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "a"}
+    claims = {"bound_claims": {"sub": ["ci"]}, "claim_mappings": {"sub": "job"}}
+    r.store("auth/jwt/role/ci", role | claims | {"clock_skew_leeway": -1})
+    auth = r.write("auth/jwt/login", {"jwt": jwt})["auth"]
+    r.expect("POST", "auth/token/renew-self", token=auth["client_token"])
+    same_entity = {"auth": {"entity_id": auth["entity_id"]}}
+    r.expect("POST", "auth/jwt/login", {"jwt": jwt}, response=same_entity)
+
+    r.write("sys/auth/oidc", {"type": "oidc"})
+    provider = {"oidc_discovery_url": "https://sso.invalid", "skip_jwks_validation": True}
+    r.store("auth/oidc/config", provider | {"oidc_client_id": "a", "oidc_client_secret": "b"})
+    redirect = {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"}
+    r.store("auth/oidc/role/staff", redirect | {"user_claim": "sub", "oidc_scopes": "email"})
 
 
 def write_cloud_settings(r: Recorder) -> None:

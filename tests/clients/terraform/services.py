@@ -6,6 +6,8 @@ import json
 import os
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import boto3
@@ -35,9 +37,29 @@ def start(directory: Path, stack: contextlib.ExitStack) -> dict[str, object]:
         "aws_url": aws,
         "aws_login": aws_login(aws),
         "https_url": https_stub,
+        "oidc_url": start_oidc_provider(stack),
         "ca_certificate": (directory / "ca.pem").read_text(),
         "public_key": pem.decode().strip(),
     }
+
+
+class OidcDocuments(BaseHTTPRequestHandler):
+    """Serves one document, which is both a discovery document and an empty key set."""
+
+    def do_GET(self) -> None:
+        issuer = f"http://{self.headers['Host']}"
+        document = {"issuer": issuer, "jwks_uri": f"{issuer}/keys", "authorization_endpoint": issuer, "keys": []}
+        self.send_response_only(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(document).encode())
+
+
+def start_oidc_provider(stack: contextlib.ExitStack) -> str:
+    """Serves enough of a provider to configure the jwt auth method, and returns its URL."""
+    server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), OidcDocuments))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    stack.callback(server.shutdown)
+    return f"http://127.0.0.1:{server.server_port}"
 
 
 def start_mariadb(directory: Path, stack: contextlib.ExitStack) -> str:

@@ -26,6 +26,7 @@ variable "database_password" { type = string }
 variable "aws_url" { type = string }
 variable "aws_login" { type = map(string) }
 variable "https_url" { type = string }
+variable "oidc_url" { type = string }
 variable "ca_certificate" { type = string }
 variable "public_key" { type = string }
 
