@@ -99,7 +99,8 @@ fn method(
         config.insert(key.replace('-', "_"), value.into());
     }
     if let Some(role) = annotations.non_empty(&table::ROLE) {
-        config.insert("role".to_owned(), role.into());
+        let key = if kind == "cert" { "name" } else { "role" };
+        config.insert(key.to_owned(), role.into());
     }
     if kind == KUBERNETES_AUTH && !config.contains_key("role") {
         let problem = "is required for the kubernetes auth method";

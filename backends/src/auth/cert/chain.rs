@@ -43,9 +43,7 @@ pub(super) fn issuers<'a>(
     if needs_direct_issuer(leaf) {
         return is_directly_issued(leaf, ca).then(|| vec![ca]);
     }
-    let intermediates: Vec<&Certificate> = (intermediates.iter().copied())
-        .filter(|intermediate| intermediate.may_issue_to_clients())
-        .collect();
+    let intermediates = descendants(ca, intermediates);
     let encoded: Vec<_> = (intermediates.iter())
         .map(|intermediate| CertificateDer::from(&intermediate.der[..]))
         .collect();
@@ -77,6 +75,21 @@ pub(super) fn issuers<'a>(
             .find(|known| known.der[..] == der[..])
     });
     used.chain([Some(ca)]).collect()
+}
+
+/// Returns the intermediates that `ca` certified, directly or through one another. webpki would try
+/// every ordering of made-up ones, which anyone can send, before it checks a signature.
+fn descendants<'a>(ca: &'a Certificate, intermediates: &[&'a Certificate]) -> Vec<&'a Certificate> {
+    let mut unverified = intermediates.to_vec();
+    unverified.retain(|intermediate| intermediate.may_issue_to_clients());
+    let (mut verified, mut issuers) = (Vec::new(), vec![ca]);
+    while let Some(issuer) = issuers.pop() {
+        let issued: Vec<_>;
+        (issued, unverified) = (unverified.into_iter()).partition(|one| issuer.has_issued(one));
+        issuers.extend(&issued);
+        verified.extend(issued);
+    }
+    verified
 }
 
 /// Returns whether webpki rejects this kind of leaf, although OpenSSL's defaults produce it: an

@@ -106,6 +106,8 @@ fn a_login_needs_a_valid_chain_to_the_role() {
     set_role(&mut cluster, &root, json!({}));
     log_in(&mut cluster, &[&orders, &prod]).unwrap();
     log_in(&mut cluster, &[&orders, &root, &prod]).unwrap();
+    let team = Identity::ca("team", Some(&prod));
+    log_in(&mut cluster, &[&Identity::client("a", &team), &team, &prod]).unwrap();
     assert_fails(log_in(&mut cluster, &[]), "no TLS client certificate");
     assert_fails(log_in(&mut cluster, &[&orders]), UNTRUSTED);
     assert_fails(log_in(&mut cluster, &[&orders; 11]), "too many");
