@@ -10,6 +10,7 @@ mod audit;
 mod auto_unseal;
 mod aws;
 mod backup;
+mod cert;
 mod clock;
 mod commands;
 mod compression;

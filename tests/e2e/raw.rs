@@ -6,7 +6,7 @@ use prost::bytes::Bytes;
 use tenure_proto::BytesCodec;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tonic::metadata::MetadataMap;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Extensions, Request, Response, Status};
 use tonic_types::StatusExt;
 
@@ -14,11 +14,21 @@ use crate::text;
 
 /// Returns a TLS channel to one node.
 pub fn channel(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
+    connect(cluster, index, ClientTlsConfig::new())
+}
+
+/// Like [`channel`], but presents that node's own certificate as a client certificate.
+pub fn channel_with_certificate(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
+    let dir = &cluster.node(index)?.dir;
+    let read = |name| std::fs::read(dir.join(name)).map_err(text);
+    let identity = Identity::from_pem(read("server.crt")?, read("server.key")?);
+    connect(cluster, index, ClientTlsConfig::new().identity(identity))
+}
+
+fn connect(cluster: &ServerCluster, index: usize, tls: ClientTlsConfig) -> Outcome<Channel> {
     let ca = Certificate::from_pem(cluster.ca.pem());
     let endpoint = Endpoint::from_shared(cluster.node(index)?.url()).map_err(text)?;
-    let endpoint = endpoint
-        .tls_config(ClientTlsConfig::new().ca_certificate(ca))
-        .map_err(text)?;
+    let endpoint = endpoint.tls_config(tls.ca_certificate(ca)).map_err(text)?;
     Ok(endpoint.connect_lazy())
 }
 

@@ -292,6 +292,8 @@ pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSy
         ("auth/jwt/role/ci", json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "tenure"})),
         ("auth/approle/role/app", json!({"role_id": "app-id"})),
         ("auth/approle/role/app/custom-secret-id", json!({"secret_id": "app-secret"})),
+        ("sys/auth/cert", json!({"type": "cert"})),
+        ("auth/cert/certs/nodes", json!({"certificate": cluster.ca.pem()})),
         ("auth/userpass/users/ann", json!({"password": "ann-password"})),
         ("auth/github/config", systems.github.config(&cluster.ca).parse().map_err(text)?),
         ("auth/kubernetes/config", json!({
@@ -313,6 +315,9 @@ pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSy
     Ok(vec![
         case(request!(LoginAppRoleRequest { role_id: "app-id", secret_id: "app-secret" }),
             (Login, "auth/approle/login", json!({"role_id": "app-id", "secret_id": "app-secret"})),
+            |got| is_token(got.auth)),
+        case(request!(LoginCertRequest { name: "nodes" }),
+            (Login, "auth/cert/login", json!({"name": "nodes"})),
             |got| is_token(got.auth)),
         case(request!(LoginUserpassRequest { username: "ann", password: "ann-password" }),
             (Login, "auth/userpass/login/ann", json!({"password": "ann-password"})),

@@ -26,7 +26,7 @@ struct Caller {
 impl Caller {
     fn root(cluster: &ServerCluster, index: usize) -> Outcome<Self> {
         Ok(Self {
-            channel: raw::channel(cluster, index)?,
+            channel: raw::channel_with_certificate(cluster, index)?,
             token: cluster.root().expose().to_owned(),
         })
     }

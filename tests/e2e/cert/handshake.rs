@@ -1,0 +1,118 @@
+//! The certificate of a login or renewal is the one that the client proved in its TLS handshake.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tenure_tests::server_cluster::ServerOptions;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::*;
+use crate::{run, start};
+
+/// Presents the certificate `orders`, signs the handshake with `key_file`, and logs in. Returns the
+/// HTTP response.
+async fn log_in_with_key(
+    certificates: &Certificates,
+    address: SocketAddr,
+    version: &'static SupportedProtocolVersion,
+    key_file: &str,
+) -> Outcome<String> {
+    let file = |name: &str| certificates.dir.path().join(name);
+    let mut roots = RootCertStore::empty();
+    let ca = CertificateDer::from_pem_file(file("cluster.crt")).map_err(text)?;
+    roots.add(ca).map_err(text)?;
+    let provider = Arc::new(default_provider());
+    let key = PrivateKeyDer::from_pem_file(file(key_file)).map_err(text)?;
+    let identity = CertifiedKey::new(
+        vec![CertificateDer::from_pem_file(file("orders.crt")).map_err(text)?],
+        provider.key_provider.load_private_key(key).map_err(text)?,
+    );
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[version])
+        .map_err(text)?
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+    let tcp = TcpStream::connect(address).await.map_err(text)?;
+    let connector = TlsConnector::from(Arc::new(config));
+    let mut stream = connector
+        .connect(address.ip().into(), tcp)
+        .await
+        .map_err(text)?;
+    let request = "POST /v1/auth/cert/login HTTP/1.1\r\nhost: tenure\r\ncontent-length: 0\r\n\r\n";
+    stream.write_all(request.as_bytes()).await.map_err(text)?;
+    let mut status = [0; "HTTP/1.1 200".len()];
+    stream.read_exact(&mut status).await.map_err(text)?;
+    Ok(String::from_utf8_lossy(&status).into_owned())
+}
+
+/// All calls go to the standby, so that the chain is forwarded.
+#[test]
+fn logins_and_renewals_need_the_certificate_and_its_key() {
+    run("cert::handshake", async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(2)?.with_stable_leader()).await?;
+        let certificates = Certificates::trusted_by(&cluster).await?;
+        let standby = cluster.standby().await?;
+        let node = cluster.node(standby)?;
+        let anonymous = node.client().with_deadline(CALL_TIMEOUT);
+        let request = proto::LoginCertRequest::default;
+
+        let orders = certificates.present(&anonymous, "orders")?;
+        let login = orders.login_cert(request()).await.map_err(text)?;
+        assert_eq!(login.auth.meta["common_name"], "orders");
+        login.client.renew_self(None).await.map_err(text)?;
+        for other in [
+            anonymous.clone(),
+            certificates.present(&anonymous, "search")?,
+        ] {
+            let other = other.with_token(Secret::new(login.auth.client_token.as_str()));
+            let error = other.map_err(text)?.renew_self(None).await.unwrap_err();
+            assert_eq!(error.reason(), Some("NOT_RENEWABLE"), "{error}");
+        }
+        let error = anonymous.login_cert(request()).await.unwrap_err();
+        assert!(
+            error.to_string().contains("no TLS client certificate"),
+            "{error}"
+        );
+
+        for flags in ["--http1.1 --tls-max 1.2", "--tlsv1.3"] {
+            let response = certificates.curl_login(&node.url(), "legacy", flags)?;
+            assert_eq!(
+                response["auth"]["metadata"]["common_name"], "legacy",
+                "{response}"
+            );
+        }
+        for version in rustls::ALL_VERSIONS.iter().copied() {
+            let log_in = |key_file| log_in_with_key(&certificates, node.api, version, key_file);
+            assert_eq!(log_in("orders.key").await?, "HTTP/1.1 200");
+            let with_other_key = log_in("search.key").await;
+            assert!(with_other_key.is_err(), "{version:?}: {with_other_key:?}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_listener_can_decline_client_certificates() {
+    run("cert::disabled", async |scenario| {
+        let mut options = ServerOptions::new(1)?;
+        options
+            .listener
+            .push_str("  tls_disable_client_certs = true\n");
+        let cluster = start(scenario, options).await?;
+        let certificates = Certificates::trusted_by(&cluster).await?;
+        let response = certificates.curl_login(&cluster.node(0)?.url(), "orders", "")?;
+        ensure(
+            response["errors"]
+                .to_string()
+                .contains("tls_disable_client_certs"),
+            || response.to_string(),
+        )
+    });
+}
