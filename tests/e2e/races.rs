@@ -203,7 +203,7 @@ async fn use_until_rejected(
 /// Many clients renew one token through all nodes at once. Every write conflicts with every other,
 /// but all succeed and the load causes no election.
 ///
-/// Fails if conflicts are retried without backoff, which makes calls miss their deadline.
+/// Fails if conflicts are retried all at once, which makes calls miss their deadline.
 #[test]
 fn renewals_of_one_token_all_succeed() {
     run(
