@@ -60,6 +60,10 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut options = common_options()?;
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
     options.add_compact_on_deletion_collector_factory(TOMBSTONES_MAX, TOMBSTONES_MAX / 2, 0.0);
+    // Most lookups are of keys that were not written recently. A filter spares them the search of
+    // each memtable.
+    options.set_memtable_whole_key_filtering(true);
+    options.set_memtable_prefix_bloom_ratio(0.02);
     // One active memtable and two being flushed.
     options.set_max_write_buffer_number(3);
     // With one column family, each flush includes the `Applied` record of its batches. The state on

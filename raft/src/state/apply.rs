@@ -1,8 +1,9 @@
 //! Applies committed entries as atomic writes. Apply is deterministic: it reads no records and
 //! evaluates no application logic. An entry that it cannot interpret stops the node with an error.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
+use bytes::Bytes;
 use openraft::EntryPayload;
 use prost::Message;
 use rocksdb::{ErrorKind, WriteBatch};
@@ -11,6 +12,7 @@ use tenure_proto::internal;
 use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, restore};
 use crate::{
     codec, identity, rocks,
+    txn::Record,
     types::{Entry, LogId, Revision, StoredMembership},
     view::{self, View},
 };
@@ -18,6 +20,9 @@ use crate::{
 /// The combined write of a group of entries.
 struct WritePlan {
     batch: WriteBatch,
+    /// The last write to each key that is not in `batch` yet. `None` is a deletion. RocksDB inserts
+    /// sorted keys faster, and a row that many transactions wrote is stored once.
+    rows: BTreeMap<Bytes, Option<Record>>,
     after: AppliedRecord,
     membership: Option<StoredMembership>,
     /// One per entry.
@@ -89,6 +94,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         after,
         membership,
         effects,
+        ..
     } = group;
 
     let db = generation.db().map_err(StateError::from)?;
@@ -141,6 +147,7 @@ fn plan(
 ) -> io::Result<(WritePlan, Option<internal::SwapIn>)> {
     let mut plan = WritePlan {
         batch: WriteBatch::default(),
+        rows: BTreeMap::new(),
         after: *before,
         membership: None,
         effects: Vec::with_capacity(entries.len()),
@@ -151,12 +158,14 @@ fn plan(
         if activation.is_some() {
             if plan.effects.is_empty() {
                 plan.add(entry, command)?;
+                plan.flush_rows();
                 return Ok((plan, activation));
             }
             break;
         }
         plan.add(entry, command)?;
     }
+    plan.flush_rows();
     plan.batch.put(keys::APPLIED, plan.after.encode());
     if let Some(membership) = &plan.membership {
         let bytes = codec::stored_membership_to_proto(membership).encode_to_vec();
@@ -218,7 +227,8 @@ impl WritePlan {
         // Cluster time never runs backwards, whatever a leader proposed.
         self.after.time_ms = self.after.time_ms.max(command.time_ms);
         self.after.time_ahead_ms = command.time_ahead_ms;
-        let mut buffer = Vec::new();
+        let transactions = command.transactions.iter();
+        changes.reserve(transactions.map(|txn| txn.operations.len()).sum());
         for transaction in command.transactions {
             let revision = self
                 .after
@@ -226,7 +236,7 @@ impl WritePlan {
                 .checked_add(1)
                 .ok_or_else(|| invalid("the revision overflowed".to_owned()))?;
             for operation in transaction.operations {
-                let change = self.add_operation(operation, revision, &mut buffer)?;
+                let change = self.add_operation(operation, revision)?;
                 changes.push(change);
             }
             self.after.revision = revision;
@@ -238,15 +248,17 @@ impl WritePlan {
         &mut self,
         operation: internal::Operation,
         revision: Revision,
-        buffer: &mut Vec<u8>,
     ) -> io::Result<Change> {
         use internal::operation::Operation;
         match operation.operation {
             Some(Operation::Put(put)) => {
                 check_key(&put.key)?;
-                let create = put.create_revision.unwrap_or(revision);
-                view::encode_record(buffer, create, revision, &put.value);
-                self.batch.put(&put.key, &buffer);
+                let record = Record {
+                    value: put.value.clone(),
+                    create_revision: put.create_revision.unwrap_or(revision),
+                    mod_revision: revision,
+                };
+                self.rows.insert(put.key.clone(), Some(record));
                 Ok(Change::Put {
                     key: put.key,
                     value: put.value,
@@ -256,13 +268,14 @@ impl WritePlan {
             }
             Some(Operation::Delete(key)) => {
                 check_key(&key)?;
-                self.batch.delete(&key);
+                self.rows.insert(key.clone(), None);
                 Ok(Change::Delete { key, revision })
             }
             Some(Operation::DeleteRange(range)) => {
                 check_key(&range.start)?;
                 // An empty range deletes nothing, and RocksDB rejects an inverted one.
                 if range.start < range.end {
+                    self.flush_rows();
                     self.batch.delete_range(&range.start, &range.end);
                 }
                 Ok(Change::DeleteRange {
@@ -272,6 +285,20 @@ impl WritePlan {
                 })
             }
             None => Err(invalid("unknown operation type".to_owned())),
+        }
+    }
+
+    /// Moves `rows` into the batch.
+    fn flush_rows(&mut self) {
+        let mut buffer = Vec::new();
+        for (key, record) in std::mem::take(&mut self.rows) {
+            let Some(record) = record else {
+                self.batch.delete(&key);
+                continue;
+            };
+            let (created, modified) = (record.create_revision, record.mod_revision);
+            view::encode_record(&mut buffer, created, modified, &record.value);
+            self.batch.put(&key, &buffer);
         }
     }
 }

@@ -214,6 +214,24 @@ async fn transactions_write_records_with_their_revisions() {
 }
 
 #[tokio::test]
+async fn writes_of_one_entry_take_effect_in_order() {
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, _) = open(dir.path());
+    let delete = |key: &'static [u8]| Op::Delete(Bytes::from_static(key));
+    let transactions = vec![
+        vec![put(b"\x02a", b"1", None), put(b"\x02b", b"1", None)],
+        vec![delete_range(b"\x02a", b"\x02c"), put(b"\x02b", b"2", None)],
+        vec![put(b"\x02c", b"3", None), delete(b"\x02d")],
+        vec![delete(b"\x02c"), put(b"\x02d", b"4", None)],
+    ];
+    let entry = command_entry(1, &command(1, 1, transactions));
+    apply(&mut machine, vec![entry]).await.unwrap();
+    let rows = state.view().unwrap().scan(b"\x02", b"\x03", 10).unwrap();
+    let rows = rows.iter().map(|(key, row)| (key[1], row.mod_revision));
+    assert_eq!(rows.collect::<Vec<_>>(), [(b'b', 2), (b'd', 4)]);
+}
+
+#[tokio::test]
 async fn invalid_entry_fails_and_changes_nothing() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
