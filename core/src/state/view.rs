@@ -96,7 +96,8 @@ impl<'a> View<'a> {
         self.barrier
     }
 
-    /// Returns the revision of the state.
+    /// Returns the revision of the state. If it is not [committed](Self::is_committed), the state
+    /// may lack earlier uncommitted writes. A transaction that read their rows conflicts.
     pub fn revision(&self) -> u64 {
         self.store.revision()
     }

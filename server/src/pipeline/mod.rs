@@ -243,7 +243,12 @@ impl Pipeline {
             // turn that other calls are waiting for.
             let on_latest_state =
                 expects_commit && (!self.audit.is_enabled() || context.audit.is_request_recorded());
-            let pinned = if on_latest_state {
+            let pinned = if on_latest_state && call.kind().is_list {
+                // A list can report the revision that it is complete at, and the latest state lacks
+                // uncommitted revocations.
+                submitter.wait_for_earlier_writes().await;
+                self.state.pin_local(context.deadline).await?
+            } else if on_latest_state {
                 submitter.pin_latest().await?
             } else if call.kind().allows_stale_state {
                 self.state.pin_allowing_stale(context.deadline).await?
