@@ -157,6 +157,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Idempotency records are matched by the encoded request.
         .btree_map(".tenure.v1.AuditDevice")
         .btree_map(".tenure.v1.CreateTokenRequest")
+        .btree_map(".tenure.v1.ListResponse")
         .btree_map(".tenure.v1.MountRequest")
         .btree_map(".tenure.v1.MountInfo")
         .btree_map(".tenure.v1.TuneMountRequest")

@@ -105,6 +105,16 @@ pub const TRANSIT_INLINE_CPU_US_MAX: u64 = 500;
 pub const RANDOM_BYTES_MAX: u64 = 128 << 10;
 /// Allowed sizes of an HMAC key. Matches OpenBao.
 pub const HMAC_KEY_BYTES: std::ops::RangeInclusive<u64> = 32..=512;
+/// Maximum number of issuers of a pki mount, and of its keys. A change to one loads them all.
+pub const PKI_ISSUERS_MAX: usize = 256;
+/// Maximum length of the name of a pki issuer or key.
+pub const PKI_REFERENCE_BYTES_MAX: usize = 128;
+/// Maximum number of names in a certificate, and of extensions in a CSR.
+pub const PKI_NAMES_MAX: usize = 1_000;
+/// Maximum length of one name in a certificate. This is the limit of a SPIFFE ID.
+pub const PKI_NAME_BYTES_MAX: usize = 2_048;
+/// Maximum size of a CSR, or of an imported certificate or key.
+pub const PKI_CERTIFICATE_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of public keys of a Kubernetes cluster. Each token is checked against all of
 /// them.
 pub const KUBERNETES_KEYS_MAX: usize = 16;

@@ -26,6 +26,7 @@ pub static ALL: &[&Backend] = &[
     &secrets::transit::BACKEND,
     &secrets::transit::tools::BACKEND,
     &secrets::totp::BACKEND,
+    &secrets::pki::BACKEND,
     &identity::BACKEND,
     &password_policy::BACKEND,
     &auth::aws::BACKEND,

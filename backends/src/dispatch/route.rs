@@ -145,10 +145,10 @@ impl<'a> Target<'a> {
     /// Returns whether a standby can serve a write to this path.
     pub fn runs_on_standby(context: Context<'_>, path: &str) -> bool {
         let target = Target::route(context, path, Verb::Write, &[]);
-        target.is_ok_and(|target| {
-            target
-                .resolved
-                .is_ok_and(|resolved| resolved.endpoint.runs_on_standby)
+        let resolved = target.and_then(|target| target.resolved);
+        resolved.is_ok_and(|resolved| {
+            let holds = |condition: backend::Condition| condition(&resolved.scope(context, None)).unwrap_or(false);
+            resolved.endpoint.runs_on_standby || resolved.endpoint.runs_on_standby_if.is_some_and(holds)
         })
     }
 

@@ -2,6 +2,8 @@
 //! validation, audit visibility, help, reference docs and the gRPC and HTTP APIs are all derived
 //! from the table.
 
+use std::collections::BTreeMap;
+
 pub use tenure_core::mount::MountKind;
 use tenure_core::{
     lease::LeaseInfo,
@@ -25,6 +27,8 @@ use super::{
 pub type EndpointHandler = fn(&mut Request<'_>) -> Result<Reply, RequestError>;
 /// Returns whether the resource at the request's path exists.
 pub type Exists = fn(&Scope<'_>) -> Result<bool, RequestError>;
+/// Returns whether a condition holds for the request's path.
+pub type Condition = fn(&Scope<'_>) -> Result<bool, RequestError>;
 /// Revalidates a login from its stored [`Login::renewal`] data.
 pub type Renew = fn(&mut Request<'_>, &[u8]) -> Result<Login, RequestError>;
 
@@ -137,6 +141,9 @@ pub struct Endpoint {
     /// Whether a standby can serve this write, because it computes a result and rarely changes
     /// state. If it does change state, it is forwarded to the active node.
     pub runs_on_standby: bool,
+    /// Like `runs_on_standby`, for a write that changes state unless the stored settings say
+    /// otherwise. It runs before the caller is authorized.
+    pub runs_on_standby_if: Option<Condition>,
     /// The maximum size of a request's data. Raise it only if the data is not stored.
     pub data_bytes_max: usize,
     /// The handler. It is pure except for randomness, and may run again on a newer state. Its only
@@ -163,6 +170,7 @@ impl Endpoint {
             unsupported: &[],
             exists: None,
             runs_on_standby: false,
+            runs_on_standby_if: None,
             data_bytes_max: SECRET_DATA_BYTES_MAX,
             run,
             help,
@@ -253,6 +261,8 @@ pub struct Reply {
     pub lease_duration: Option<Ttl>,
     /// The names in a list response.
     pub keys: Vec<String>,
+    /// A JSON object with details for each of `keys`, if the list has any.
+    pub key_info: BTreeMap<String, String>,
     /// The token of the next page. Empty on the last page.
     pub next_page: String,
     /// Warnings for the caller.

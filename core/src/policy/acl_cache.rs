@@ -271,7 +271,7 @@ impl AclCache {
 }
 
 /// Converts an entity to the values that fill policy templates.
-fn identity(resolved: &ResolvedEntity) -> Identity {
+pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
     let to_map = |meta: &Meta| {
         let entries = meta.iter();
         let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));

@@ -46,6 +46,7 @@ mod wrapping;
 mod tests;
 
 pub use acl::{Acl, EffectiveRule, ListRules};
+pub(crate) use acl_cache::identity as template_identity;
 pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};

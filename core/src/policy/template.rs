@@ -45,6 +45,24 @@ pub struct Alias {
     pub custom_metadata: BTreeMap<String, String>,
 }
 
+impl Identity {
+    /// Replaces each directive in `template` with its value, which is not scanned for further
+    /// directives. Returns `None` if a value is missing or `accept` rejects it.
+    pub fn fill(&self, template: &str, accept: impl Fn(&str) -> bool) -> Option<String> {
+        let mut parts = template.split("{{");
+        let mut text = parts.next()?.to_owned();
+        for part in parts {
+            let (directive, literal) = part.split_once("}}")?;
+            let value = Directive::parse(directive.trim()).value(self)?;
+            if value.is_empty() || !accept(value) {
+                return None;
+            }
+            text.extend([value, literal]);
+        }
+        Some(text)
+    }
+}
+
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Identity(..)")

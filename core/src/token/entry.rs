@@ -7,7 +7,7 @@ use super::{Context, TokenError, batch};
 use crate::{
     barrier::TokenHash,
     identity::{self, ResolvedEntity},
-    policy::Acl,
+    policy::{Acl, Identity, template_identity},
     state::{ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones, ViewId},
     types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
 };
@@ -107,6 +107,11 @@ impl TokenEntry {
     pub fn entity_policies(&self) -> impl Iterator<Item = &PolicyName> {
         let entity = self.entity.iter();
         entity.flat_map(|entity| entity.policies().iter())
+    }
+
+    /// Returns the values that fill identity templates, if the token has an entity.
+    pub fn identity(&self) -> Option<Identity> {
+        self.entity.as_ref().map(template_identity)
     }
 
     /// Returns the ACL compiled from the policies of the token, its entity and its groups.

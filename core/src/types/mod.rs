@@ -31,4 +31,4 @@ pub use role_name::{RoleName, RoleNameError};
 pub use secret::Secret;
 pub use time::{Expiry, Ttl, TtlError, TtlRequest, UnixMillis};
 pub use token_id::{Accessor, BATCH_SEALED_BYTES_MAX, TokenId, TokenIdError};
-pub use uuid::{AliasId, EntityId, GroupId, MountId};
+pub use uuid::{AliasId, EntityId, GroupId, MountId, RecordId};

@@ -71,6 +71,10 @@ uuid!(
     /// Identifies a group.
     GroupId
 );
+uuid!(
+    /// Identifies a backend's record, such as a certificate issuer.
+    RecordId
+);
 
 impl MountId {
     /// Derives a built-in mount's ID, a version 8 UUID, from the hash of its name.

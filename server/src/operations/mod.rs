@@ -4,9 +4,10 @@
 //! from the proto definitions.
 
 /// Implements the pagination methods of `Call` for a simple list. `$rows` is the response's list
-/// field, and `$name` returns the name of a row.
+/// field, and `$name` returns the name of a row. `$details` is a map from names to details, which
+/// must never describe a name that the list omits.
 macro_rules! pagination {
-    ($rows:ident, $name:expr) => {
+    ($rows:ident, $name:expr $(, $details:ident)?) => {
         const IS_LIST: bool = true;
 
         fn next_page(&self, response: &Self::Answer) -> Option<Self> {
@@ -19,6 +20,7 @@ macro_rules! pagination {
 
         fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
             response.$rows.extend(page.$rows);
+            $(response.$details.extend(page.$details);)?
             response.next_page_token = page.next_page_token;
             response.$rows.len()
         }
@@ -29,6 +31,7 @@ macro_rules! pagination {
             window: &$crate::pipeline::ListWindow,
         ) {
             response.next_page_token = window.apply(&mut response.$rows, $name);
+            $($crate::operations::retain_details(&response.$rows, &mut response.$details);)?
         }
 
         fn with_page_size(&self, rows: u32) -> Option<Self> {
@@ -44,6 +47,7 @@ macro_rules! pagination {
             is_visible: &dyn Fn(&str) -> bool,
         ) -> bool {
             $crate::pipeline::ListWindow::retain_visible(&mut response.$rows, $name, is_visible);
+            $($crate::operations::retain_details(&response.$rows, &mut response.$details);)?
             true
         }
     };
@@ -207,5 +211,13 @@ mod tests {
                 assert_ne!(call.path(), "", "{name}");
             }
         }
+    }
+}
+
+/// Removes the details of the names that a list does not have.
+fn retain_details(names: &[String], details: &mut std::collections::BTreeMap<String, String>) {
+    if !details.is_empty() {
+        let retained = names.iter().filter_map(|name| details.remove_entry(name));
+        *details = retained.collect();
     }
 }

@@ -168,6 +168,7 @@ fn list_unauthenticated(
     while !list.next_page.is_empty() {
         let page = read_page(&list.next_page)?.reply;
         list.keys.extend(page.keys);
+        list.key_info.extend(page.key_info);
         list.next_page = page.next_page;
     }
     Ok(list)
@@ -353,7 +354,7 @@ fn run_unauthenticated(
 
 /// Implements a call that returns a page of names.
 macro_rules! lists {
-    ($($request:ident, $verb:ident, $convert:ident;)*) => {$(
+    ($($request:ident, $verb:ident, $convert:ident $(, $details:ident)?;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Read;
             type Action = UseSecrets;
@@ -393,19 +394,20 @@ macro_rules! lists {
                 Some(list_unauthenticated(scope, &target).map($convert).map(Planned::read_only))
             }
 
-            pagination!(keys, String::clone);
+            pagination!(keys, String::clone $(, $details)?);
         }
     )*};
 }
 
 lists! {
-    ListRequest, List, list_response;
+    ListRequest, List, list_response, key_info;
     ScanRequest, Scan, scan_response;
 }
 
 fn list_response(reply: Reply) -> v1::ListResponse {
     v1::ListResponse {
         keys: reply.keys,
+        key_info: reply.key_info,
         next_page_token: reply.next_page,
         warnings: reply.warnings,
     }

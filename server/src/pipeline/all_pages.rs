@@ -246,7 +246,7 @@ mod tests {
             Ok(Planned::read_only(v1::ListResponse {
                 keys: names.collect(),
                 next_page_token: end.to_string(),
-                warnings: Vec::new(),
+                ..v1::ListResponse::default()
             }))
         }
 

@@ -152,3 +152,28 @@ pub(super) fn extension(id: &ObjectIdentifier, is_critical: bool, value: &[u8]) 
     let critical = if is_critical { TRUE } else { &[] };
     sequence(&[&oid(id), critical, &element(OCTET_STRING, &[value])])
 }
+
+/// Encodes an object identifier given in dotted form. Unlike [`ObjectIdentifier`], this accepts any
+/// length, and arcs as large as a UUID.
+pub(super) fn parse_oid(text: &str) -> Option<Vec<u8>> {
+    let arcs = text.split('.').map(|arc| {
+        let is_number = arc.bytes().all(|byte| byte.is_ascii_digit());
+        arc.parse::<u128>().ok().filter(|_| is_number)
+    });
+    let arcs: Vec<_> = arcs.collect::<Option<_>>()?;
+    let (first, rest) = match arcs[..] {
+        [root @ (0 | 1), second @ ..40, ref rest @ ..] | [root @ 2, second, ref rest @ ..] => {
+            (second.checked_add(root * 40)?, rest)
+        }
+        _ => return None,
+    };
+    let mut content = Vec::new();
+    for arc in [first].iter().chain(rest) {
+        // Seven bits per byte. The high bit marks all bytes but the last.
+        for group in (0..=arc.checked_ilog2().unwrap_or(0) / 7).rev() {
+            let bits = u8::try_from((arc >> (7 * group)) & 0x7f).ok()?;
+            content.push(if group == 0 { bits } else { bits | 0x80 });
+        }
+    }
+    Some(element(OID, &[content]))
+}

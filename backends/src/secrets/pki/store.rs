@@ -25,6 +25,17 @@ pub(super) const MALFORMED: RequestError = RequestError::new(
     "STORAGE",
     "failed to use a stored certificate or key",
 );
+/// Terraform's provider matches these two messages.
+pub(super) const NO_SUCH_ISSUER: RequestError = RequestError::new(
+    ErrorKind::NotFound,
+    "PKI_REFERENCE_NOT_FOUND",
+    "unable to find PKI issuer for reference",
+);
+pub(super) const NO_SUCH_KEY: RequestError = RequestError::new(
+    ErrorKind::NotFound,
+    "PKI_REFERENCE_NOT_FOUND",
+    "unable to find PKI key for reference",
+);
 const CONFIG: &str = "config";
 
 /// The mount's settings, and the index of its issuers and keys.
@@ -172,7 +183,7 @@ impl Config {
             None if reference == DEFAULT => Err(RequestError::invalid(
                 "no default issuer is configured; generate or import a CA, or set config/issuers",
             )),
-            None => Err(RequestError::argument("issuer_ref", "no such issuer")),
+            None => Err(RequestError::argument("issuer_ref", NO_SUCH_ISSUER.message)),
         }
     }
 

@@ -102,6 +102,7 @@ generic! {
             next_page_token: page_token(last.map(String::as_bytes)),
             keys: found.keys,
             warnings: found.warnings,
+            ..v1::ListResponse::default()
         }
     };
     DeleteRequest, Delete, |call, _beside| {

@@ -30,6 +30,7 @@ use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
 /// | PATCH with the wrong content type | 415 |
 /// | sealed, uninitialized, no active node, or overloaded | 503 |
 /// | no writable audit device | 500 |
+/// | unknown pki issuer or key, as hvac and Terraform expect | 500 |
 /// | unsupported feature (clients read 501 as uninitialized) | 400 |
 fn http_status(code: Code, reason: Reason, pattern: &str) -> StatusCode {
     let is_token_create = pattern.starts_with("/v1/auth/token/create");
@@ -42,7 +43,7 @@ fn http_status(code: Code, reason: Reason, pattern: &str) -> StatusCode {
             StatusCode::BAD_REQUEST
         }
         (_, Reason::HeaderNotFound) => StatusCode::BAD_REQUEST,
-        (_, Reason::NotAudited) => StatusCode::INTERNAL_SERVER_ERROR,
+        (_, Reason::NotAudited | Reason::PkiReferenceNotFound) => StatusCode::INTERNAL_SERVER_ERROR,
         (_, Reason::MountNotFound) if pattern.starts_with("/v1/sys/internal/ui/mounts") => {
             StatusCode::FORBIDDEN
         }

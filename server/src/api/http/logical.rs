@@ -96,7 +96,7 @@ impl HttpCall for v1::ListRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        Reply::list(response.keys, &input.window, response.warnings)
+        Reply::detailed_list(response.keys, &response.key_info, &input.window, response.warnings)
     }
 }
 

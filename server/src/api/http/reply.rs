@@ -1,6 +1,8 @@
 //! HTTP responses: a status, headers and a body. The body is Vault's response envelope, bare JSON,
 //! plain text, a backend's raw body, a file, or nothing.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -243,6 +245,16 @@ impl Reply {
         window: &ListWindow,
         warnings: Vec<String>,
     ) -> Self {
+        Self::detailed_list(keys, &BTreeMap::new(), window, warnings)
+    }
+
+    /// Like [`Self::list`], and adds `data.key_info` if there are details, given as JSON by key.
+    pub fn detailed_list(
+        keys: impl IntoIterator<Item = String>,
+        details: &BTreeMap<String, String>,
+        window: &ListWindow,
+        warnings: Vec<String>,
+    ) -> Self {
         let mut keys: Vec<String> = keys.into_iter().collect();
         window.apply(&mut keys, String::clone);
         if keys.is_empty() {
@@ -251,8 +263,12 @@ impl Reply {
                 ..Self::bare(StatusCode::NOT_FOUND, json!({ "errors": [] }))
             };
         }
+        let mut data = json!({ "keys": keys });
+        for (key, text) in keys.iter().filter_map(|key| details.get_key_value(key)) {
+            data["key_info"][key] = serde_json::from_str(text).unwrap_or_default();
+        }
         Self::enveloped(Envelope {
-            data: Data::Value(json!({ "keys": keys })),
+            data: Data::Value(data),
             warnings,
             ..Envelope::default()
         })

@@ -1,0 +1,92 @@
+//! The request fields that describe a CA certificate.
+
+use tenure_core::request_error::RequestError;
+
+use super::{
+    extensions::{ExtensionList, USAGE_FIELDS},
+    constraints,
+    join::joined,
+    names::{self, Names, Organization},
+    output,
+    signer::SIGNATURE_FIELDS,
+    validity::{self, NOT_BEFORE_DURATION},
+};
+use crate::{
+    fields::{Field, FieldKind},
+    request::Request,
+};
+
+const ORGANIZATION_FIELDS: [Field; 7] = [
+    Field::new("country", FieldKind::StringList, "The subject's countries (C)."),
+    Field::new("province", FieldKind::StringList, "The subject's states or provinces (ST)."),
+    Field::new("locality", FieldKind::StringList, "The subject's localities (L)."),
+    Field::new("street_address", FieldKind::StringList, "The subject's street addresses."),
+    Field::new("postal_code", FieldKind::StringList, "The subject's postal codes."),
+    Field::new("organization", FieldKind::StringList, "The subject's organizations (O)."),
+    Field::new("ou", FieldKind::StringList, "The subject's organizational units (OU)."),
+];
+// Text, because it can be negative.
+const MAX_PATH_LENGTH: Field = Field::new(
+    "max_path_length",
+    FieldKind::Text,
+    "How many levels of CAs may follow this one, or -1 for no limit. Defaults to one less than its \
+     issuer allows.",
+);
+
+/// The fields of a CA's certificate or CSR.
+pub(super) const CSR_FIELDS: &[Field] = joined!(
+    Field,
+    &[names::FIELDS, &ORGANIZATION_FIELDS, USAGE_FIELDS, SIGNATURE_FIELDS, output::FIELDS]
+);
+/// The fields of a CA's certificate.
+pub(super) const CERTIFICATE_FIELDS: &[Field] = joined!(
+    Field,
+    &[CSR_FIELDS, validity::FIELDS, &[NOT_BEFORE_DURATION, MAX_PATH_LENGTH], constraints::FIELDS]
+);
+
+/// Returns the encoded subject, and adds the SANs to `extensions`.
+pub(super) fn subject(
+    request: &Request<'_>,
+    mut names: Names,
+    extensions: &mut ExtensionList,
+) -> Result<Vec<u8>, RequestError> {
+    names.complete(request)?;
+    let [country, province, locality, street_address, postal_code, organization, ou] =
+        ORGANIZATION_FIELDS.map(|field| request.string_list(&field).map(Option::unwrap_or_default));
+    let subject = names.subject(Organization {
+        country: &country?,
+        province: &province?,
+        locality: &locality?,
+        street_address: &street_address?,
+        postal_code: &postal_code?,
+        organization: &organization?,
+        ou: &ou?,
+    });
+    extensions.set_alt_names(&subject, &names.alt.encode());
+    Ok(subject)
+}
+
+/// Adds the basic constraints and name constraints. `inherited` is the path length that the issuer
+/// leaves.
+pub(super) fn add_constraints(
+    request: &Request<'_>,
+    inherited: Option<u8>,
+    extensions: &mut ExtensionList,
+) -> Result<(), RequestError> {
+    let invalid = |problem: &str| RequestError::argument(MAX_PATH_LENGTH.name, problem);
+    let length = match request.text(&MAX_PATH_LENGTH)?.unwrap_or_default().trim() {
+        "" | "-1" => inherited,
+        text => Some(text.parse().map_err(|_| invalid("must be a number from -1 to 255"))?),
+    };
+    if let Some(max) = inherited.filter(|_| length > inherited) {
+        return Err(invalid(&format!("the issuer allows at most {max}")));
+    }
+    extensions.set_ca(length);
+    constraints::add(request, extensions)
+}
+
+/// Returns a warning if a CA certificate has an empty subject.
+pub(super) fn subject_warning(subject: &[u8]) -> Option<String> {
+    let warning = "the CA has an empty subject, which most clients reject; set common_name";
+    (subject == [super::asn1::SEQUENCE, 0]).then(|| warning.to_owned())
+}

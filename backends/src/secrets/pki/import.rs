@@ -1,0 +1,211 @@
+//! Imports CA certificates and private keys from PEM.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use serde_json::json;
+use tenure_core::request_error::RequestError;
+use zeroize::Zeroizing;
+
+use super::{
+    certificate::Certificate,
+    issuer_set::{Added, IssuerSet},
+    keys::{self, KEY_NAME},
+    output, pem,
+    private_key::KeyPair,
+    store::MALFORMED,
+};
+use crate::{
+    backend::{Endpoint, EndpointHandler, Reply, Verb},
+    external_call::Computation,
+    fields::{Field, FieldKind},
+    limits::{PKI_CERTIFICATE_BYTES_MAX, PKI_ISSUERS_MAX},
+    request::Request,
+};
+
+const PARSE_KEY: Computation = Computation {
+    name: "pki: parse a key",
+    // The output for an invalid key is empty.
+    run: |der| Some(Zeroizing::new(KeyPair::parse(der).map(|key| key.encode_to_vec()).unwrap_or_default())),
+};
+
+const BUNDLE: Field = Field::new(
+    "pem_bundle",
+    FieldKind::Text,
+    "The PEM blocks to import. Private keys are unencrypted PKCS #1, SEC 1 or PKCS #8.",
+)
+.required()
+.secret();
+const CERTIFICATE: Field = Field::new(
+    "certificate",
+    FieldKind::Text,
+    "The signed CA certificate in PEM, optionally with its chain.",
+)
+.required()
+.secret();
+
+const fn endpoint(
+    path: &'static str,
+    run: EndpointHandler,
+    fields: &'static [Field],
+    help: &'static str,
+) -> Endpoint {
+    Endpoint {
+        fields,
+        ..Endpoint::new(Verb::Write, path, run, help)
+    }
+}
+
+pub(super) const ENDPOINTS: &[Endpoint] = &[
+    endpoint(
+        "issuers/import/bundle",
+        import_bundle,
+        &[BUNDLE],
+        "Import CA certificates and private keys. Those that the mount already has are skipped.",
+    ),
+    endpoint("config/ca", import_bundle, &[BUNDLE], "The same as `issuers/import/bundle`."),
+    endpoint(
+        "issuers/import/cert",
+        |request| import_certificates(request, &BUNDLE),
+        &[BUNDLE],
+        "Import CA certificates without private keys.",
+    ),
+    endpoint(
+        "intermediate/set-signed",
+        |request| import_certificates(request, &CERTIFICATE),
+        &[CERTIFICATE],
+        "Import the certificate that another CA signed for a CSR of this mount.",
+    ),
+    endpoint("keys/import", import_key, &[BUNDLE, KEY_NAME], "Import one private key."),
+];
+
+/// The validated contents of a PEM field.
+#[derive(Default)]
+pub(super) struct Bundle {
+    /// DER encodings of CA certificates.
+    pub certificates: Vec<Vec<u8>>,
+    keys: Vec<Zeroizing<Vec<u8>>>,
+}
+
+impl Bundle {
+    pub fn read(request: &Request<'_>, field: &Field) -> Result<Self, RequestError> {
+        let invalid = |problem: &str| RequestError::argument(field.name, problem);
+        let text = Zeroizing::new(request.text(field)?.unwrap_or_default());
+        let blocks = pem::decode(&text).ok_or_else(|| invalid("has a malformed or incomplete PEM block"))?;
+        let mut bundle = Self::default();
+        for (block, number) in blocks.into_iter().zip(1_usize..) {
+            let invalid = |problem: &str| invalid(&format!("block {number} {problem}"));
+            match block.label.as_str() {
+                _ if block.der.len() > PKI_CERTIFICATE_BYTES_MAX => {
+                    return Err(invalid(&format!("exceeds {PKI_CERTIFICATE_BYTES_MAX} bytes")));
+                }
+                label if block.is_encrypted || label == "ENCRYPTED PRIVATE KEY" => {
+                    return Err(invalid("is encrypted; decrypt it with openssl pkey"));
+                }
+                "CERTIFICATE" | "X509 CERTIFICATE" => match Certificate::parse(&block.der) {
+                    Some(ca) if ca.extensions.is_ca() => bundle.certificates.push(block.der.to_vec()),
+                    Some(_) => return Err(invalid("is not a CA certificate")),
+                    None => return Err(invalid("is not a valid certificate")),
+                },
+                label if label.ends_with("PRIVATE KEY") => bundle.keys.push(block.der),
+                "EC PARAMETERS" | "X509 CRL" | "CRL" => {}
+                _ => return Err(invalid("is neither a certificate nor a private key")),
+            }
+        }
+        match bundle.certificates.len().max(bundle.keys.len()) {
+            0 => Err(invalid("has no PEM block; send the contents of the file, not its name")),
+            1..=PKI_ISSUERS_MAX => Ok(bundle),
+            _ => Err(invalid(&format!("has more than {PKI_ISSUERS_MAX} certificates or keys"))),
+        }
+    }
+
+    fn parse_keys(&self, request: &Request<'_>) -> Result<Vec<KeyPair>, RequestError> {
+        if self.keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let parsed = request.compute_parts(PARSE_KEY, self.keys.clone())?;
+        let keys = parsed.into_iter().zip(1_usize..).map(|(key, number)| match key {
+            [] => Err(RequestError::argument(
+                BUNDLE.name,
+                format!(
+                    "private key {number} is not a valid RSA (2048 to 8192 bits), P-256, P-384, \
+                     P-521 or Ed25519 key"
+                ),
+            )),
+            key => KeyPair::decode(key).map_err(|_| MALFORMED),
+        });
+        keys.collect()
+    }
+}
+
+fn import_bundle(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let bundle = Bundle::read(request, &BUNDLE)?;
+    import(request, &bundle)
+}
+
+fn import_certificates(request: &mut Request<'_>, field: &Field) -> Result<Reply, RequestError> {
+    let bundle = Bundle::read(request, field)?;
+    if !bundle.keys.is_empty() {
+        let problem = "must not contain private keys; use issuers/import/bundle for those";
+        return Err(RequestError::argument(field.name, problem));
+    }
+    import(request, &bundle)
+}
+
+fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestError> {
+    let parsed_keys = bundle.parse_keys(request)?;
+    let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
+    let keys = parsed_keys.iter().map(|key| set.add_key(request, key));
+    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    let issuers = bundle.certificates.iter().map(|der| set.add_issuer(request, der));
+    let issuers = issuers.collect::<Result<Vec<_>, _>>()?;
+    let mapping: BTreeMap<_, _> = issuers
+        .iter()
+        .filter_map(|added| Some((&added.id, set.issuers.get(&added.id)?.key_id.clone())))
+        .collect();
+    let has_key = |added: &&Added| mapping.get(&added.id).is_some_and(|key| !key.is_empty());
+    let signers: Vec<_> = issuers.iter().filter(|added| added.is_new).filter(has_key).collect();
+    match signers[..] {
+        [only] if set.config.default_follows_latest_issuer => {
+            set.config.default_issuer.clone_from(&only.id);
+        }
+        [_, _, ..] => warnings.push("several imported issuers have a key; check config/issuers"),
+        _ => {}
+    }
+    if !issuers.is_empty() && !issuers.iter().any(|added| has_key(&added)) {
+        warnings.push("the mount has no private key for these certificates, so they cannot sign");
+    }
+    set.save(request)?;
+    // Vault reports an empty list as null.
+    let ids = |all: &[Added], is_new: bool| {
+        let ids = all.iter().filter(|added| added.is_new == is_new);
+        let ids: Vec<_> = ids.map(|added| added.id.clone()).collect();
+        Some(ids).filter(|ids| !ids.is_empty())
+    };
+    let data = json!({
+        "imported_issuers": ids(&issuers, true),
+        "existing_issuers": ids(&issuers, false),
+        "imported_keys": ids(&keys, true),
+        "existing_keys": ids(&keys, false),
+        "mapping": mapping,
+    });
+    Ok(output::reply(data, warnings.into_iter().map(str::to_owned).collect()))
+}
+
+fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let bundle = Bundle::read(request, &BUNDLE)?;
+    let parsed_keys = bundle.parse_keys(request)?;
+    let ([key], []) = (parsed_keys.as_slice(), bundle.certificates.as_slice()) else {
+        return Err(RequestError::argument(BUNDLE.name, "must contain one private key and nothing else"));
+    };
+    let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
+    let Added { id, is_new } = set.add_key(request, key)?;
+    if is_new {
+        let name = keys::new_name(request, &set.config)?;
+        set.config.keys.insert(id.clone(), name);
+    } else {
+        warnings.push("the mount already has this key, and its name was not changed".to_owned());
+    }
+    set.save(request)?;
+    Ok(output::reply(keys::describe(&set.config, &id, key)?, warnings))
+}

@@ -1,0 +1,57 @@
+//! Lists the stored certificates.
+
+use der::Decode;
+use serde_json::json;
+use tenure_core::request_error::RequestError;
+use x509_cert::name::Name;
+
+use super::{
+    certificate::Certificate,
+    names::{AltNames, Names},
+    public_key::PublicKey,
+    store::{MALFORMED, StoredCertificate},
+    validity::format_time,
+};
+use crate::{
+    backend::{Endpoint, Reply, Verb},
+    request::Request,
+};
+
+/// The number of DNS names listed for each certificate. Matches OpenBao.
+const DNS_NAMES_LISTED: usize = 5;
+
+pub(super) const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(Verb::List, "certs", list, "List the serial numbers of the stored certificates."),
+    Endpoint::new(
+        Verb::List,
+        "certs/detailed",
+        list_detailed,
+        "List the stored certificates with their names, keys and validity.",
+    ),
+];
+
+fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.list::<StoredCertificate>()
+}
+
+fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut reply = list(request)?;
+    for serial in &reply.keys {
+        let stored: StoredCertificate = request.get(serial)?.ok_or(MALFORMED)?;
+        let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
+        let kind = PublicKey::parse(certificate.public_key).map(|key| key.kind);
+        let (mut alt, _) = AltNames::decode(&certificate.extensions).unwrap_or_default();
+        alt.dns.truncate(DNS_NAMES_LISTED);
+        let info = json!({
+            "common_name": Names::from_subject(certificate.subject).unwrap_or_default().common_name,
+            "dns_names": alt.dns,
+            "issuer": Name::from_der(certificate.issuer).unwrap_or_default().to_string(),
+            "key_type": kind.map(|kind| kind.name()),
+            "key_bits": kind.map(|kind| kind.bits()),
+            "not_before": format_time(certificate.not_before),
+            "not_after": format_time(certificate.not_after),
+        });
+        reply.key_info.insert(serial.clone(), info.to_string());
+    }
+    Ok(reply)
+}

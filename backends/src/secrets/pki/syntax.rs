@@ -1,0 +1,80 @@
+//! The syntax of host names, e-mail addresses and URIs.
+
+use std::borrow::Cow;
+
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
+
+const HOST_BYTES_MAX: usize = 253;
+const LABEL_BYTES_MAX: usize = 63;
+
+/// Converts the internationalized labels of a domain to Punycode. ASCII labels are not changed or
+/// checked.
+pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
+    if domain.is_ascii() {
+        return Some(domain.into());
+    }
+    let labels = domain.split('.').map(|label| {
+        if label.is_ascii() {
+            return Some(label.to_owned());
+        }
+        let label = label.to_lowercase();
+        let is_allowed = |c: char| {
+            use GeneralCategoryGroup::{Letter, Mark, Number};
+            c == '-' || matches!(c.general_category_group(), Letter | Mark | Number)
+        };
+        // Some characters, such as the Kelvin sign, become ASCII in lower case.
+        let is_valid = !label.is_ascii()
+            && label.chars().count() <= LABEL_BYTES_MAX
+            && label.chars().all(is_allowed);
+        let encoded = is_valid.then(|| idna::punycode::encode_str(&label))??;
+        Some(format!("xn--{encoded}"))
+    });
+    Some(labels.collect::<Option<Vec<_>>>()?.join(".").into())
+}
+
+/// Returns whether an ASCII name is a host name. Its first label may contain one wildcard.
+pub(super) fn is_host(name: &str) -> bool {
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let is_label = |(index, label): (usize, &str)| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '*' && index == 0;
+        (1..=LABEL_BYTES_MAX).contains(&label.len())
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && label.chars().all(is_allowed)
+    };
+    name.len() <= HOST_BYTES_MAX
+        && name.matches('*').count() <= 1
+        && name.split('.').enumerate().all(is_label)
+}
+
+/// Returns whether a name is not empty and has only visible ASCII characters.
+pub(super) fn is_visible_ascii(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// Returns an e-mail address with its domain in ASCII, or `None` if a certificate cannot hold it.
+pub(super) fn email(address: &str) -> Option<String> {
+    let (local, domain) = address.split_once('@')?;
+    let domain = to_ascii(domain)?;
+    let is_valid = is_visible_ascii(local) && is_visible_ascii(&domain) && !domain.contains('@');
+    is_valid.then(|| format!("{local}@{domain}"))
+}
+
+/// Returns whether a URI has only the characters of RFC 3986.
+pub(super) fn is_uri(uri: &str) -> bool {
+    is_visible_ascii(uri) && !uri.contains(['"', '<', '>', '\\', '^', '`', '{', '|', '}'])
+}
+
+/// Returns whether a URI has a `.` or `..` segment, with which it could leave an allowed path.
+pub(super) fn has_dot_segment(uri: &str) -> bool {
+    let decoded = percent_encoding::percent_decode_str(uri).decode_utf8_lossy();
+    let mut segments = decoded.split(['/', '?', '#']);
+    segments.any(|segment| matches!(segment, "." | ".."))
+}
+
+/// Returns the part of a URI between `://` and its path.
+pub(super) fn authority(uri: &str) -> Option<&str> {
+    let (scheme, rest) = uri.split_once("://")?;
+    let is_scheme = !scheme.contains([':', '/', '?', '#']);
+    rest.split(['/', '?', '#']).next().filter(|_| is_scheme)
+}
