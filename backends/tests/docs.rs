@@ -73,7 +73,7 @@ fn write_section(out: &mut String, backend: &Backend) {
         writeln!(out, "|---|---|---|---|").unwrap();
         for endpoint in backend.endpoints_at(path) {
             let (name, method) = (endpoint.verb.name(), method(endpoint.verb));
-            let (needs, help) = (required_capabilities(endpoint, backend.kind), endpoint.help);
+            let (needs, help) = (required_capabilities(endpoint), endpoint.help);
             writeln!(out, "| {name} | {method} | {needs} | {help} |").unwrap();
         }
         write_field_table(out, &backend.endpoints_at(path).collect::<Vec<_>>());
@@ -95,7 +95,7 @@ fn method(verb: Verb) -> &'static str {
 }
 
 /// Returns the capabilities that policies must grant on the path.
-fn required_capabilities(endpoint: &Endpoint, kind: MountKind) -> String {
+fn required_capabilities(endpoint: &Endpoint) -> String {
     let operation = |exists| {
         endpoint
             .verb
@@ -110,10 +110,7 @@ fn required_capabilities(endpoint: &Endpoint, kind: MountKind) -> String {
     match endpoint.caller {
         EndpointAuth::Token => required_capabilities,
         EndpointAuth::Sudo => format!("{required_capabilities}, and sudo"),
-        EndpointAuth::Unauthenticated => {
-            assert!(kind == MountKind::Auth, "{} needs no token", endpoint.path);
-            "no token".to_owned()
-        }
+        EndpointAuth::Unauthenticated => "no token".to_owned(),
     }
 }
 

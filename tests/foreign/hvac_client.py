@@ -103,6 +103,26 @@ def totp(client: hvac.Client) -> None:
     check(client.write_data("totp/code/ann", data={"code": code})["data"]["valid"], "a code of its own")
 
 
+def pki(client: hvac.Client) -> None:
+    client.sys.enable_secrets_engine("pki")
+    pki = client.secrets.pki
+    ec_key = {"key_type": "ec"}
+    root = pki.generate_root("internal", "Root", ec_key)["data"]
+    csr = pki.generate_intermediate("internal", "Services", ec_key)["data"]["csr"]
+    signed = pki.sign_intermediate(csr, "Services")["data"]["certificate"]
+    (issuer,) = pki.set_signed_intermediate(signed)["data"]["imported_issuers"]
+    pki.update_issuer(issuer, {"issuer_name": "services"})
+    check(pki.list_issuers()["data"]["key_info"][issuer]["issuer_name"] == "services", "the list lacks the name")
+    role = {"allowed_domains": ["shop.test"], "allow_subdomains": True, "ttl": "1h", "issuer_ref": "services"}
+    pki.create_or_update_role("web", role | ec_key)
+    issued = pki.generate_certificate("web", "www.shop.test")["data"]
+    check(issued["ca_chain"] == [signed, root["certificate"]], issued["ca_chain"])
+    check(issued["serial_number"] in pki.list_certificates()["data"]["keys"], "the certificate is not listed")
+    refused(InvalidRequest, "not allowed by this role", pki.generate_certificate, name="web", common_name="bank.test")
+    pki.delete_issuer(issuer)
+    refused(hvac.exceptions.InternalServerError, "unable to find PKI issuer", pki.read_issuer, issuer_ref=issuer)
+
+
 def database(client: hvac.Client, postgres: Postgres) -> None:
     client.sys.enable_secrets_engine("database")
     database = client.secrets.database
@@ -274,6 +294,7 @@ def main() -> None:
         kv(client)
         transit(client)
         totp(client)
+        pki(client)
         database(client, postgres)
         aws(client, aws_address)
         logins(client, github_address)

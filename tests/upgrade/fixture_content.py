@@ -323,6 +323,31 @@ def write_raised_limits(r: Recorder) -> None:
     r.store("auth/token/roles/networks", {"token_bound_cidrs": networks})
 
 
+def write_pki(r: Recorder) -> None:
+    """Needs cluster version 4. The CAs stay valid until 2099."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 4:
+        return
+    r.write("sys/mounts/pki", {"type": "pki"})
+    r.store("pki/config/cluster", {"path": "http://ca.test/v1/pki", "aia_path": "http://cdn.test"})
+    r.store("pki/config/urls", {"ocsp_servers": ["{{cluster_path}}/ocsp"], "enable_templating": True})
+    lasting = {"not_after": "2099-01-01T00:00:00Z"}
+    root = {"common_name": "Root", "key_type": "ed25519", "issuer_name": "root", "key_name": "root"}
+    r.write("pki/root/generate/internal", root | lasting)
+    csr = r.write("pki/intermediate/generate/internal", {"common_name": "Team"})["data"]["csr"]
+    signed = r.write("pki/root/sign-intermediate", {"csr": csr} | lasting)["data"]["certificate"]
+    (team,) = r.write("pki/intermediate/set-signed", {"certificate": signed})["data"]["imported_issuers"]
+    settings = {"issuer_name": "team", "manual_chain": "self,root", "leaf_not_after_behavior": "truncate"}
+    r.store(f"pki/issuer/{team}", settings | {"ocsp_servers": "http://team.test/ocsp"})
+    r.store("pki/config/issuers", {"default": "team", "default_follows_latest_issuer": True})
+    role = {"allowed_domains": "shop.test", "allow_subdomains": True, "key_type": "ec", "max_ttl": "2h"}
+    r.store("pki/roles/web", role)
+    issued = r.write("pki/issue/web", {"common_name": "www.shop.test"})
+    r.read(f"pki/cert/{issued['data']['serial_number']}")
+    r.read("pki/key/root")
+    r.expect("POST", "pki/issue/web", {"common_name": "api.shop.test"}, response={"data": {"issuing_ca": signed}})
+    r.expect("POST", "pki/issue/web", {"common_name": "bank.test"}, status=400)
+
+
 def write_groups(r: Recorder) -> None:
     """Needs cluster version 4."""
     if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 4:

@@ -171,6 +171,7 @@ def write_shamir(node: Node, binary: Path, target: Path) -> None:
         content.write_version_2(recorder)
         content.write_raised_limits(recorder)
         content.write_mysql(recorder)
+        content.write_pki(recorder)
         content.write_groups(recorder)
         content.write_cert_auth(recorder)
     snapshot = snapshot_during_cleanup(recorder, short_lived)

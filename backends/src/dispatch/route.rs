@@ -147,8 +147,11 @@ impl<'a> Target<'a> {
         let target = Target::route(context, path, Verb::Write, &[]);
         let resolved = target.and_then(|target| target.resolved);
         resolved.is_ok_and(|resolved| {
-            let holds = |condition: backend::Condition| condition(&resolved.scope(context, None)).unwrap_or(false);
-            resolved.endpoint.runs_on_standby || resolved.endpoint.runs_on_standby_if.is_some_and(holds)
+            let holds = |condition: backend::Condition| {
+                condition(&resolved.scope(context, None)).unwrap_or(false)
+            };
+            resolved.endpoint.runs_on_standby
+                || resolved.endpoint.runs_on_standby_if.is_some_and(holds)
         })
     }
 

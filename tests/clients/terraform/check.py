@@ -18,8 +18,18 @@ from typing import Any
 import services
 from dev_server import ROOT_TOKEN, DevServer, dev_server
 
+# The pki resources that perform an action once.
+PKI_ACTIONS = {
+    "vault_pki_secret_backend_cert",
+    "vault_pki_secret_backend_config_ca",
+    "vault_pki_secret_backend_intermediate_cert_request",
+    "vault_pki_secret_backend_intermediate_set_signed",
+    "vault_pki_secret_backend_root_cert",
+    "vault_pki_secret_backend_root_sign_intermediate",
+    "vault_pki_secret_backend_sign",
+}
 # The resource types that the provider cannot import, and a mount that it would import as type `kv`.
-NOT_IMPORTABLE = {
+NOT_IMPORTABLE = PKI_ACTIONS | {
     "vault_approle_auth_backend_login",
     "vault_approle_auth_backend_role_secret_id",
     "vault_audit_request_header",
@@ -47,7 +57,7 @@ NOT_IMPORTED = {
     "vault_token": {"ttl", "explicit_max_ttl"},
 }
 # The resource types that the provider replaces on any change, which the update leaves alone.
-NOT_UPDATABLE = {
+NOT_UPDATABLE = PKI_ACTIONS | {
     "vault_approle_auth_backend_login",
     "vault_approle_auth_backend_role_secret_id",
     "vault_audit",

@@ -3,8 +3,8 @@
 use tenure_core::request_error::RequestError;
 
 use super::{
-    extensions::{ExtensionList, USAGE_FIELDS},
     constraints,
+    extensions::{ExtensionList, USAGE_FIELDS},
     join::joined,
     names::{self, Names, Organization},
     output,
@@ -17,13 +17,41 @@ use crate::{
 };
 
 const ORGANIZATION_FIELDS: [Field; 7] = [
-    Field::new("country", FieldKind::StringList, "The subject's countries (C)."),
-    Field::new("province", FieldKind::StringList, "The subject's states or provinces (ST)."),
-    Field::new("locality", FieldKind::StringList, "The subject's localities (L)."),
-    Field::new("street_address", FieldKind::StringList, "The subject's street addresses."),
-    Field::new("postal_code", FieldKind::StringList, "The subject's postal codes."),
-    Field::new("organization", FieldKind::StringList, "The subject's organizations (O)."),
-    Field::new("ou", FieldKind::StringList, "The subject's organizational units (OU)."),
+    Field::new(
+        "country",
+        FieldKind::StringList,
+        "The subject's countries (C).",
+    ),
+    Field::new(
+        "province",
+        FieldKind::StringList,
+        "The subject's states or provinces (ST).",
+    ),
+    Field::new(
+        "locality",
+        FieldKind::StringList,
+        "The subject's localities (L).",
+    ),
+    Field::new(
+        "street_address",
+        FieldKind::StringList,
+        "The subject's street addresses.",
+    ),
+    Field::new(
+        "postal_code",
+        FieldKind::StringList,
+        "The subject's postal codes.",
+    ),
+    Field::new(
+        "organization",
+        FieldKind::StringList,
+        "The subject's organizations (O).",
+    ),
+    Field::new(
+        "ou",
+        FieldKind::StringList,
+        "The subject's organizational units (OU).",
+    ),
 ];
 // Text, because it can be negative.
 const MAX_PATH_LENGTH: Field = Field::new(
@@ -36,12 +64,23 @@ const MAX_PATH_LENGTH: Field = Field::new(
 /// The fields of a CA's certificate or CSR.
 pub(super) const CSR_FIELDS: &[Field] = joined!(
     Field,
-    &[names::FIELDS, &ORGANIZATION_FIELDS, USAGE_FIELDS, SIGNATURE_FIELDS, output::FIELDS]
+    &[
+        names::FIELDS,
+        &ORGANIZATION_FIELDS,
+        USAGE_FIELDS,
+        SIGNATURE_FIELDS,
+        output::FIELDS
+    ]
 );
 /// The fields of a CA's certificate.
 pub(super) const CERTIFICATE_FIELDS: &[Field] = joined!(
     Field,
-    &[CSR_FIELDS, validity::FIELDS, &[NOT_BEFORE_DURATION, MAX_PATH_LENGTH], constraints::FIELDS]
+    &[
+        CSR_FIELDS,
+        validity::FIELDS,
+        &[NOT_BEFORE_DURATION, MAX_PATH_LENGTH],
+        constraints::FIELDS
+    ]
 );
 
 /// Returns the encoded subject, and adds the SANs to `extensions`.
@@ -51,8 +90,15 @@ pub(super) fn subject(
     extensions: &mut ExtensionList,
 ) -> Result<Vec<u8>, RequestError> {
     names.complete(request)?;
-    let [country, province, locality, street_address, postal_code, organization, ou] =
-        ORGANIZATION_FIELDS.map(|field| request.string_list(&field).map(Option::unwrap_or_default));
+    let [
+        country,
+        province,
+        locality,
+        street_address,
+        postal_code,
+        organization,
+        ou,
+    ] = ORGANIZATION_FIELDS.map(|field| request.string_list(&field).map(Option::unwrap_or_default));
     let subject = names.subject(Organization {
         country: &country?,
         province: &province?,
@@ -76,7 +122,10 @@ pub(super) fn add_constraints(
     let invalid = |problem: &str| RequestError::argument(MAX_PATH_LENGTH.name, problem);
     let length = match request.text(&MAX_PATH_LENGTH)?.unwrap_or_default().trim() {
         "" | "-1" => inherited,
-        text => Some(text.parse().map_err(|_| invalid("must be a number from -1 to 255"))?),
+        text => Some(
+            text.parse()
+                .map_err(|_| invalid("must be a number from -1 to 255"))?,
+        ),
     };
     if let Some(max) = inherited.filter(|_| length > inherited) {
         return Err(invalid(&format!("the issuer allows at most {max}")));

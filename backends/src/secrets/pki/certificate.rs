@@ -107,7 +107,9 @@ impl<'a> Extensions<'a> {
     /// Returns the key identifier of the issuer.
     pub fn authority_key_id(&self) -> Option<&'a [u8]> {
         let value = self.get(&rfc5280::ID_CE_AUTHORITY_KEY_IDENTIFIER)?;
-        asn1::parse_sequence(value)?.first()?.content_of(asn1::primitive(0))
+        asn1::parse_sequence(value)?
+            .first()?
+            .content_of(asn1::primitive(0))
     }
 }
 
@@ -164,11 +166,14 @@ impl<'a> Certificate<'a> {
     /// Returns whether the certificate names itself as its issuer.
     pub fn is_root(&self) -> bool {
         let authority = self.extensions.authority_key_id();
-        self.issuer == self.subject && authority.is_none_or(|id| self.extensions.key_id() == Some(id))
+        self.issuer == self.subject
+            && authority.is_none_or(|id| self.extensions.key_id() == Some(id))
     }
 
     pub fn may_sign_crls(&self) -> bool {
-        self.extensions.key_usage().is_none_or(|usage| usage.crl_sign())
+        self.extensions
+            .key_usage()
+            .is_none_or(|usage| usage.crl_sign())
     }
 
     /// Returns whether this certificate names `issuer` and has its signature.

@@ -27,18 +27,42 @@ const fn field(name: &'static str, help: &'static str) -> Field {
 }
 
 pub(super) const FIELDS: &[Field] = &[
-    field("permitted_dns_domains", "Limits the CA to these DNS domains."),
+    field(
+        "permitted_dns_domains",
+        "Limits the CA to these DNS domains.",
+    ),
     field("permitted_ip_ranges", "Limits the CA to these CIDR blocks."),
-    field("permitted_email_addresses", "Limits the CA to these e-mail addresses or domains."),
-    field("permitted_uri_domains", "Limits the CA to URIs in these domains."),
-    field("excluded_dns_domains", "DNS domains that the CA must not certify."),
-    field("excluded_ip_ranges", "CIDR blocks that the CA must not certify."),
-    field("excluded_email_addresses", "E-mail addresses or domains that the CA must not certify."),
-    field("excluded_uri_domains", "Domains whose URIs the CA must not certify."),
+    field(
+        "permitted_email_addresses",
+        "Limits the CA to these e-mail addresses or domains.",
+    ),
+    field(
+        "permitted_uri_domains",
+        "Limits the CA to URIs in these domains.",
+    ),
+    field(
+        "excluded_dns_domains",
+        "DNS domains that the CA must not certify.",
+    ),
+    field(
+        "excluded_ip_ranges",
+        "CIDR blocks that the CA must not certify.",
+    ),
+    field(
+        "excluded_email_addresses",
+        "E-mail addresses or domains that the CA must not certify.",
+    ),
+    field(
+        "excluded_uri_domains",
+        "Domains whose URIs the CA must not certify.",
+    ),
 ];
 
 /// Adds the constraints in the request's [`FIELDS`], if there are any.
-pub(super) fn add(request: &Request<'_>, extensions: &mut ExtensionList) -> Result<(), RequestError> {
+pub(super) fn add(
+    request: &Request<'_>,
+    extensions: &mut ExtensionList,
+) -> Result<(), RequestError> {
     let mut lists = Vec::new();
     for (fields, list_tag) in FIELDS.chunks(TAGS.len()).zip([PERMITTED, EXCLUDED]) {
         let mut subtrees = Vec::new();
@@ -69,8 +93,12 @@ fn domain(tag: u8, text: &str) -> Option<Vec<u8>> {
 
 fn address_and_mask(block: &str) -> Option<Vec<u8>> {
     let (address, length) = block.split_once('/')?;
-    let (address, length) = (ip_bytes(address.parse().ok()?), length.parse::<usize>().ok()?);
-    let mask_byte = |index| !0xff_u8.unbounded_shr(length.saturating_sub(index * 8).try_into().unwrap_or(8));
+    let (address, length) = (
+        ip_bytes(address.parse().ok()?),
+        length.parse::<usize>().ok()?,
+    );
+    let mask_byte =
+        |index| !0xff_u8.unbounded_shr(length.saturating_sub(index * 8).try_into().unwrap_or(8));
     let mask: Vec<u8> = (0..address.len()).map(mask_byte).collect();
     let network = address.iter().zip(&mask).map(|(byte, mask)| byte & mask);
     (length <= address.len() * 8).then(|| network.chain(mask.iter().copied()).collect())
@@ -84,7 +112,10 @@ pub(super) fn check(issuer: &Certificate<'_>, names: &AltNames) -> Result<(), Re
         return Ok(());
     };
     let bases = |list_tag: u8, tag: u8| -> Vec<&[u8]> {
-        let subtrees = lists.iter().filter_map(|list| list.children(list_tag)).flatten();
+        let subtrees = lists
+            .iter()
+            .filter_map(|list| list.children(list_tag))
+            .flatten();
         subtrees
             .filter_map(|subtree| subtree.children(SEQUENCE)?.first()?.content_of(tag))
             .collect()
@@ -104,7 +135,10 @@ pub(super) fn check(issuer: &Certificate<'_>, names: &AltNames) -> Result<(), Re
 }
 
 fn is_in_domain(name: &str, domain: &[u8]) -> bool {
-    let (name, domain) = (name.as_bytes().to_ascii_lowercase(), domain.to_ascii_lowercase());
+    let (name, domain) = (
+        name.as_bytes().to_ascii_lowercase(),
+        domain.to_ascii_lowercase(),
+    );
     name.strip_suffix(domain.as_slice()).is_some_and(|left| {
         matches!(domain[..], [] | [b'.', ..]) || matches!(left, [] | [.., b'.'])
     })

@@ -17,8 +17,12 @@ use crate::{
     request::Request,
 };
 
-pub(super) const CSR: Field =
-    Field::new("csr", FieldKind::Text, "The certificate signing request, in PEM.").required();
+pub(super) const CSR: Field = Field::new(
+    "csr",
+    FieldKind::Text,
+    "The certificate signing request, in PEM.",
+)
+.required();
 pub(super) const LABEL: &str = "CERTIFICATE REQUEST";
 
 fn invalid(problem: impl std::fmt::Display) -> RequestError {
@@ -32,7 +36,9 @@ pub(super) fn read(request: &Request<'_>) -> Result<Vec<u8>, RequestError> {
     let block = blocks.iter().find(|block| block.label.ends_with(LABEL));
     let block = block.ok_or_else(|| invalid("must be a PEM block of type CERTIFICATE REQUEST"))?;
     if block.der.len() > PKI_CERTIFICATE_BYTES_MAX {
-        return Err(invalid(format!("must be at most {PKI_CERTIFICATE_BYTES_MAX} bytes")));
+        return Err(invalid(format!(
+            "must be at most {PKI_CERTIFICATE_BYTES_MAX} bytes"
+        )));
     }
     Ok(block.der.to_vec())
 }
@@ -47,7 +53,9 @@ pub(super) fn verify(der: &[u8]) -> Result<(Csr<'_>, PublicKey<'_>), RequestErro
             invalid("its key must be RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519")
         })?;
     if !key.verifies(&csr.signed) {
-        return Err(invalid("its signature is invalid, or uses an unsupported algorithm"));
+        return Err(invalid(
+            "its signature is invalid, or uses an unsupported algorithm",
+        ));
     }
     Ok((csr, key))
 }
@@ -84,7 +92,10 @@ impl Csr<'_> {
             None => Some(Vec::new()),
         };
         let own = own.ok_or_else(|| invalid("its subject alternative names are malformed"))?;
-        let mut names: Vec<_> = OtherName::read(request)?.iter().map(OtherName::encode).collect();
+        let mut names: Vec<_> = OtherName::read(request)?
+            .iter()
+            .map(OtherName::encode)
+            .collect();
         // Keep the extension as it is, unless it must change.
         if !names.is_empty() || self.subject == [asn1::SEQUENCE, 0] {
             names.extend(own.iter().map(|name| name.der.to_vec()));

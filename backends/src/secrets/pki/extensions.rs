@@ -73,16 +73,28 @@ pub(super) struct Usages {
 }
 
 impl Usages {
-    pub fn parse(key: &[String], extended: &[String], oids: &[String]) -> Result<Self, RequestError> {
+    pub fn parse(
+        key: &[String],
+        extended: &[String],
+        oids: &[String],
+    ) -> Result<Self, RequestError> {
         let bit = |name: &str| {
-            let index = KEY_USAGES.iter().position(|known| known.eq_ignore_ascii_case(name));
+            let index = KEY_USAGES
+                .iter()
+                .position(|known| known.eq_ignore_ascii_case(name));
             index.map(|index| DIGITAL_SIGNATURE >> index)
         };
-        let expected = "a key usage, such as DigitalSignature, ContentCommitment or KeyEncipherment";
+        let expected =
+            "a key usage, such as DigitalSignature, ContentCommitment or KeyEncipherment";
         let bits = parse_entries(KEY_USAGE.name, key, expected, bit)?;
         let expected = "an extended key usage, such as ServerAuth, ClientAuth or CodeSigning";
         let mut extended = parse_entries(EXT_KEY_USAGE.name, extended, expected, extended_usage)?;
-        extended.extend(parse_entries(EXT_KEY_USAGE_OIDS.name, oids, "an OID", asn1::parse_oid)?);
+        extended.extend(parse_entries(
+            EXT_KEY_USAGE_OIDS.name,
+            oids,
+            "an OID",
+            asn1::parse_oid,
+        )?);
         Ok(Self {
             key: bits.into_iter().fold(0, |all, bit| all | bit),
             extended,
@@ -95,12 +107,17 @@ impl Usages {
         Self::parse(
             &request.string_list(&KEY_USAGE)?.unwrap_or_else(default),
             &request.string_list(&EXT_KEY_USAGE)?.unwrap_or_default(),
-            &request.string_list(&EXT_KEY_USAGE_OIDS)?.unwrap_or_default(),
+            &request
+                .string_list(&EXT_KEY_USAGE_OIDS)?
+                .unwrap_or_default(),
         )
     }
 
     /// Reads [`USAGE_FIELDS`] for a CA, whose key only signs.
-    pub fn read_for_ca(request: &Request<'_>, warnings: &mut Vec<String>) -> Result<Self, RequestError> {
+    pub fn read_for_ca(
+        request: &Request<'_>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, RequestError> {
         let mut usages = Self::read(request, &[])?;
         if usages.key & !(DIGITAL_SIGNATURE | CERT_AND_CRL_SIGN) != 0 {
             let warning = "key_usage: a CA has only CertSign, CRLSign and DigitalSignature; the \
@@ -152,7 +169,11 @@ impl ExtensionList {
 
     /// Copies all extensions except those of one type.
     pub fn copy(&mut self, extensions: &Extensions<'_>, except: &ObjectIdentifier) {
-        for extension in extensions.0.iter().filter(|one| one.id != except.as_bytes()) {
+        for extension in extensions
+            .0
+            .iter()
+            .filter(|one| one.id != except.as_bytes())
+        {
             self.insert(extension.id, extension.der.to_vec());
         }
     }
@@ -173,7 +194,8 @@ impl ExtensionList {
             }
         }
         // RFC 3161 requires this of a time stamping authority.
-        let is_critical = extended.len() == 1 && extended.first() == extended_usage("TimeStamping").as_ref();
+        let is_critical =
+            extended.len() == 1 && extended.first() == extended_usage("TimeStamping").as_ref();
         self.set_list(&rfc5280::ID_CE_EXT_KEY_USAGE, is_critical, &extended);
     }
 
@@ -207,15 +229,25 @@ impl ExtensionList {
     }
 
     pub fn set_urls(&mut self, urls: &Urls) {
-        let ocsp = urls.ocsp_servers.iter().map(|url| (rfc5280::ID_AD_OCSP, url));
+        let ocsp = urls
+            .ocsp_servers
+            .iter()
+            .map(|url| (rfc5280::ID_AD_OCSP, url));
         let issuers = urls.issuing_certificates.iter();
         let access = ocsp.chain(issuers.map(|url| (rfc5280::ID_AD_CA_ISSUERS, url)));
-        let access = access.map(|(method, url)| sequence(&[&asn1::oid(&method), &element(URI, &[url])]));
+        let access =
+            access.map(|(method, url)| sequence(&[&asn1::oid(&method), &element(URI, &[url])]));
         let access: Vec<_> = access.collect();
         self.set_list(&rfc5280::ID_PE_AUTHORITY_INFO_ACCESS, false, &access);
         for (id, urls) in [
-            (rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS, &urls.crl_distribution_points),
-            (rfc5280::ID_CE_FRESHEST_CRL, &urls.delta_crl_distribution_points),
+            (
+                rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS,
+                &urls.crl_distribution_points,
+            ),
+            (
+                rfc5280::ID_CE_FRESHEST_CRL,
+                &urls.delta_crl_distribution_points,
+            ),
         ] {
             let points = urls.iter().map(|url| {
                 let full_name = element(constructed(0), &[element(URI, &[url])]);

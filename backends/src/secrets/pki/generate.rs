@@ -39,7 +39,8 @@ const ADD_BASIC_CONSTRAINTS: Field = Field::new(
 );
 const KEY_FIELDS: &[Field] = &[KEY_TYPE, KEY_BITS, KEY_NAME, KEY_REF];
 const ROOT_FIELDS: &[Field] = joined!(Field, &[CERTIFICATE_FIELDS, KEY_FIELDS, &[ISSUER_NAME]]);
-const INTERMEDIATE_FIELDS: &[Field] = joined!(Field, &[CSR_FIELDS, KEY_FIELDS, &[ADD_BASIC_CONSTRAINTS]]);
+const INTERMEDIATE_FIELDS: &[Field] =
+    joined!(Field, &[CSR_FIELDS, KEY_FIELDS, &[ADD_BASIC_CONSTRAINTS]]);
 /// The name that `root/rotate` gives the new root, and that `root/replace` looks for.
 const NEXT: &str = "next";
 
@@ -87,7 +88,10 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "intermediate/generate/{type}",
         "Generate a CSR for an intermediate CA. The types are those of `root/generate`.",
     ),
-    intermediate("issuers/generate/intermediate/{type}", "The same as `intermediate/generate`."),
+    intermediate(
+        "issuers/generate/intermediate/{type}",
+        "The same as `intermediate/generate`.",
+    ),
     intermediate(
         "intermediate/cross-sign",
         "Generate a CSR for an existing key, so that another CA can cross-sign it.",
@@ -109,14 +113,26 @@ impl CaKey {
         let reference = reference.as_deref().unwrap_or(DEFAULT);
         let (id, pair) = match kind {
             "internal" | "exported" if reference != DEFAULT => {
-                return Err(RequestError::argument(KEY_REF.name, "requires the type existing"));
+                return Err(RequestError::argument(
+                    KEY_REF.name,
+                    "requires the type existing",
+                ));
             }
             "internal" | "exported" => keys::add_generated(request, set)?,
             // The path of cross-sign has no type.
             "existing" | "" => existing_key(request, set, reference)?,
-            _ => return Err(RequestError::argument("type", "must be internal, exported or existing")),
+            _ => {
+                return Err(RequestError::argument(
+                    "type",
+                    "must be internal, exported or existing",
+                ));
+            }
         };
-        Ok(Self { id, pair, is_exported: kind == "exported" })
+        Ok(Self {
+            id,
+            pair,
+            is_exported: kind == "exported",
+        })
     }
 
     fn exported(&self) -> Option<&KeyPair> {
@@ -129,19 +145,29 @@ fn existing_key(
     set: &IssuerSet,
     reference: &str,
 ) -> Result<(String, KeyPair), RequestError> {
-    let found = set.config.key_id(reference).and_then(|id| set.keys.get_key_value(id));
-    let (id, key) = found.ok_or_else(|| RequestError::argument(KEY_REF.name, NO_SUCH_KEY.message))?;
+    let found = set
+        .config
+        .key_id(reference)
+        .and_then(|id| set.keys.get_key_value(id));
+    let (id, key) =
+        found.ok_or_else(|| RequestError::argument(KEY_REF.name, NO_SUCH_KEY.message))?;
     let kind = key.public_key()?.kind;
     let differs = |field: &Field, actual: &str| {
         let given = request.text(field)?.unwrap_or_default();
         match given.is_empty() || given == "0" || given == actual {
             true => Ok(()),
-            false => Err(RequestError::argument(field.name, "differs from that of the existing key")),
+            false => Err(RequestError::argument(
+                field.name,
+                "differs from that of the existing key",
+            )),
         }
     };
     differs(&KEY_TYPE, kind.name())?;
     differs(&KEY_BITS, &kind.bits().to_string())?;
-    differs(&KEY_NAME, set.config.keys.get(id).map_or("", String::as_str))?;
+    differs(
+        &KEY_NAME,
+        set.config.keys.get(id).map_or("", String::as_str),
+    )?;
     Ok((id.clone(), key.clone()))
 }
 
@@ -185,7 +211,9 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
     let id = set.add_issuer(request, &der)?.id;
     set.config.issuers.insert(id.clone(), name.clone());
     if let Some(issuer) = set.issuers.get_mut(&id) {
-        algorithm.name().clone_into(&mut issuer.revocation_signature_algorithm);
+        algorithm
+            .name()
+            .clone_into(&mut issuer.revocation_signature_algorithm);
     }
     if set.config.default_follows_latest_issuer {
         set.config.default_issuer.clone_from(&id);
@@ -203,7 +231,12 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
         "key_id": key.id,
         "key_name": set.config.keys.get(&key.id),
     });
-    output.insert(&mut data, ("certificate", output.certificate(&der)), key.exported(), &[])?;
+    output.insert(
+        &mut data,
+        ("certificate", output.certificate(&der)),
+        key.exported(),
+        &[],
+    )?;
     Ok(output::reply(data, warnings))
 }
 
@@ -214,7 +247,11 @@ fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if request.boolean(&ADD_BASIC_CONSTRAINTS)?.unwrap_or(false) {
         extensions.set_ca(None);
     }
-    let is_given = |field: &Field| request.string_list(field).is_ok_and(|list| list.is_some_and(|list| !list.is_empty()));
+    let is_given = |field: &Field| {
+        request
+            .string_list(field)
+            .is_ok_and(|list| list.is_some_and(|list| !list.is_empty()))
+    };
     if USAGE_FIELDS.iter().any(is_given) {
         extensions.set_usages(&Usages::read_for_ca(request, &mut warnings)?);
     }
@@ -225,11 +262,23 @@ fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         sequence(&[&asn1::oid(&EXTENSION_REQUEST), &element(SET, &[extensions])])
     });
     let attributes = element(constructed(0), attribute.as_slice());
-    let body = sequence(&[&asn1::integer(&[0]), &subject, &key.pair.public, &attributes]);
-    let der = key.pair.sign_structure(request, options.algorithm(&key.pair)?, &body)?;
+    let body = sequence(&[
+        &asn1::integer(&[0]),
+        &subject,
+        &key.pair.public,
+        &attributes,
+    ]);
+    let der = key
+        .pair
+        .sign_structure(request, options.algorithm(&key.pair)?, &body)?;
     set.save(request)?;
 
     let (output, mut data) = (Output::read(request)?, json!({"key_id": key.id}));
-    output.insert(&mut data, ("csr", output.encode(csr::LABEL, &der)), key.exported(), &[])?;
+    output.insert(
+        &mut data,
+        ("csr", output.encode(csr::LABEL, &der)),
+        key.exported(),
+        &[],
+    )?;
     Ok(output::reply(data, warnings))
 }

@@ -26,7 +26,13 @@ use crate::{
 const PARSE_KEY: Computation = Computation {
     name: "pki: parse a key",
     // The output for an invalid key is empty.
-    run: |der| Some(Zeroizing::new(KeyPair::parse(der).map(|key| key.encode_to_vec()).unwrap_or_default())),
+    run: |der| {
+        Some(Zeroizing::new(
+            KeyPair::parse(der)
+                .map(|key| key.encode_to_vec())
+                .unwrap_or_default(),
+        ))
+    },
 };
 
 const BUNDLE: Field = Field::new(
@@ -63,7 +69,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         &[BUNDLE],
         "Import CA certificates and private keys. Those that the mount already has are skipped.",
     ),
-    endpoint("config/ca", import_bundle, &[BUNDLE], "The same as `issuers/import/bundle`."),
+    endpoint(
+        "config/ca",
+        import_bundle,
+        &[BUNDLE],
+        "The same as `issuers/import/bundle`.",
+    ),
     endpoint(
         "issuers/import/cert",
         |request| import_certificates(request, &BUNDLE),
@@ -76,7 +87,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         &[CERTIFICATE],
         "Import the certificate that another CA signed for a CSR of this mount.",
     ),
-    endpoint("keys/import", import_key, &[BUNDLE, KEY_NAME], "Import one private key."),
+    endpoint(
+        "keys/import",
+        import_key,
+        &[BUNDLE, KEY_NAME],
+        "Import one private key.",
+    ),
 ];
 
 /// The validated contents of a PEM field.
@@ -91,19 +107,24 @@ impl Bundle {
     pub fn read(request: &Request<'_>, field: &Field) -> Result<Self, RequestError> {
         let invalid = |problem: &str| RequestError::argument(field.name, problem);
         let text = Zeroizing::new(request.text(field)?.unwrap_or_default());
-        let blocks = pem::decode(&text).ok_or_else(|| invalid("has a malformed or incomplete PEM block"))?;
+        let blocks =
+            pem::decode(&text).ok_or_else(|| invalid("has a malformed or incomplete PEM block"))?;
         let mut bundle = Self::default();
         for (block, number) in blocks.into_iter().zip(1_usize..) {
             let invalid = |problem: &str| invalid(&format!("block {number} {problem}"));
             match block.label.as_str() {
                 _ if block.der.len() > PKI_CERTIFICATE_BYTES_MAX => {
-                    return Err(invalid(&format!("exceeds {PKI_CERTIFICATE_BYTES_MAX} bytes")));
+                    return Err(invalid(&format!(
+                        "exceeds {PKI_CERTIFICATE_BYTES_MAX} bytes"
+                    )));
                 }
                 label if block.is_encrypted || label == "ENCRYPTED PRIVATE KEY" => {
                     return Err(invalid("is encrypted; decrypt it with openssl pkey"));
                 }
                 "CERTIFICATE" | "X509 CERTIFICATE" => match Certificate::parse(&block.der) {
-                    Some(ca) if ca.extensions.is_ca() => bundle.certificates.push(block.der.to_vec()),
+                    Some(ca) if ca.extensions.is_ca() => {
+                        bundle.certificates.push(block.der.to_vec())
+                    }
                     Some(_) => return Err(invalid("is not a CA certificate")),
                     None => return Err(invalid("is not a valid certificate")),
                 },
@@ -113,9 +134,13 @@ impl Bundle {
             }
         }
         match bundle.certificates.len().max(bundle.keys.len()) {
-            0 => Err(invalid("has no PEM block; send the contents of the file, not its name")),
+            0 => Err(invalid(
+                "has no PEM block; send the contents of the file, not its name",
+            )),
             1..=PKI_ISSUERS_MAX => Ok(bundle),
-            _ => Err(invalid(&format!("has more than {PKI_ISSUERS_MAX} certificates or keys"))),
+            _ => Err(invalid(&format!(
+                "has more than {PKI_ISSUERS_MAX} certificates or keys"
+            ))),
         }
     }
 
@@ -157,14 +182,21 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
     let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
     let keys = parsed_keys.iter().map(|key| set.add_key(request, key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    let issuers = bundle.certificates.iter().map(|der| set.add_issuer(request, der));
+    let issuers = bundle
+        .certificates
+        .iter()
+        .map(|der| set.add_issuer(request, der));
     let issuers = issuers.collect::<Result<Vec<_>, _>>()?;
     let mapping: BTreeMap<_, _> = issuers
         .iter()
         .filter_map(|added| Some((&added.id, set.issuers.get(&added.id)?.key_id.clone())))
         .collect();
     let has_key = |added: &&Added| mapping.get(&added.id).is_some_and(|key| !key.is_empty());
-    let signers: Vec<_> = issuers.iter().filter(|added| added.is_new).filter(has_key).collect();
+    let signers: Vec<_> = issuers
+        .iter()
+        .filter(|added| added.is_new)
+        .filter(has_key)
+        .collect();
     match signers[..] {
         [only] if set.config.default_follows_latest_issuer => {
             set.config.default_issuer.clone_from(&only.id);
@@ -189,14 +221,20 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
         "existing_keys": ids(&keys, false),
         "mapping": mapping,
     });
-    Ok(output::reply(data, warnings.into_iter().map(str::to_owned).collect()))
+    Ok(output::reply(
+        data,
+        warnings.into_iter().map(str::to_owned).collect(),
+    ))
 }
 
 fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let bundle = Bundle::read(request, &BUNDLE)?;
     let parsed_keys = bundle.parse_keys(request)?;
     let ([key], []) = (parsed_keys.as_slice(), bundle.certificates.as_slice()) else {
-        return Err(RequestError::argument(BUNDLE.name, "must contain one private key and nothing else"));
+        return Err(RequestError::argument(
+            BUNDLE.name,
+            "must contain one private key and nothing else",
+        ));
     };
     let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
     let Added { id, is_new } = set.add_key(request, key)?;
@@ -207,5 +245,8 @@ fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         warnings.push("the mount already has this key, and its name was not changed".to_owned());
     }
     set.save(request)?;
-    Ok(output::reply(keys::describe(&set.config, &id, key)?, warnings))
+    Ok(output::reply(
+        keys::describe(&set.config, &id, key)?,
+        warnings,
+    ))
 }

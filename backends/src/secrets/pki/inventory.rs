@@ -21,7 +21,12 @@ use crate::{
 const DNS_NAMES_LISTED: usize = 5;
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new(Verb::List, "certs", list, "List the serial numbers of the stored certificates."),
+    Endpoint::new(
+        Verb::List,
+        "certs",
+        list,
+        "List the serial numbers of the stored certificates.",
+    ),
     Endpoint::new(
         Verb::List,
         "certs/detailed",

@@ -30,7 +30,11 @@ use crate::{
     unsupported::Unsupported,
 };
 
-const USER_IDS: Field = Field::new("user_ids", FieldKind::StringList, "The subject's user IDs (UID).");
+const USER_IDS: Field = Field::new(
+    "user_ids",
+    FieldKind::StringList,
+    "The subject's user IDs (UID).",
+);
 const REMOVE_ROOTS: Field = Field::new(
     "remove_roots_from_chain",
     FieldKind::Bool,
@@ -43,19 +47,39 @@ const NOT_CA: Field = Field::new(
 );
 const ROLE: Field = Field::new("role", FieldKind::Text, "A role that limits the lifetime.");
 
-const COMMON_FIELDS: &[Field] = joined!(Field, &[validity::FIELDS, output::FIELDS, &[REMOVE_ROOTS]]);
-const ISSUE_FIELDS: &[Field] =
-    joined!(Field, &[names::FIELDS, &[USER_IDS, KEY_TYPE, KEY_BITS], COMMON_FIELDS]);
+const COMMON_FIELDS: &[Field] =
+    joined!(Field, &[validity::FIELDS, output::FIELDS, &[REMOVE_ROOTS]]);
+const ISSUE_FIELDS: &[Field] = joined!(
+    Field,
+    &[
+        names::FIELDS,
+        &[USER_IDS, KEY_TYPE, KEY_BITS],
+        COMMON_FIELDS
+    ]
+);
 const SIGN_FIELDS: &[Field] = joined!(Field, &[&[CSR], names::FIELDS, &[USER_IDS], COMMON_FIELDS]);
-const VERBATIM_FIELDS: &[Field] =
-    joined!(Field, &[&[CSR, OTHER_SANS, NOT_CA], USAGE_FIELDS, SIGNATURE_FIELDS, COMMON_FIELDS]);
+const VERBATIM_FIELDS: &[Field] = joined!(
+    Field,
+    &[
+        &[CSR, OTHER_SANS, NOT_CA],
+        USAGE_FIELDS,
+        SIGNATURE_FIELDS,
+        COMMON_FIELDS
+    ]
+);
 
 const UNSUPPORTED: &[Unsupported] = &[
     Unsupported::rejected(&["cert_metadata"], "certificates have no metadata"),
     // The path or the role selects the issuer, so that a policy can restrict it.
     Unsupported::ignored(&["issuer_ref"]).with_default("default"),
     // Clients send these to sign-verbatim too, where only the CSR has names.
-    Unsupported::ignored(&["common_name", "alt_names", "ip_sans", "uri_sans", "user_ids"]),
+    Unsupported::ignored(&[
+        "common_name",
+        "alt_names",
+        "ip_sans",
+        "uri_sans",
+        "user_ids",
+    ]),
     Unsupported::ignored(&["exclude_cn_from_sans"]).with_default("true"),
 ];
 
@@ -74,8 +98,18 @@ const fn endpoint(
 }
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
-    endpoint("issue/{role}", issue, ISSUE_FIELDS, "Generate a private key and a certificate."),
-    endpoint("sign/{role}", sign, SIGN_FIELDS, "Sign a CSR within the limits of a role."),
+    endpoint(
+        "issue/{role}",
+        issue,
+        ISSUE_FIELDS,
+        "Generate a private key and a certificate.",
+    ),
+    endpoint(
+        "sign/{role}",
+        sign,
+        SIGN_FIELDS,
+        "Sign a CSR within the limits of a role.",
+    ),
     endpoint(
         "sign-verbatim",
         sign_verbatim,
@@ -188,7 +222,10 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     extensions.set_usages(&Usages::read(request, &DEFAULT_KEY_USAGE)?);
     extensions.set_key_id(&key.id());
     csr.copy_extensions(request, &mut extensions)?;
-    if request.boolean(&NOT_CA)?.unwrap_or(role.basic_constraints_valid_for_non_ca) {
+    if request
+        .boolean(&NOT_CA)?
+        .unwrap_or(role.basic_constraints_valid_for_non_ca)
+    {
         extensions.set_not_ca();
     }
     leaf.warn_if_ca(&csr);
@@ -203,18 +240,33 @@ fn check_key(role: &Role, kind: KeyKind) -> Result<(), RequestError> {
     let problem = match role.key_type.as_str() {
         "any" => return Ok(()),
         name if name != kind.name() => format!("the role requires keys of type {name}"),
-        _ if !is_large_enough => format!("the role requires a key of at least {} bits", role.key_bits),
+        _ if !is_large_enough => {
+            format!("the role requires a key of at least {} bits", role.key_bits)
+        }
         _ => return Ok(()),
     };
     Err(RequestError::argument(CSR.name, problem))
 }
 
 impl<'a> Leaf<'a> {
-    fn new(request: &Request<'_>, role: &'a Role, signer: Signer<'a>) -> Result<Self, RequestError> {
+    fn new(
+        request: &Request<'_>,
+        role: &'a Role,
+        signer: Signer<'a>,
+    ) -> Result<Self, RequestError> {
         let mut warnings = Vec::new();
         let validity = Validity::for_role(request, role, &mut warnings)?;
-        let validity = signer.limit(validity, &signer.issuer.leaf_not_after_behavior, &mut warnings)?;
-        Ok(Self { role, signer, validity, warnings })
+        let validity = signer.limit(
+            validity,
+            &signer.issuer.leaf_not_after_behavior,
+            &mut warnings,
+        )?;
+        Ok(Self {
+            role,
+            signer,
+            validity,
+            warnings,
+        })
     }
 
     fn warn(&mut self, warning: &str) {
@@ -245,7 +297,11 @@ impl<'a> Leaf<'a> {
     }
 
     /// Returns the requested names, if the role and the issuer allow all of them.
-    fn allowed_names(&mut self, request: &Request<'_>, csr: Option<&Csr<'_>>) -> Result<Names, RequestError> {
+    fn allowed_names(
+        &mut self,
+        request: &Request<'_>,
+        csr: Option<&Csr<'_>>,
+    ) -> Result<Names, RequestError> {
         let mut names = Names::read(request)?;
         names.user_ids = request.string_list(&USER_IDS)?.unwrap_or_default();
         if let Some(csr) = csr {
@@ -277,7 +333,12 @@ impl<'a> Leaf<'a> {
             alt.others.append(&mut names.alt.others);
             let mut included = alt.encode();
             included.sort_unstable();
-            if names.alt.encode().iter().any(|name| included.binary_search(name).is_err()) {
+            if names
+                .alt
+                .encode()
+                .iter()
+                .any(|name| included.binary_search(name).is_err())
+            {
                 self.warn(
                     "alt_names, ip_sans and uri_sans that are not in the CSR were ignored, because \
                      the role sets use_csr_sans",
@@ -289,7 +350,11 @@ impl<'a> Leaf<'a> {
     }
 
     /// Returns the encoded subject and the extensions. Only the names come from the caller.
-    fn contents(&self, names: &Names, key: PublicKey<'_>) -> Result<(Vec<u8>, ExtensionList), RequestError> {
+    fn contents(
+        &self,
+        names: &Names,
+        key: PublicKey<'_>,
+    ) -> Result<(Vec<u8>, ExtensionList), RequestError> {
         let subject = names.subject(self.role.organization());
         let mut extensions = ExtensionList::default();
         extensions.set_usages(&self.role.usages()?);
@@ -342,7 +407,12 @@ impl<'a> Leaf<'a> {
             "expiration": self.validity.not_after,
             "issuing_ca": output.certificate(&issuer.certificate),
         });
-        output.insert(&mut data, ("certificate", output.certificate(&der)), key, &chain)?;
+        output.insert(
+            &mut data,
+            ("certificate", output.certificate(&der)),
+            key,
+            &chain,
+        )?;
         if !chain.is_empty() {
             data["ca_chain"] = chain.into();
         }

@@ -49,7 +49,11 @@ impl IssuerSet {
     }
 
     /// Adds a key without a name, and gives it to the issuers that certify it.
-    pub fn add_key(&mut self, request: &mut Request<'_>, key: &KeyPair) -> Result<Added, RequestError> {
+    pub fn add_key(
+        &mut self,
+        request: &mut Request<'_>,
+        key: &KeyPair,
+    ) -> Result<Added, RequestError> {
         if let Some(id) = self.key_id(&key.public) {
             return Ok(Added { id, is_new: false });
         }
@@ -70,14 +74,25 @@ impl IssuerSet {
     }
 
     fn key_id(&self, public_key: &[u8]) -> Option<String> {
-        let found = self.keys.iter().find(|(_, key)| is_same_key(&key.public, public_key));
+        let found = self
+            .keys
+            .iter()
+            .find(|(_, key)| is_same_key(&key.public, public_key));
         found.map(|(id, _)| id.clone())
     }
 
     /// Adds a valid CA certificate as an issuer without a name. The first issuer that has a key
     /// becomes the default.
-    pub fn add_issuer(&mut self, request: &mut Request<'_>, der: &[u8]) -> Result<Added, RequestError> {
-        if let Some(issuer) = self.issuers.values().find(|issuer| issuer.certificate == der) {
+    pub fn add_issuer(
+        &mut self,
+        request: &mut Request<'_>,
+        der: &[u8],
+    ) -> Result<Added, RequestError> {
+        if let Some(issuer) = self
+            .issuers
+            .values()
+            .find(|issuer| issuer.certificate == der)
+        {
             let id = issuer.id.clone();
             return Ok(Added { id, is_new: false });
         }
@@ -140,14 +155,22 @@ impl IssuerSet {
                 continue;
             };
             let is_automatic = issuer.manual_chain.is_empty();
-            let parents = if is_automatic { &issuer.parents } else { &issuer.manual_chain };
+            let parents = if is_automatic {
+                &issuer.parents
+            } else {
+                &issuer.manual_chain
+            };
             for parent in parents {
                 if !chain.iter().any(|(known, _)| known == parent) {
                     chain.push((parent, is_automatic));
                 }
             }
         }
-        chain.iter().skip(1).map(|(id, _)| (*id).to_owned()).collect()
+        chain
+            .iter()
+            .skip(1)
+            .map(|(id, _)| (*id).to_owned())
+            .collect()
     }
 
     /// Rebuilds the chains, and writes the records that have changed.
@@ -159,11 +182,19 @@ impl IssuerSet {
                 request.put(id, issuer)?;
             }
         }
-        for id in self.stored_issuers.keys().filter(|id| !self.issuers.contains_key(*id)) {
+        for id in self
+            .stored_issuers
+            .keys()
+            .filter(|id| !self.issuers.contains_key(*id))
+        {
             request.delete::<Issuer>(id);
         }
         let stored_keys = &self.stored_config.keys;
-        for (id, key) in self.keys.iter().filter(|(id, _)| !stored_keys.contains_key(*id)) {
+        for (id, key) in self
+            .keys
+            .iter()
+            .filter(|(id, _)| !stored_keys.contains_key(*id))
+        {
             request.put(id, key)?;
         }
         for id in stored_keys.keys().filter(|id| !self.keys.contains_key(*id)) {
@@ -183,7 +214,8 @@ fn new_id(
     kind: &str,
 ) -> Result<String, RequestError> {
     if names.len() >= PKI_ISSUERS_MAX {
-        let message = format!("a mount can have at most {PKI_ISSUERS_MAX} {kind}; delete unused ones");
+        let message =
+            format!("a mount can have at most {PKI_ISSUERS_MAX} {kind}; delete unused ones");
         return Err(RequestError::invalid(message));
     }
     let id = RecordId::issue(request.random).to_string();
@@ -198,7 +230,8 @@ pub(super) fn check_name(
     (id, name): (&str, &str),
 ) -> Result<(), RequestError> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
-    let is_taken = |(other, taken): (&String, &String)| other != id && (taken == name || other == name);
+    let is_taken =
+        |(other, taken): (&String, &String)| other != id && (taken == name || other == name);
     let problem = if name.is_empty() {
         return Ok(());
     } else if name.eq_ignore_ascii_case(DEFAULT) {
@@ -228,6 +261,9 @@ fn is_same_key(one: &[u8], other: &[u8]) -> bool {
 
 fn is_parent(parent: &Certificate<'_>, child: &Certificate<'_>) -> bool {
     // Clients skip a parent with another key identifier, and this avoids most signature checks.
-    let ids = child.extensions.authority_key_id().zip(parent.extensions.key_id());
+    let ids = child
+        .extensions
+        .authority_key_id()
+        .zip(parent.extensions.key_id());
     ids.is_none_or(|(wanted, id)| wanted == id) && child.is_issued_by(parent)
 }

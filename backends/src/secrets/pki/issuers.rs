@@ -52,11 +52,21 @@ const REVOCATION_ALGORITHM: Field = Field::new(
     FieldKind::Text,
     "The signature algorithm of CRLs and OCSP responses, such as `SHA384WithRSA`.",
 );
-const TEMPLATING: Field = Field::new("enable_aia_url_templating", FieldKind::Bool, urls::TEMPLATING_HELP);
+const TEMPLATING: Field = Field::new(
+    "enable_aia_url_templating",
+    FieldKind::Bool,
+    urls::TEMPLATING_HELP,
+);
 const FIELDS: &[Field] = joined!(
     Field,
     &[
-        &[ISSUER_NAME, LEAF_NOT_AFTER, MANUAL_CHAIN, USAGE, REVOCATION_ALGORITHM],
+        &[
+            ISSUER_NAME,
+            LEAF_NOT_AFTER,
+            MANUAL_CHAIN,
+            USAGE,
+            REVOCATION_ALGORITHM
+        ],
         urls::FIELDS,
         &[TEMPLATING],
     ]
@@ -68,22 +78,40 @@ const UNSUPPORTED: &[Unsupported] = &[Unsupported::ignored(&[
     "disable_path_length_checks",
 ])
 .with_default("false")];
-const NEW_DEFAULT: Field =
-    Field::new(DEFAULT, FieldKind::Text, "The name or ID of the new default issuer.");
+const NEW_DEFAULT: Field = Field::new(
+    DEFAULT,
+    FieldKind::Text,
+    "The name or ID of the new default issuer.",
+);
 const FOLLOWS_LATEST: Field = Field::new(
     "default_follows_latest_issuer",
     FieldKind::Bool,
     "Make each new issuer that has a key the default.",
 );
-const USAGES: [&str; 4] = ["crl-signing", "issuing-certificates", "ocsp-signing", "read-only"];
+const USAGES: [&str; 4] = [
+    "crl-signing",
+    "issuing-certificates",
+    "ocsp-signing",
+    "read-only",
+];
 const PATH: &str = "issuer/{issuer_ref}";
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         caller: EndpointAuth::Unauthenticated,
-        ..Endpoint::new(Verb::List, "issuers", list, "List the IDs of all issuers, with their names.")
+        ..Endpoint::new(
+            Verb::List,
+            "issuers",
+            list,
+            "List the IDs of all issuers, with their names.",
+        )
     },
-    Endpoint::new(Verb::Read, PATH, read, "Read an issuer by name or ID, or `default`."),
+    Endpoint::new(
+        Verb::Read,
+        PATH,
+        read,
+        "Read an issuer by name or ID, or `default`.",
+    ),
     Endpoint {
         fields: FIELDS,
         unsupported: UNSUPPORTED,
@@ -104,11 +132,26 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             "Update an issuer's settings. Omitted fields keep their values.",
         )
     },
-    Endpoint::new(Verb::Delete, PATH, delete, "Delete an issuer. Its key is kept."),
-    Endpoint::new(Verb::Read, "config/issuers", read_default, "Read the ID of the default issuer."),
+    Endpoint::new(
+        Verb::Delete,
+        PATH,
+        delete,
+        "Delete an issuer. Its key is kept.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "config/issuers",
+        read_default,
+        "Read the ID of the default issuer.",
+    ),
     Endpoint {
         fields: &[NEW_DEFAULT, FOLLOWS_LATEST],
-        ..Endpoint::new(Verb::Write, "config/issuers", write_default, "Set the default issuer.")
+        ..Endpoint::new(
+            Verb::Write,
+            "config/issuers",
+            write_default,
+            "Set the default issuer.",
+        )
     },
     Endpoint {
         fields: &[NEW_DEFAULT],
@@ -121,7 +164,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         caller: EndpointAuth::Sudo,
-        ..Endpoint::new(Verb::Delete, "root", delete_all, "Delete all issuers and keys.")
+        ..Endpoint::new(
+            Verb::Delete,
+            "root",
+            delete_all,
+            "Delete all issuers and keys.",
+        )
     },
 ];
 
@@ -152,15 +200,30 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         reply.key_info.insert(issuer.id.clone(), info.to_string());
         reply.keys.push(issuer.id);
     }
-    if reply.keys.is_empty() { Err(NOT_FOUND) } else { Ok(reply) }
+    if reply.keys.is_empty() {
+        Err(NOT_FOUND)
+    } else {
+        Ok(reply)
+    }
 }
 
 /// Returns the response to a read of the issuer.
-pub(super) fn describe(scope: &Scope<'_>, config: &Config, issuer: &Issuer) -> Result<Value, RequestError> {
+pub(super) fn describe(
+    scope: &Scope<'_>,
+    config: &Config,
+    issuer: &Issuer,
+) -> Result<Value, RequestError> {
     let encode = |der: &Vec<u8>| pem::encode(pem::CERTIFICATE, der) + "\n";
-    let has_usage = [issuer.signs_crls, issuer.issues_certificates, issuer.signs_ocsp, true];
+    let has_usage = [
+        issuer.signs_crls,
+        issuer.issues_certificates,
+        issuer.signs_ocsp,
+        true,
+    ];
     let usages = USAGES.into_iter().zip(has_usage);
-    let usages: Vec<_> = usages.filter_map(|(name, has)| has.then_some(name)).collect();
+    let usages: Vec<_> = usages
+        .filter_map(|(name, has)| has.then_some(name))
+        .collect();
     let mut data = json!({
         "issuer_id": issuer.id,
         "issuer_name": config.issuer_name(&issuer.id),
@@ -185,7 +248,9 @@ pub(super) fn describe(scope: &Scope<'_>, config: &Config, issuer: &Issuer) -> R
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let issuer = issuer_in_path(request, &config)?;
-    Ok(Reply::json(describe(request, &config, &issuer)?.to_string()))
+    Ok(Reply::json(
+        describe(request, &config, &issuer)?.to_string(),
+    ))
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -233,10 +298,17 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
     set.issuers.insert(id.clone(), issuer);
     set.save(request)?;
     let issuer = set.issuers.get(&id).ok_or(NO_SUCH_ISSUER)?;
-    Ok(output::reply(describe(request, &set.config, issuer)?, warnings))
+    Ok(output::reply(
+        describe(request, &set.config, issuer)?,
+        warnings,
+    ))
 }
 
-fn manual_chain(request: &Request<'_>, config: &Config, id: &str) -> Result<Vec<String>, RequestError> {
+fn manual_chain(
+    request: &Request<'_>,
+    config: &Config,
+    id: &str,
+) -> Result<Vec<String>, RequestError> {
     let resolve = |reference: &str| match reference {
         "self" => Some(id.to_owned()),
         _ => config.issuer_id(reference).map(str::to_owned),
@@ -254,7 +326,11 @@ fn set_usage(request: &Request<'_>, issuer: &mut Issuer) -> Result<(), RequestEr
     let [signs_crls, issues, signs_ocsp, _] = match request.string_list(&USAGE)? {
         None => [may_sign_crls, may_issue, true, true],
         Some(names) => {
-            let known = |name: &str| USAGES.into_iter().find(|usage| usage.eq_ignore_ascii_case(name));
+            let known = |name: &str| {
+                USAGES
+                    .into_iter()
+                    .find(|usage| usage.eq_ignore_ascii_case(name))
+            };
             let expected = format!("one of {}", USAGES.join(", "));
             let names = parse_entries(USAGE.name, &names, &expected, known)?;
             USAGES.map(|usage| names.contains(&usage))
@@ -268,7 +344,11 @@ fn set_usage(request: &Request<'_>, issuer: &mut Issuer) -> Result<(), RequestEr
         let problem = "crl-signing requires a certificate with the key usage CRLSign";
         return Err(RequestError::argument(USAGE.name, problem));
     }
-    (issuer.signs_crls, issuer.issues_certificates, issuer.signs_ocsp) = (signs_crls, issues, signs_ocsp);
+    (
+        issuer.signs_crls,
+        issuer.issues_certificates,
+        issuer.signs_ocsp,
+    ) = (signs_crls, issues, signs_ocsp);
     Ok(())
 }
 
@@ -282,16 +362,24 @@ fn revocation_algorithm(issuer: &Issuer, name: &str) -> Result<&'static str, Req
         Algorithm::RsaPkcs1(_) | Algorithm::RsaPss(_) => matches!(kind, Some(KeyKind::Rsa(_))),
         _ => kind.is_some_and(|kind| Algorithm::for_key(kind, Hash::Sha256, false) == *algorithm),
     };
-    Algorithm::from_name(name).filter(fits).map(Algorithm::name).ok_or_else(|| {
-        let fitting = Algorithm::NAMED.iter().filter(|(_, algorithm)| fits(algorithm));
-        let names: Vec<_> = fitting.map(|(name, _)| *name).collect();
-        let problem = format!("the issuer's key supports only: {}", names.join(", "));
-        RequestError::argument(REVOCATION_ALGORITHM.name, problem)
-    })
+    Algorithm::from_name(name)
+        .filter(fits)
+        .map(Algorithm::name)
+        .ok_or_else(|| {
+            let fitting = Algorithm::NAMED
+                .iter()
+                .filter(|(_, algorithm)| fits(algorithm));
+            let names: Vec<_> = fitting.map(|(name, _)| *name).collect();
+            let problem = format!("the issuer's key supports only: {}", names.join(", "));
+            RequestError::argument(REVOCATION_ALGORITHM.name, problem)
+        })
 }
 
 /// Deletes issuers, and removes them from the chains of the others. Call it once per request.
-pub(super) fn delete_issuers(request: &mut Request<'_>, ids: &[String]) -> Result<(), RequestError> {
+pub(super) fn delete_issuers(
+    request: &mut Request<'_>,
+    ids: &[String],
+) -> Result<(), RequestError> {
     let mut set = IssuerSet::load(request)?;
     for id in ids {
         set.remove_issuer(id);
@@ -331,7 +419,9 @@ fn describe_default(config: &Config) -> Value {
 }
 
 fn read_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    Ok(Reply::json(describe_default(&Config::load(request)?).to_string()))
+    Ok(Reply::json(
+        describe_default(&Config::load(request)?).to_string(),
+    ))
 }
 
 fn write_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -363,7 +453,8 @@ fn set_default(
         }
         config.default_issuer = issuer.id;
     }
-    config.default_follows_latest_issuer = follows_latest.unwrap_or(config.default_follows_latest_issuer);
+    config.default_follows_latest_issuer =
+        follows_latest.unwrap_or(config.default_follows_latest_issuer);
     config.save(request)?;
     Ok(output::reply(describe_default(&config), warnings))
 }

@@ -34,8 +34,12 @@ pub(super) const KEY_NAME: Field = Field::new(
     FieldKind::Text,
     "A name for the key, which can be used in place of its ID.",
 );
-const NEW_DEFAULT: Field =
-    Field::new(DEFAULT, FieldKind::Text, "The name or ID of the new default key.").required();
+const NEW_DEFAULT: Field = Field::new(
+    DEFAULT,
+    FieldKind::Text,
+    "The name or ID of the new default key.",
+)
+.required();
 pub(super) const EXTERNAL_KEYS: Unsupported = Unsupported::rejected(
     &["managed_key_name", "managed_key_id", "external_key_ref"],
     "keys cannot be kept in an external KMS or HSM",
@@ -43,7 +47,12 @@ pub(super) const EXTERNAL_KEYS: Unsupported = Unsupported::rejected(
 const PATH: &str = "key/{key_ref}";
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new(Verb::List, "keys", list, "List the IDs of all keys, with their names."),
+    Endpoint::new(
+        Verb::List,
+        "keys",
+        list,
+        "List the IDs of all keys, with their names.",
+    ),
     Endpoint {
         fields: &[KEY_TYPE, KEY_BITS, KEY_NAME],
         unsupported: &[EXTERNAL_KEYS],
@@ -54,22 +63,46 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             "Generate a key. The type `exported` returns it, and `internal` does not.",
         )
     },
-    Endpoint::new(Verb::Read, PATH, read, "Read a key's name and type, without the private key."),
+    Endpoint::new(
+        Verb::Read,
+        PATH,
+        read,
+        "Read a key's name and type, without the private key.",
+    ),
     Endpoint {
         fields: &[KEY_NAME],
         ..Endpoint::new(Verb::Write, PATH, rename, "Rename a key.")
     },
-    Endpoint::new(Verb::Delete, PATH, delete, "Delete a key that no issuer uses."),
-    Endpoint::new(Verb::Read, "config/keys", read_default, "Read the ID of the default key."),
+    Endpoint::new(
+        Verb::Delete,
+        PATH,
+        delete,
+        "Delete a key that no issuer uses.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "config/keys",
+        read_default,
+        "Read the ID of the default key.",
+    ),
     Endpoint {
         fields: &[NEW_DEFAULT],
-        ..Endpoint::new(Verb::Write, "config/keys", write_default, "Set the default key.")
+        ..Endpoint::new(
+            Verb::Write,
+            "config/keys",
+            write_default,
+            "Set the default key.",
+        )
     },
 ];
 
 /// Returns the kind of key for `key_type` and `key_bits`. Zero bits select the default size.
 pub(super) fn key_kind(key_type: &str, bits: u64) -> Result<KeyKind, RequestError> {
-    let kinds = || GENERATED_KINDS.into_iter().filter(|kind| kind.name() == key_type);
+    let kinds = || {
+        GENERATED_KINDS
+            .into_iter()
+            .filter(|kind| kind.name() == key_type)
+    };
     let has_size = |kind: &KeyKind| {
         bits == 0 || *kind == KeyKind::Ed25519 || usize::try_from(bits) == Ok(kind.bits())
     };
@@ -95,7 +128,10 @@ pub(super) fn add_generated(
     let name = new_name(request, &set.config)?;
     let key_type = request.text(&KEY_TYPE)?.filter(|text| !text.is_empty());
     let bits = request.number(&KEY_BITS)?.unwrap_or(0);
-    let key = KeyPair::generate(request, key_kind(key_type.as_deref().unwrap_or("rsa"), bits)?)?;
+    let key = KeyPair::generate(
+        request,
+        key_kind(key_type.as_deref().unwrap_or("rsa"), bits)?,
+    )?;
     let id = set.add_key(request, &key)?.id;
     set.config.keys.insert(id.clone(), name);
     Ok((id, key))
@@ -121,13 +157,20 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         reply.key_info.insert(id.clone(), info.to_string());
         reply.keys.push(id);
     }
-    if reply.keys.is_empty() { Err(NOT_FOUND) } else { Ok(reply) }
+    if reply.keys.is_empty() {
+        Err(NOT_FOUND)
+    } else {
+        Ok(reply)
+    }
 }
 
 fn generate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let kind = request.segment("type");
     if !matches!(kind, "internal" | "exported") {
-        return Err(RequestError::argument("type", "must be internal or exported"));
+        return Err(RequestError::argument(
+            "type",
+            "must be internal or exported",
+        ));
     }
     let mut set = IssuerSet::load(request)?;
     let (id, key) = add_generated(request, &mut set)?;
@@ -159,15 +202,24 @@ fn rename(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (mut set, mut reply) = (IssuerSet::load(request)?, Reply::default());
-    let Some(id) = set.config.key_id(request.segment("key_ref")).map(str::to_owned) else {
+    let Some(id) = set
+        .config
+        .key_id(request.segment("key_ref"))
+        .map(str::to_owned)
+    else {
         return Ok(reply);
     };
     if let Some(issuer) = set.issuers.values().find(|issuer| issuer.key_id == id) {
-        let message = format!("the key is in use by the issuer {}; delete that first", issuer.id);
+        let message = format!(
+            "the key is in use by the issuer {}; delete that first",
+            issuer.id
+        );
         return Err(RequestError::invalid(message));
     }
     if id == set.config.default_key {
-        reply.warnings.push("the default key was deleted; set another in config/keys".to_owned());
+        reply
+            .warnings
+            .push("the default key was deleted; set another in config/keys".to_owned());
     }
     set.remove_key(&id);
     set.save(request)?;
@@ -175,7 +227,9 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn read_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    Ok(Reply::json(json!({DEFAULT: Config::load(request)?.default_key}).to_string()))
+    Ok(Reply::json(
+        json!({DEFAULT: Config::load(request)?.default_key}).to_string(),
+    ))
 }
 
 fn write_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -184,5 +238,7 @@ fn write_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = id.ok_or_else(|| RequestError::argument(DEFAULT, NO_SUCH_KEY.message))?;
     config.default_key = id.to_owned();
     config.save(request)?;
-    Ok(Reply::json(json!({DEFAULT: config.default_key}).to_string()))
+    Ok(Reply::json(
+        json!({DEFAULT: config.default_key}).to_string(),
+    ))
 }

@@ -26,7 +26,10 @@ impl<'a> NameRules<'a> {
     pub fn for_caller(scope: &Scope<'_>, role: &'a Role) -> Self {
         let has_templates = role.allowed_domains_template || role.allowed_uri_sans_template;
         let caller = scope.caller.filter(|_| has_templates);
-        Self::new(role, caller.and_then(|caller| caller.entry().identity()).as_ref())
+        Self::new(
+            role,
+            caller.and_then(|caller| caller.entry().identity()).as_ref(),
+        )
     }
 
     pub fn new(role: &'a Role, identity: Option<&Identity>) -> Self {
@@ -35,7 +38,8 @@ impl<'a> NameRules<'a> {
             if !is_template || !entry.contains("{{") {
                 return Some(Cow::from(entry));
             }
-            let accept = |value: &str| role.allow_globs_in_identity_templates || !value.contains('*');
+            let accept =
+                |value: &str| role.allow_globs_in_identity_templates || !value.contains('*');
             identity?.fill(entry, accept).map(Cow::from)
         };
         let (domains, uris) = (role.allowed_domains.iter(), role.allowed_uri_sans.iter());
@@ -79,7 +83,11 @@ impl<'a> NameRules<'a> {
 
     fn allows_common_name(&self, name: &str) -> bool {
         let validates = |kind: &str| self.role.cn_validations.iter().any(|one| one == kind);
-        let kind = if name.contains('@') { "email" } else { "hostname" };
+        let kind = if name.contains('@') {
+            "email"
+        } else {
+            "hostname"
+        };
         validates("disabled") || validates(kind) && self.allows_name(name)
     }
 
@@ -103,7 +111,8 @@ impl<'a> NameRules<'a> {
         }
         let is_subdomain = |domain: &str| {
             let prefix = host.strip_suffix(domain);
-            role.allow_subdomains && prefix.is_some_and(|left| left.len() > 1 && left.ends_with('.'))
+            role.allow_subdomains
+                && prefix.is_some_and(|left| left.len() > 1 && left.ends_with('.'))
         };
         let is_local = |domain: &str| host == domain || is_subdomain(domain);
         let is_allowed_by = |domain: &String| {
@@ -134,8 +143,9 @@ impl<'a> NameRules<'a> {
 
     fn allows_other(&self, name: &OtherName) -> bool {
         self.role.allowed_other_sans.iter().any(|entry| {
-            let is_match =
-                |allowed: OtherName| allowed.id == name.id && matches_glob(&allowed.value, &name.value);
+            let is_match = |allowed: OtherName| {
+                allowed.id == name.id && matches_glob(&allowed.value, &name.value)
+            };
             entry == "*" || OtherName::parse(entry).is_some_and(is_match)
         })
     }
@@ -159,7 +169,11 @@ fn not_allowed(what: &str) -> RequestError {
 
 fn check_each<T>(kind: &str, names: &[T], allows: impl Fn(&T) -> bool) -> Result<(), RequestError> {
     match names.iter().position(|name| !allows(name)) {
-        Some(index) => Err(not_allowed(&format!("{kind} {} of {}", index + 1, names.len()))),
+        Some(index) => Err(not_allowed(&format!(
+            "{kind} {} of {}",
+            index + 1,
+            names.len()
+        ))),
         None => Ok(()),
     }
 }

@@ -41,7 +41,11 @@ const ALT_NAMES: Field = Field::new(
     "DNS names and e-mail addresses to include as subject alternative names (SANs).",
 );
 const IP_SANS: Field = Field::new("ip_sans", FieldKind::StringList, "IP address SANs.");
-const URI_SANS: Field = Field::new("uri_sans", FieldKind::StringList, "URI SANs, such as SPIFFE IDs.");
+const URI_SANS: Field = Field::new(
+    "uri_sans",
+    FieldKind::StringList,
+    "URI SANs, such as SPIFFE IDs.",
+);
 pub(super) const OTHER_SANS: Field = Field::new(
     "other_sans",
     FieldKind::StringList,
@@ -88,7 +92,12 @@ impl OtherName {
     }
 
     pub fn read(request: &Request<'_>) -> Result<Vec<Self>, RequestError> {
-        parse_list(request, &OTHER_SANS, "of the form OID;UTF8:value", Self::parse)
+        parse_list(
+            request,
+            &OTHER_SANS,
+            "of the form OID;UTF8:value",
+            Self::parse,
+        )
     }
 
     fn decode(name: Element<'_>) -> Option<Self> {
@@ -123,7 +132,12 @@ impl AltNames {
     pub fn read(request: &Request<'_>) -> Result<Self, RequestError> {
         let ip = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
         let uri = |text: &str| syntax::is_uri(text).then(|| text.to_owned());
-        let names = parse_list(request, &ALT_NAMES, "a DNS name or e-mail address", host_or_email)?;
+        let names = parse_list(
+            request,
+            &ALT_NAMES,
+            "a DNS name or e-mail address",
+            host_or_email,
+        )?;
         let (emails, dns) = names.into_iter().partition(|name| name.contains('@'));
         Ok(Self {
             dns,
@@ -149,7 +163,9 @@ impl AltNames {
             };
             match name.tag {
                 DNS => names.dns.push(text(|name| !name.contains('@'))?),
-                EMAIL => names.emails.push(text(|name| syntax::email(name).is_some())?),
+                EMAIL => names
+                    .emails
+                    .push(text(|name| syntax::email(name).is_some())?),
                 URI => names.uris.push(text(syntax::is_uri)?),
                 IP => names.ips.push(decode_ip(name.content)?.to_canonical()),
                 OTHER_NAME => names.others.push(OtherName::decode(name)?),
@@ -181,7 +197,8 @@ pub(super) fn ip_bytes(ip: IpAddr) -> Vec<u8> {
 
 fn decode_ip(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+        .ok()
 }
 
 /// Returns the ASCII form of a host name or e-mail address.
@@ -283,7 +300,10 @@ impl Names {
             |name: &String| name.len() > PKI_NAME_BYTES_MAX || name.contains(char::is_control);
         let others = alt.others.iter().map(|other| &other.value);
         let all = texts.into_iter().flatten().chain(others);
-        if all.chain([&self.common_name, &self.serial_number]).any(is_invalid) {
+        if all
+            .chain([&self.common_name, &self.serial_number])
+            .any(is_invalid)
+        {
             return Err(RequestError::invalid(format!(
                 "a name must have at most {PKI_NAME_BYTES_MAX} bytes, and no control characters"
             )));
@@ -315,21 +335,26 @@ impl Names {
         ];
         let user_ids = self.user_ids.iter().map(|id| (rfc4519::UID, from_ref(id)));
         let sets = attributes.into_iter().chain(user_ids);
-        let sets: Vec<_> = sets.filter_map(|(id, values)| attribute_set(&id, values)).collect();
+        let sets: Vec<_> = sets
+            .filter_map(|(id, values)| attribute_set(&id, values))
+            .collect();
         element(SEQUENCE, &sets)
     }
 }
 
 /// Encodes the values of one attribute as a relative distinguished name, unless there are none.
 fn attribute_set(id: &ObjectIdentifier, values: &[String]) -> Option<Vec<u8>> {
-    let attributes = values.iter().filter(|value| !value.is_empty()).map(|value| {
-        let is_printable = |c: char| c.is_ascii_alphanumeric() || " '()+,-./:=?".contains(c);
-        let tag = match value.chars().all(is_printable) {
-            true => PRINTABLE_STRING,
-            false => UTF8_STRING,
-        };
-        sequence(&[&asn1::oid(id), &element(tag, &[value])])
-    });
+    let attributes = values
+        .iter()
+        .filter(|value| !value.is_empty())
+        .map(|value| {
+            let is_printable = |c: char| c.is_ascii_alphanumeric() || " '()+,-./:=?".contains(c);
+            let tag = match value.chars().all(is_printable) {
+                true => PRINTABLE_STRING,
+                false => UTF8_STRING,
+            };
+            sequence(&[&asn1::oid(id), &element(tag, &[value])])
+        });
     // DER orders a set by the encodings of its members.
     let mut attributes: Vec<_> = attributes.collect();
     attributes.sort_unstable();

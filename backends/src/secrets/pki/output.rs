@@ -40,7 +40,9 @@ impl Output {
         Ok(Self {
             is_der: format == "der",
             is_bundle: format == "pem_bundle",
-            is_pkcs8: request.text(&PRIVATE_KEY_FORMAT)?.is_some_and(|format| format == "pkcs8"),
+            is_pkcs8: request
+                .text(&PRIVATE_KEY_FORMAT)?
+                .is_some_and(|format| format == "pkcs8"),
         })
     }
 
@@ -76,7 +78,11 @@ impl Output {
         data[field] = match self.is_bundle {
             true => {
                 let parts = private_key.iter().chain([&encoded]).chain(chain);
-                parts.map(String::as_str).collect::<Vec<_>>().join("\n").into()
+                parts
+                    .map(String::as_str)
+                    .collect::<Vec<_>>()
+                    .join("\n")
+                    .into()
             }
             false => encoded.into(),
         };
@@ -94,7 +100,11 @@ pub(super) fn reply(mut data: Value, warnings: Vec<String>) -> Reply {
     let mut text = Zeroizing::new(Vec::with_capacity(4 << 10));
     // Writing a JSON value to memory cannot fail.
     let _ = serde_json::to_writer(&mut *text, &data);
-    for value in data.as_object_mut().into_iter().flat_map(|data| data.values_mut()) {
+    for value in data
+        .as_object_mut()
+        .into_iter()
+        .flat_map(|data| data.values_mut())
+    {
         if let Value::String(text) = value {
             text.zeroize();
         }

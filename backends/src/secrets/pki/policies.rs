@@ -30,11 +30,18 @@ pub(super) fn normalize(given: &[String]) -> Result<Vec<String>, RequestError> {
 /// Formats a policy as Vault does. Anything else is kept, and fails validation.
 fn to_entry(policy: &Value) -> String {
     let is_known = |(key, value): (&String, &Value)| KEYS.contains(&&**key) && value.is_string();
-    if !policy.as_object().is_some_and(|fields| fields.iter().all(is_known)) {
+    if !policy
+        .as_object()
+        .is_some_and(|fields| fields.iter().all(is_known))
+    {
         return json!([policy]).to_string();
     }
-    let present = KEYS.iter().filter(|key| policy.get(key).is_some_and(|value| value != ""));
-    let fields: Vec<_> = present.map(|key| format!("\"{key}\":{}", policy[key])).collect();
+    let present = KEYS
+        .iter()
+        .filter(|key| policy.get(key).is_some_and(|value| value != ""));
+    let fields: Vec<_> = present
+        .map(|key| format!("\"{key}\":{}", policy[key]))
+        .collect();
     format!("{{{}}}", fields.join(","))
 }
 
@@ -62,5 +69,8 @@ fn encode_entry(entry: &str) -> Option<Vec<u8>> {
         true => Vec::new(),
         false => element(SEQUENCE, &qualifiers),
     };
-    Some(sequence(&[&asn1::parse_oid(policy["oid"].as_str()?)?, &qualifiers]))
+    Some(sequence(&[
+        &asn1::parse_oid(policy["oid"].as_str()?)?,
+        &qualifiers,
+    ]))
 }

@@ -242,8 +242,16 @@ impl Role {
             (self.code_signing_flag, "CodeSigning"),
             (self.email_protection_flag, "EmailProtection"),
         ];
-        let mut usages = Usages::parse(&self.key_usage, &self.ext_key_usage, &self.ext_key_usage_oids)?;
-        usages.prepend(flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name)));
+        let mut usages = Usages::parse(
+            &self.key_usage,
+            &self.ext_key_usage,
+            &self.ext_key_usage_oids,
+        )?;
+        usages.prepend(
+            flags
+                .into_iter()
+                .filter_map(|(is_set, name)| is_set.then_some(name)),
+        );
         Ok(usages)
     }
 

@@ -40,10 +40,20 @@ const ENFORCE_NOT_AFTER: Field = Field::new(
     FieldKind::Bool,
     "Apply the issuer's `leaf_not_after_behavior` as it applies to a leaf.",
 );
-const INTERMEDIATE_FIELDS: &[Field] =
-    joined!(Field, &[&[CSR, USE_CSR_VALUES], CERTIFICATE_FIELDS, &[SKID, ENFORCE_NOT_AFTER]]);
-const CERTIFICATE: Field =
-    Field::new("certificate", FieldKind::Text, "The self-issued CA certificate, in PEM.").required();
+const INTERMEDIATE_FIELDS: &[Field] = joined!(
+    Field,
+    &[
+        &[CSR, USE_CSR_VALUES],
+        CERTIFICATE_FIELDS,
+        &[SKID, ENFORCE_NOT_AFTER]
+    ]
+);
+const CERTIFICATE: Field = Field::new(
+    "certificate",
+    FieldKind::Text,
+    "The self-issued CA certificate, in PEM.",
+)
+.required();
 const MATCH_ALGORITHMS: Field = Field::new(
     "require_matching_certificate_algorithms",
     FieldKind::Bool,
@@ -127,7 +137,10 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     warnings.extend(ca_request::subject_warning(&subject));
     ca_request::add_constraints(request, remaining_path_length(&signer)?, &mut extensions)?;
-    let key_id = request.text(&SKID)?.unwrap_or_default().replace([':', '-', ' '], "");
+    let key_id = request
+        .text(&SKID)?
+        .unwrap_or_default()
+        .replace([':', '-', ' '], "");
     match hex::decode(key_id) {
         Ok(id) if id.is_empty() => {}
         Ok(id) => extensions.set_key_id(&id),

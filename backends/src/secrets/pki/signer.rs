@@ -23,7 +23,11 @@ const SIGNATURE_BITS: Field = Field::new(
     FieldKind::Number,
     "The hash size if the signing key is RSA: 256 (the default), 384 or 512.",
 );
-const USE_PSS: Field = Field::new("use_pss", FieldKind::Bool, "Use PSS if the signing key is RSA.");
+const USE_PSS: Field = Field::new(
+    "use_pss",
+    FieldKind::Bool,
+    "Use PSS if the signing key is RSA.",
+);
 pub(super) const SIGNATURE_FIELDS: &[Field] = &[SIGNATURE_BITS, USE_PSS];
 
 /// The choices for a signature with an RSA key.
@@ -39,7 +43,12 @@ impl SignatureOptions {
             0 | 256 => Hash::Sha256,
             384 => Hash::Sha384,
             512 => Hash::Sha512,
-            _ => return Err(RequestError::argument(SIGNATURE_BITS.name, "must be 256, 384 or 512")),
+            _ => {
+                return Err(RequestError::argument(
+                    SIGNATURE_BITS.name,
+                    "must be 256, 384 or 512",
+                ));
+            }
         };
         Ok(Self { hash, use_pss })
     }
@@ -51,7 +60,11 @@ impl SignatureOptions {
     }
 
     pub fn algorithm(self, key: &KeyPair) -> Result<Algorithm, RequestError> {
-        Ok(Algorithm::for_key(key.public_key()?.kind, self.hash, self.use_pss))
+        Ok(Algorithm::for_key(
+            key.public_key()?.kind,
+            self.hash,
+            self.use_pss,
+        ))
     }
 }
 
@@ -83,14 +96,20 @@ impl Template<'_> {
         algorithm: Algorithm,
     ) -> Result<Vec<u8>, RequestError> {
         let time = |seconds| asn1::time(seconds).ok_or(MALFORMED);
-        let extensions = self.extensions.encode().map(|list| element(constructed(3), &[list]));
+        let extensions = self
+            .extensions
+            .encode()
+            .map(|list| element(constructed(3), &[list]));
         let body = sequence(&[
             // Version 3.
             &element(constructed(0), &[asn1::integer(&[2])]),
             &asn1::integer(self.serial.as_bytes()),
             &algorithm.identifier(),
             issuer,
-            &sequence(&[&time(self.validity.not_before)?, &time(self.validity.not_after)?]),
+            &sequence(&[
+                &time(self.validity.not_before)?,
+                &time(self.validity.not_after)?,
+            ]),
             self.subject,
             self.public_key,
             &extensions.unwrap_or_default(),
@@ -99,7 +118,12 @@ impl Template<'_> {
     }
 
     /// Stores the signed certificate.
-    pub fn store(&self, request: &mut Request<'_>, issuer_id: &str, der: &[u8]) -> Result<(), RequestError> {
+    pub fn store(
+        &self,
+        request: &mut Request<'_>,
+        issuer_id: &str,
+        der: &[u8],
+    ) -> Result<(), RequestError> {
         let stored = StoredCertificate {
             der: der.to_vec(),
             issuer_id: issuer_id.to_owned(),
@@ -118,7 +142,11 @@ pub(super) struct Signer<'a> {
 }
 
 impl<'a> Signer<'a> {
-    pub fn new(scope: &Scope<'_>, config: &Config, issuer: &'a Issuer) -> Result<Self, RequestError> {
+    pub fn new(
+        scope: &Scope<'_>,
+        config: &Config,
+        issuer: &'a Issuer,
+    ) -> Result<Self, RequestError> {
         let certificate = issuer.parse()?;
         let usage = certificate.extensions.key_usage();
         let problem = if issuer.revoked_at_ms != 0 {
@@ -137,7 +165,9 @@ impl<'a> Signer<'a> {
                 urls: urls::for_issuer(config, issuer)?,
             });
         };
-        Err(RequestError::invalid(format!("the issuer cannot sign, because {problem}")))
+        Err(RequestError::invalid(format!(
+            "the issuer cannot sign, because {problem}"
+        )))
     }
 
     /// Applies a `leaf_not_after_behavior` to a certificate that would outlive the issuer.
@@ -158,8 +188,13 @@ impl<'a> Signer<'a> {
                  {end}; request a shorter lifetime, or set the issuer's leaf_not_after_behavior"
             )));
         }
-        warnings.push(format!("the lifetime was reduced, because the issuer expires at {end}"));
-        Ok(Validity { not_after, ..validity })
+        warnings.push(format!(
+            "the lifetime was reduced, because the issuer expires at {end}"
+        ));
+        Ok(Validity {
+            not_after,
+            ..validity
+        })
     }
 
     /// Adds the issuer's extensions to the template, and returns the DER certificate.
@@ -169,7 +204,9 @@ impl<'a> Signer<'a> {
         template: &mut Template<'_>,
         options: SignatureOptions,
     ) -> Result<Vec<u8>, RequestError> {
-        template.extensions.set_authority_key_id(self.certificate.extensions.key_id());
+        template
+            .extensions
+            .set_authority_key_id(self.certificate.extensions.key_id());
         template.extensions.set_urls(&self.urls);
         let algorithm = options.algorithm(&self.key)?;
         template.sign(request, self.certificate.subject, &self.key, algorithm)

@@ -18,15 +18,35 @@ use crate::{
 
 /// The lists, in the order of [`Urls::lists`].
 pub(super) const FIELDS: &[Field] = &[
-    Field::new("issuing_certificates", FieldKind::StringList, "URLs of the issuer's certificate."),
-    Field::new("crl_distribution_points", FieldKind::StringList, "URLs of the CRL."),
-    Field::new("ocsp_servers", FieldKind::StringList, "URLs of the OCSP responder."),
-    Field::new("delta_crl_distribution_points", FieldKind::StringList, "URLs of the delta CRL."),
+    Field::new(
+        "issuing_certificates",
+        FieldKind::StringList,
+        "URLs of the issuer's certificate.",
+    ),
+    Field::new(
+        "crl_distribution_points",
+        FieldKind::StringList,
+        "URLs of the CRL.",
+    ),
+    Field::new(
+        "ocsp_servers",
+        FieldKind::StringList,
+        "URLs of the OCSP responder.",
+    ),
+    Field::new(
+        "delta_crl_distribution_points",
+        FieldKind::StringList,
+        "URLs of the delta CRL.",
+    ),
 ];
 pub(super) const TEMPLATING_HELP: &str =
     "Replace `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.";
 const TEMPLATING: Field = Field::new("enable_templating", FieldKind::Bool, TEMPLATING_HELP);
-const PATH: Field = Field::new("path", FieldKind::Text, "The mount's URL, for `{{cluster_path}}`.");
+const PATH: Field = Field::new(
+    "path",
+    FieldKind::Text,
+    "The mount's URL, for `{{cluster_path}}`.",
+);
 const AIA_PATH: Field = Field::new(
     "aia_path",
     FieldKind::Text,
@@ -36,7 +56,12 @@ const AIA_PATH: Field = Field::new(
 const SAMPLE_URL: &str = "http://host";
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new(Verb::Read, "config/urls", read, "Read the URLs that new certificates name."),
+    Endpoint::new(
+        Verb::Read,
+        "config/urls",
+        read,
+        "Read the URLs that new certificates name.",
+    ),
     Endpoint {
         fields: joined!(Field, &[FIELDS, &[TEMPLATING]]),
         ..Endpoint::new(
@@ -47,7 +72,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
              fields keep their values.",
         )
     },
-    Endpoint::new(Verb::Read, "config/cluster", read_cluster, "Read the values for URL templates."),
+    Endpoint::new(
+        Verb::Read,
+        "config/cluster",
+        read_cluster,
+        "Read the values for URL templates.",
+    ),
     Endpoint {
         fields: &[PATH, AIA_PATH],
         ..Endpoint::new(
@@ -99,8 +129,14 @@ impl Urls {
     }
 
     /// Sets the fields that the request has, and validates the result.
-    pub fn update(&mut self, request: &Request<'_>, templating: &Field) -> Result<(), RequestError> {
-        self.enable_templating = request.boolean(templating)?.unwrap_or(self.enable_templating);
+    pub fn update(
+        &mut self,
+        request: &Request<'_>,
+        templating: &Field,
+    ) -> Result<(), RequestError> {
+        self.enable_templating = request
+            .boolean(templating)?
+            .unwrap_or(self.enable_templating);
         let (sample, expected) = match self.enable_templating {
             true => (["id", SAMPLE_URL, SAMPLE_URL], "a valid URL template"),
             false => ([""; 3], "a valid URL, and templating is not enabled"),
@@ -126,7 +162,10 @@ impl Urls {
         let mut urls = self.clone();
         if self.enable_templating {
             for url in urls.lists_mut().into_iter().flatten() {
-                *url = fill(url, [issuer_id, &config.cluster_path, &config.cluster_aia_path])?;
+                *url = fill(
+                    url,
+                    [issuer_id, &config.cluster_path, &config.cluster_aia_path],
+                )?;
             }
         }
         Some(urls)
@@ -140,12 +179,15 @@ const NO_CLUSTER_PATH: &str =
 pub(super) fn for_issuer(config: &Config, issuer: &Issuer) -> Result<Urls, RequestError> {
     let has_own = issuer.urls.lists().iter().any(|list| !list.is_empty());
     let urls = if has_own { &issuer.urls } else { &config.urls };
-    urls.filled(config, &issuer.id).ok_or_else(|| RequestError::invalid(NO_CLUSTER_PATH))
+    urls.filled(config, &issuer.id)
+        .ok_or_else(|| RequestError::invalid(NO_CLUSTER_PATH))
 }
 
 /// Returns a warning if the templates cannot be filled yet.
 pub(super) fn warning(config: &Config, urls: &Urls) -> Option<String> {
-    urls.filled(config, "id").is_none().then(|| NO_CLUSTER_PATH.to_owned())
+    urls.filled(config, "id")
+        .is_none()
+        .then(|| NO_CLUSTER_PATH.to_owned())
 }
 
 fn describe(config: &Config) -> Value {
@@ -162,7 +204,10 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::load(request)?;
     config.urls.update(request, &TEMPLATING)?;
     config.save(request)?;
-    Ok(output::reply(describe(&config), Vec::from_iter(warning(&config, &config.urls))))
+    Ok(output::reply(
+        describe(&config),
+        Vec::from_iter(warning(&config, &config.urls)),
+    ))
 }
 
 fn describe_cluster(config: &Config) -> Reply {
@@ -176,7 +221,10 @@ fn read_cluster(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn write_cluster(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::load(request)?;
-    for (field, value) in [(PATH, &mut config.cluster_path), (AIA_PATH, &mut config.cluster_aia_path)] {
+    for (field, value) in [
+        (PATH, &mut config.cluster_path),
+        (AIA_PATH, &mut config.cluster_aia_path),
+    ] {
         match request.text(&field)? {
             Some(url) if url.is_empty() || is_url(&url) => *value = url,
             Some(_) => return Err(RequestError::argument(field.name, "must be a valid URL")),

@@ -51,7 +51,9 @@ fn parse_time(field: &str, text: &str) -> Result<Option<u64>, RequestError> {
     let seconds = time.and_then(|time| u64::try_from(time.seconds).ok());
     let problem = "must be a time from 1970 to 9999 in RFC 3339, such as 2030-01-31T00:00:00Z";
     let seconds = seconds.filter(|seconds| *seconds <= LATEST);
-    seconds.map(Some).ok_or_else(|| RequestError::argument(field, problem))
+    seconds
+        .map(Some)
+        .ok_or_else(|| RequestError::argument(field, problem))
 }
 
 pub(super) fn format_time(seconds: u64) -> String {
@@ -88,18 +90,25 @@ struct Requested {
 
 impl Requested {
     fn read(request: &Request<'_>) -> Result<Self, RequestError> {
-        let time = |field: &Field| parse_time(field.name, &request.text(field)?.unwrap_or_default());
+        let time =
+            |field: &Field| parse_time(field.name, &request.text(field)?.unwrap_or_default());
         let ttls = request.mount.effective_ttls(request.context.ttl);
         let requested = Self {
             now: request.stable_now().as_seconds(),
-            ttl: request.duration(&TTL)?.map(Ttl::as_seconds).and_then(nonzero),
+            ttl: request
+                .duration(&TTL)?
+                .map(Ttl::as_seconds)
+                .and_then(nonzero),
             not_before: time(&NOT_BEFORE)?,
             not_after: time(&NOT_AFTER)?,
             mount_ttl: ttls.default_ttl().as_seconds(),
             mount_max_ttl: ttls.max_ttl().as_seconds(),
         };
         if requested.ttl.is_some() && requested.not_after.is_some() {
-            return Err(RequestError::argument(TTL.name, "cannot be combined with not_after"));
+            return Err(RequestError::argument(
+                TTL.name,
+                "cannot be combined with not_after",
+            ));
         }
         Ok(requested)
     }
@@ -110,7 +119,8 @@ impl Requested {
             let max = json::go_duration(Ttl::from_seconds(max).ok());
             warnings.push(format!("ttl exceeds the maximum, and was reduced to {max}"));
         }
-        self.now.saturating_add(self.ttl.unwrap_or(default).min(max))
+        self.now
+            .saturating_add(self.ttl.unwrap_or(default).min(max))
     }
 
     fn backdated(&self, seconds: u64) -> u64 {
@@ -127,11 +137,17 @@ impl Validity {
     /// Returns the requested validity of a CA. The mount's max TTL limits `ttl` but not `not_after`.
     pub fn for_ca(request: &Request<'_>, warnings: &mut Vec<String>) -> Result<Self, RequestError> {
         let requested = Requested::read(request)?;
-        let backdate = request.duration(&NOT_BEFORE_DURATION)?.map_or(0, Ttl::as_seconds);
+        let backdate = request
+            .duration(&NOT_BEFORE_DURATION)?
+            .map_or(0, Ttl::as_seconds);
         let (default, max) = (requested.mount_ttl, requested.mount_max_ttl);
         let validity = Self {
-            not_before: requested.not_before.unwrap_or(requested.backdated(backdate)),
-            not_after: requested.not_after.unwrap_or(requested.end_of_ttl(default, max, warnings)),
+            not_before: requested
+                .not_before
+                .unwrap_or(requested.backdated(backdate)),
+            not_after: requested
+                .not_after
+                .unwrap_or(requested.end_of_ttl(default, max, warnings)),
         };
         validity.checked(requested.now)
     }
@@ -147,7 +163,10 @@ impl Validity {
         let default_ttl = nonzero(role.ttl).unwrap_or(requested.mount_ttl);
         let fixed_end = parse_time(NOT_AFTER.name, &role.not_after)?;
         if fixed_end.is_some() && requested.ttl.is_some() {
-            return Err(RequestError::argument(TTL.name, "cannot be combined with the role's not_after"));
+            return Err(RequestError::argument(
+                TTL.name,
+                "cannot be combined with the role's not_after",
+            ));
         }
         let default_end = fixed_end.unwrap_or(requested.end_of_ttl(default_ttl, max_ttl, warnings));
         let latest = match role.not_after_bound.as_str() {
@@ -158,7 +177,10 @@ impl Validity {
         let allowed_end = latest_expiry(role)?.map_or(latest, |bound| bound.min(latest));
         let not_after = requested.not_after.unwrap_or(default_end);
         if not_after > allowed_end {
-            let problem = format!("this role allows nothing later than {}", format_time(allowed_end));
+            let problem = format!(
+                "this role allows nothing later than {}",
+                format_time(allowed_end)
+            );
             return Err(RequestError::argument(NOT_AFTER.name, problem));
         }
 
@@ -172,10 +194,17 @@ impl Validity {
         };
         let not_before = requested.not_before.unwrap_or(default_start);
         if not_before < earliest {
-            let problem = format!("this role allows nothing earlier than {}", format_time(earliest));
+            let problem = format!(
+                "this role allows nothing earlier than {}",
+                format_time(earliest)
+            );
             return Err(RequestError::argument(NOT_BEFORE.name, problem));
         }
-        Self { not_before, not_after }.checked(requested.now)
+        Self {
+            not_before,
+            not_after,
+        }
+        .checked(requested.now)
     }
 
     /// Rejects a period that is empty or has already ended.

@@ -21,7 +21,7 @@ use crate::{
 /// Flags of `enable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnableArgs {
-    /// Type to enable. Secrets engines: aws, database, kv, kv-v2, totp, transit. Auth methods:
+    /// Type to enable. Secrets engines: aws, database, kv, kv-v2, pki, totp, transit. Auth methods:
     /// approle, aws, cert, github, jwt, kubernetes, oidc, userpass
     #[arg(value_name = "TYPE")]
     pub(super) kind: String,

@@ -96,7 +96,12 @@ impl HttpCall for v1::ListRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        Reply::detailed_list(response.keys, &response.key_info, &input.window, response.warnings)
+        Reply::detailed_list(
+            response.keys,
+            &response.key_info,
+            &input.window,
+            response.warnings,
+        )
     }
 }
 
