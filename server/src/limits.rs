@@ -46,6 +46,16 @@ pub const ACTIVE_WAIT_MS_MAX: u64 = 10_000;
 pub const ACTIVE_WAIT_MARGIN_MS_MAX: u64 = 250;
 /// How long a forwarded call still waits for a leader that was replaced or has lost its quorum.
 pub const FORWARD_GRACE_MS: u64 = 1_000;
+/// Maximum number of calls in progress on a standby's stream to the active node. Further calls are
+/// sent one by one.
+pub const FORWARD_CALLS_MAX: usize = 4_096;
+/// Size at which a message with forwarded calls, or with their results, is full.
+pub const FORWARD_BATCH_BYTES: usize = 64 << 10;
+/// A longer call is sent on its own, and a longer response in parts of this size, so that neither
+/// delays other calls.
+pub const FORWARD_PART_BYTES: usize = 32 << 10;
+/// Pause before a failed stream to the active node is opened again.
+pub const FORWARD_REOPEN_MS: u64 = 500;
 /// Maximum number of requests waiting for an active node. It is half of a listener's in-flight
 /// limit, so that other requests are still served.
 pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;

@@ -51,7 +51,7 @@ use crate::{
     ha::{leadership, registration, versions},
     instance::Instance,
     limits, monitor, periodic,
-    pipeline::{ExternalWork, Pipeline},
+    pipeline::{ExternalWork, Pipeline, forward::Forwarder},
     problems::Problems,
     seal::{
         Attempts, ConfiguredSeals, ProviderHealth, SealJoinGate, Sealer, ShareRateLimiter, rotation,
@@ -220,6 +220,7 @@ async fn run_server(
         rates,
         external_work: ExternalWork::new(Arc::clone(&credentials)),
         render: http::render,
+        forwarder: Forwarder::default(),
         audit: Arc::clone(&audit),
     });
     let _ = pipeline_slot.set(Arc::clone(&pipeline));

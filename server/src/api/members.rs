@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream::BoxStream};
 use prost::Message;
 use tenure_core::types::Ttl;
 use tenure_edge::limits::RESTORE_MS_MAX;
@@ -32,7 +32,7 @@ use crate::{
     operations::{self, MethodHandler},
     pipeline::{
         Access, CallOptions, Context, ListOptions, ListWindow, Pipeline, RawParameters,
-        WrapSettings, older_leader::UNKNOWN_FORWARDED_METHOD,
+        WrapSettings, forward::serve_batches, older_leader::UNKNOWN_FORWARDED_METHOD,
     },
 };
 
@@ -54,45 +54,19 @@ impl ForwardService for ForwardReceiver {
         &self,
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
-        let mut request = request.into_inner();
-        let context = forwarded_context(&mut request)?;
-        let pipeline = self.0.get().ok_or_else(Error::no_active_node)?;
-        let span = tracing::info_span!(
-            "forwarded",
-            method = request.method,
-            request_id = context.trace_id,
-            peer = context.remote,
-        );
-        let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
-        let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method)
-        else {
-            return Err(unknown().into());
-        };
-        let call = decode(request.body);
-        let call =
-            call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
-        // Node-local calls are never forwarded.
-        if call.kind().access == Access::Local {
-            return Err(unknown().into());
-        }
-        let response = pipeline.serve(&*call, &context).instrument(span).await?;
-        let is_wrapped = response.wrap_info().is_some();
-        let bytes = response.into_bytes();
-        let (body, wrap_info) = match is_wrapped {
-            true => (Bytes::new(), bytes),
-            false => (bytes, Bytes::new()),
-        };
-        Ok(Response::new(ForwardResponse { body, wrap_info }))
+        let response = execute(Arc::clone(&self.0), request.into_inner()).await?;
+        Ok(Response::new(response))
     }
 
-    type ForwardBatchStream =
-        futures_util::stream::BoxStream<'static, Result<ForwardBatchResponse, Status>>;
+    type ForwardBatchStream = BoxStream<'static, Result<ForwardBatchResponse, Status>>;
 
     async fn forward_batch(
         &self,
-        _request: Request<Streaming<ForwardBatchRequest>>,
+        request: Request<Streaming<ForwardBatchRequest>>,
     ) -> Result<Response<Self::ForwardBatchStream>, Status> {
-        Err(Status::unimplemented("calls are forwarded one by one"))
+        let (requests, pipeline) = (request.into_inner().boxed(), Arc::clone(&self.0));
+        let responses = serve_batches(requests, move |call| execute(Arc::clone(&pipeline), call));
+        Ok(Response::new(responses))
     }
 
     async fn forward_restore(
@@ -132,6 +106,41 @@ impl ForwardService for ForwardReceiver {
             ..ForwardResponse::default()
         }))
     }
+}
+
+/// Executes one forwarded call.
+async fn execute(
+    pipeline: Arc<OnceLock<Arc<Pipeline>>>,
+    mut request: ForwardRequest,
+) -> Result<ForwardResponse, Status> {
+        let context = forwarded_context(&mut request)?;
+        let pipeline = pipeline.get().ok_or_else(Error::no_active_node)?;
+        let span = tracing::info_span!(
+            "forwarded",
+            method = request.method,
+            request_id = context.trace_id,
+            peer = context.remote,
+        );
+        let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
+        let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method)
+        else {
+            return Err(unknown().into());
+        };
+        let call = decode(request.body);
+        let call =
+            call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+        // Node-local calls are never forwarded.
+        if call.kind().access == Access::Local {
+            return Err(unknown().into());
+        }
+        let response = pipeline.serve(&*call, &context).instrument(span).await?;
+        let is_wrapped = response.wrap_info().is_some();
+        let bytes = response.into_bytes();
+        let (body, wrap_info) = match is_wrapped {
+            true => (Bytes::new(), bytes),
+            false => (bytes, Bytes::new()),
+        };
+Ok(ForwardResponse { body, wrap_info })
 }
 
 /// Builds the context of a forwarded call, including its caller and deadline.

@@ -1,8 +1,17 @@
 //! Forwards a call to the active node, as a typed message on the peer port. A call is forwarded at
 //! most one hop, and its token is the caller's only identity.
 //!
+//! Calls share one stream, in batches (`sender.rs` and `receiver.rs`). A call that the stream cannot
+//! take is sent as a unary call instead.
+//!
 //! **Invariant:** a write is sent at most once. If the response is lost, the error reports that
 //! the write may have been applied.
+
+mod forwarder;
+mod receiver;
+mod sender;
+#[cfg(test)]
+mod tests;
 
 use std::{error::Error as _, time::Duration};
 
@@ -11,7 +20,7 @@ use tenure_edge::listen::Applied;
 use tenure_proto::{
     Rpc,
     internal::{
-        ForwardHeader, ForwardRequest, ForwardWrap, forward_service_client::ForwardServiceClient,
+        ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap, forward_service_client::ForwardServiceClient,
     },
     v1,
 };
@@ -21,18 +30,60 @@ use tenure_raft::{
     peers::PeerChannel,
 };
 use tokio::time::Instant;
-use tonic::{ConnectError, Request, Status};
+use tonic::{Code, ConnectError, Request, Status};
 use tonic_types::StatusExt;
 
-use super::{Access, CallKind, CallResponse, Context};
+pub use self::{forwarder::Forwarder, receiver::serve_batches};
+use super::{Access, CallKind, CallResponse, Context, Pipeline};
 use crate::{error::Error, limits::FORWARD_GRACE_MS, reason};
+
+/// Why a forwarded call has no response.
+#[derive(Debug)]
+enum Failure {
+    /// The call never left this node.
+    NotSent,
+    /// The deadline passed before the call left this node.
+    ExpiredUnsent,
+    /// The deadline passed after the call was sent.
+    Expired,
+    /// The call was sent, and then the connection or the leader was lost.
+    Lost,
+    /// An error of the leader or of the transport.
+    Status(Status),
+}
+
+impl Failure {
+    /// Returns the error for the caller.
+    fn into_status(self, access: Access) -> Status {
+        let error = match self {
+            Self::NotSent => Error::no_active_node(),
+            Self::ExpiredUnsent => Error::deadline(Applied::No),
+            Self::Expired => Error::deadline(applied_if_lost(access)),
+            Self::Lost => Error::active_node_lost(applied_if_lost(access)),
+            // The leader is sealed or not initialized, so there is no active node.
+            Self::Status(status)
+                if has_reason(&status, &[reason::SEALED, reason::NOT_INITIALIZED]) =>
+            {
+                Error::no_active_node()
+            }
+            // A status with details is the leader's own error. One without comes from the transport.
+            Self::Status(status) if !status.details().is_empty() => return status,
+            Self::Status(status) if never_sent(&status) => Error::no_active_node(),
+            Self::Status(status) if status.code() == Code::DeadlineExceeded => {
+                Error::deadline(applied_if_lost(access))
+            }
+            Self::Status(status) => return response_lost(access, &status),
+        };
+        error.into()
+    }
+}
 
 /// Sends a call to the leader and returns its response.
 ///
 /// # Errors
 /// The leader's error, or UNAVAILABLE with whether the call may have been applied.
 pub async fn send(
-    node: &Node,
+    pipeline: &Pipeline,
     kind: CallKind,
     body: Bytes,
     context: &Context,
@@ -42,34 +93,49 @@ pub async fn send(
         true => Access::Write,
         false => kind.access,
     };
+    let node = &pipeline.state.node;
     let leadership = *node.leadership().borrow();
-    let (channel, call) = prepare_forward(node, kind.method, body, context)?;
+    let (channel, mut call) = prepare_forward(node, kind.method, body, context)?;
+    let sender = pipeline.forwarder.sender(node);
+    let batched = (sender.as_deref()).and_then(|sender| sender.enqueue(&mut call, context.deadline));
+    let result = match batched {
+        Some(batched) => batched.result().await,
+        // Boxed, so that every call's future does not reserve memory for it.
+        None => Box::pin(send_unary(node, leadership, channel, call)).await,
+    };
+    let response = result.map_err(|failure| failure.into_status(access))?;
+    Ok(CallResponse::from_parts(response.body, response.wrap_info)?)
+}
+
+async fn send_unary(
+    node: &Node,
+    leadership: Leadership,
+    channel: PeerChannel,
+    call: ForwardRequest,
+) -> Result<ForwardResponse, Failure> {
     let remaining = Duration::from_millis(call.timeout_ms);
     let mut request = Request::new(call);
     request.set_timeout(remaining);
-    let mut client = ForwardServiceClient::new(channel)
-        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
+    let mut client = client(channel);
     let outcome = tokio::select! {
         biased;
         outcome = tokio::time::timeout(remaining, client.forward(request)) => outcome,
-        () = leader_gone(node, leadership) => return Err(Error::active_node_lost(applied_if_lost(access)).into()),
+        () = leader_gone(node, leadership) => return Err(Failure::Lost),
     };
-    match outcome {
-        Ok(Ok(response)) => {
-            let response = response.into_inner();
-            Ok(CallResponse::from_parts(response.body, response.wrap_info)?)
-        }
-        // The leader is sealed or not initialized, so there is no active node.
-        Ok(Err(status)) if has_reason(&status, &[reason::SEALED, reason::NOT_INITIALIZED]) => {
-            Err(Error::no_active_node().into())
-        }
-        // A status with details is the leader's own error. One without comes from the transport.
-        Ok(Err(status)) if !status.details().is_empty() => Err(status),
-        Ok(Err(status)) if never_sent(&status) => Err(Error::no_active_node().into()),
-        Ok(Err(status)) => Err(response_lost(access, &status)),
-        Err(_) => Err(Error::deadline(applied_if_lost(access)).into()),
-    }
+    let response = outcome.map_err(|_| Failure::Expired)?;
+    Ok(response.map_err(Failure::Status)?.into_inner())
+}
+
+fn client(channel: PeerChannel) -> ForwardServiceClient<PeerChannel> {
+    ForwardServiceClient::new(channel)
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
+}
+
+/// Returns the milliseconds left until a deadline.
+fn timeout_ms(deadline: Instant, now: Instant) -> u64 {
+    let remaining = deadline.saturating_duration_since(now);
+    u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Resolves when a forwarded call should no longer wait for the leader of `leadership`: the term
@@ -110,7 +176,6 @@ pub fn prepare_forward(
     let channel = node
         .peer_channel(leader)
         .map_err(|_| Status::from(Error::no_active_node()))?;
-    let remaining = context.deadline.saturating_duration_since(Instant::now());
     let call = ForwardRequest {
         // A request for wrapping carries a higher format version. That makes a node without
         // wrapping support reject the call, instead of returning an unwrapped response.
@@ -120,7 +185,7 @@ pub fn prepare_forward(
         token: context.token_bytes(),
         remote_address: context.remote.clone(),
         client_certificates: context.client_certificates().to_vec(),
-        timeout_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
+        timeout_ms: timeout_ms(context.deadline, Instant::now()),
         trace_id: context.trace_id.clone(),
         all_pages: context.options.list.all_pages,
         open_rekey: context.unauthenticated_access.rekey,

@@ -102,6 +102,8 @@ pub struct Pipeline {
     pub external_work: ExternalWork,
     /// Renders a response as HTTP JSON, for response wrapping and audit records.
     pub render: wrap::Render,
+    /// The stream over which a standby forwards calls.
+    pub forwarder: forward::Forwarder,
     /// The audit devices.
     pub audit: Arc<Audit>,
 }
@@ -177,8 +179,8 @@ impl Pipeline {
             self.capture_audit_headers(context);
             let body = bytes::Bytes::from_owner(call.encode());
             let sent = match self_removal::is_requested(&self.state.node, kind, &body) {
-                true => self_removal::forward(&self.state.node, kind, body, context).await,
-                false => forward::send(&self.state.node, kind, body, context).await,
+                true => self_removal::forward(self, kind, body, context).await,
+                false => forward::send(self, kind, body, context).await,
             };
             if let Some(error) = sent.as_ref().err().and_then(older_leader::unknown_method) {
                 return Err(error.into());

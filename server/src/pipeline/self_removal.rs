@@ -13,7 +13,7 @@ use tenure_raft::node::Node;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{CallKind, CallResponse, Context, forward};
+use super::{CallKind, CallResponse, Context, Pipeline, forward};
 
 /// How long the node waits for the leader to confirm its removal.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(20);
@@ -41,18 +41,18 @@ pub(super) fn is_requested(node: &Node, kind: CallKind, body: &Bytes) -> bool {
 /// Forwards the call. If the response is lost, the call still succeeds once this node learns from
 /// the leader that it has been removed.
 pub(super) async fn forward(
-    node: &Node,
+    pipeline: &Pipeline,
     kind: CallKind,
     body: Bytes,
     context: &Context,
 ) -> Result<CallResponse, Status> {
-    let sent = forward::send(node, kind, body, context).await;
+    let sent = forward::send(pipeline, kind, body, context).await;
     let is_lost = |status: &Status| forward::has_reason(status, &["ACTIVE_NODE_LOST"]);
     if !sent.as_ref().is_err_and(is_lost) {
         return sent;
     }
     let deadline = context.deadline.min(Instant::now() + CONFIRMATION_WAIT);
-    while !node.is_removed() {
+    while !pipeline.state.node.is_removed() {
         if Instant::now() + POLL_INTERVAL >= deadline {
             return sent;
         }
