@@ -1,7 +1,7 @@
 //! Resolves a lease ID to a valid lease. This is the only module that decides whether a lease is
 //! valid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use super::LeaseError;
 use crate::{
@@ -47,7 +47,18 @@ impl ValidLease {
 /// Returns a valid lease that the caller may manage: its own, or with `sudo` any. Unknown and
 /// terminated leases, and those of other tokens, all produce the same error.
 pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<ValidLease, LeaseError> {
-    find(permit.context, id)?
+    let (context, caller) = (permit.context, permit.caller.entry());
+    let key = context.view.barrier().name_chain(id.segments());
+    let lease = match context.view.get::<Leases>(&key)? {
+        // The permit's caller was validated in this view, so its rows need not be read again.
+        Some(row) if row.value.token == *caller.hash() && row.value.batch.is_none() => {
+            let is_valid = !row.value.is_issuing() && !is_terminated(context, &row);
+            is_valid.then(|| with_owner(row, caller)).flatten()
+        }
+        Some(row) => validate(context, row)?,
+        None => None,
+    };
+    lease
         .filter(|lease| permit.has_sudo() || lease.is_owned_by(&permit.caller))
         .ok_or_else(|| LeaseError::not_found(permit))
 }
@@ -89,12 +100,7 @@ pub(super) fn validate_including_issuing(
     row: Row<Leases>,
     owners: &mut BTreeMap<TokenHash, Option<TokenEntry>>,
 ) -> Result<Option<ValidLease>, LeaseError> {
-    depend_on_prefix_tombstones(context, &row.key);
-    if row.value.expires <= context.now
-        || context
-            .revocations
-            .revokes_lease(&row.key, row.create_revision)
-    {
+    if is_terminated(context, &row) {
         return Ok(None);
     }
     if let Some(batch) = row.value.batch.clone() {
@@ -107,24 +113,30 @@ pub(super) fn validate_including_issuing(
             token_expires: Some(expires),
         }));
     }
-    let owner = match owners.get(&row.value.token) {
-        Some(owner) => owner.clone(),
-        None => {
-            let owner = find_by_hash(context, &row.value.token)?;
-            owners.insert(row.value.token, owner.clone());
-            owner
-        }
+    let owner = match owners.entry(row.value.token) {
+        Entry::Occupied(cached) => cached.into_mut(),
+        Entry::Vacant(vacant) => vacant.insert(find_by_hash(context, &row.value.token)?),
     };
+    Ok(owner.as_ref().and_then(|owner| with_owner(row, owner)))
+}
+
+/// Returns whether the lease has expired or was revoked by prefix, regardless of its token.
+fn is_terminated(context: Context<'_>, row: &Row<Leases>) -> bool {
+    depend_on_prefix_tombstones(context, &row.key);
+    row.value.expires <= context.now
+        || (context.revocations).revokes_lease(&row.key, row.create_revision)
+}
+
+/// Completes a lease with the details of `owner`, the valid token that has its owner's hash.
+fn with_owner(row: Row<Leases>, owner: &TokenEntry) -> Option<ValidLease> {
     // A token newer than the lease is a different token that reuses the same custom ID.
-    Ok(owner
-        .filter(|owner| owner.created_revision() < row.create_revision)
-        .map(|owner| ValidLease {
-            row,
-            accessor: owner.record().accessor.clone(),
-            name: owner.record().display_name.clone(),
-            role: owner.record().role.clone(),
-            token_expires: owner.valid_until(),
-        }))
+    (owner.created_revision() < row.create_revision).then(|| ValidLease {
+        row,
+        accessor: owner.record().accessor.clone(),
+        name: owner.record().display_name.clone(),
+        role: owner.record().role.clone(),
+        token_expires: owner.valid_until(),
+    })
 }
 
 /// Adds to the read set the key of every prefix tombstone (the record of a prefix revocation) that

@@ -78,12 +78,61 @@ pub fn authorize_with<'a, A: Action>(
     parameters: &dyn RequestParameters,
 ) -> Result<Permit<'a, A>, TokenError> {
     let (caller, acl) = current_caller_and_acl(context, caller)?;
+    permit(context, caller, &acl, action, parameters)
+}
+
+/// Authorizes many actions of one caller, whose token and policies it reads only once.
+pub struct Authorizer<'a> {
+    context: Context<'a>,
+    caller: CallerToken,
+    acl: Acl,
+}
+
+impl<'a> Authorizer<'a> {
+    /// Validates the caller and reads its policies.
+    ///
+    /// # Errors
+    /// Fails if the token is no longer valid or the state cannot be read.
+    pub fn new(context: Context<'a>, caller: &CallerToken) -> Result<Self, TokenError> {
+        let (caller, acl) = current_caller_and_acl(context, caller)?;
+        Ok(Self {
+            context,
+            caller,
+            acl,
+        })
+    }
+
+    /// Authorizes an action as a request with these parameters.
+    ///
+    /// # Errors
+    /// Fails if the policies deny the action.
+    pub fn authorize<A: Action>(
+        &self,
+        action: A,
+        parameters: &'a dyn RequestParameters,
+    ) -> Result<Permit<'a, A>, TokenError> {
+        let context = Context {
+            parameters,
+            ..self.context
+        };
+        permit(context, self.caller.clone(), &self.acl, action, parameters)
+    }
+}
+
+/// Creates the permit if `acl`, the caller's current ACL, allows the action.
+fn permit<'a, A: Action>(
+    context: Context<'a>,
+    caller: CallerToken,
+    acl: &Acl,
+    action: A,
+    parameters: &dyn RequestParameters,
+) -> Result<Permit<'a, A>, TokenError> {
     let access = action.required_access();
-    let parameters = constrained_parameters(parameters, &acl);
-    let (reason, sudo) = evaluate(&acl, &access, &parameters, context.wrap_ttl);
+    let parameters = constrained_parameters(parameters, acl);
+    let (reason, sudo) = evaluate(acl, &access, &parameters, context.wrap_ttl);
     if let Some(reason) = reason {
         let accessor = caller.entry().record().accessor.clone();
-        let denial = Denial::new(&acl, &access, &parameters, accessor, reason, sudo);
+        let denial = Denial::new(acl, &access, &parameters, accessor, reason, sudo);
         return Err(TokenError::NotGranted(Box::new(denial)));
     }
     drop(access);

@@ -9,7 +9,7 @@ use tenure_core::{
     lease::RenewMalformedLease,
     policy::Operation,
     state::{Event, EventKind, EventSubject, Txn},
-    token::{self, Action, Permit, RequiredAccess, authorize},
+    token::{Action, Authorizer, Permit, RequiredAccess},
     types::{
         Accessor,
         limits::{LEASES_RENEWED_AT_ONCE_MAX, LEASES_RENEWED_BYTES_MAX, WATCH_TOKENS_MAX},
@@ -157,6 +157,7 @@ impl AuthorizedCall for Renewals<'_> {
     fn plan(&self, _options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
         let (mut txn, mut results, mut seen) = (Txn::default(), Vec::new(), BTreeSet::new());
         let (mut bytes, mut denied) = (0, None);
+        let authorizer = Authorizer::new(self.1.context, self.1.caller)?;
         for renewal in &self.0.renewals {
             let id = renewal.lease_id.as_str();
             let renewed = if bytes >= LEASES_RENEWED_BYTES_MAX {
@@ -164,7 +165,7 @@ impl AuthorizedCall for Renewals<'_> {
                      send it again";
                 Err(Error::new(Code::ResourceExhausted, "NOT_TRIED", message))
             } else if seen.insert(id) {
-                renew(&self.1, renewal)
+                renew(&self.1, &authorizer, renewal)
             } else {
                 Err(Error::invalid_argument(
                     "lease_id: appears more than once in the message",
@@ -219,6 +220,7 @@ fn is_lease_error(error: &Error) -> bool {
 
 fn renew(
     scope: &Scope<'_>,
+    authorizer: &Authorizer<'_>,
     renewal: &v1::LeaseRenewal,
 ) -> Result<Planned<v1::LeaseRenewed>, Error> {
     let request = v1::RenewLeaseRequest {
@@ -226,16 +228,18 @@ fn renew(
         increment: renewal.increment,
     };
     let parameters = CallParameters::new(&request, None);
-    let context = token::Context {
-        parameters: &parameters,
-        ..scope.context
+    let action = match request.action() {
+        Ok(action) => action,
+        Err(error) => {
+            authorizer.authorize(RenewMalformedLease, &parameters)?;
+            return Err(error);
+        }
     };
-    let scope = Scope { context, ..*scope };
-    if let Err(error) = request.action() {
-        authorize(context, scope.caller, RenewMalformedLease)?;
-        return Err(error);
-    }
-    let permit = Call::authorize(&request, &scope)?;
+    let permit = authorizer.authorize(action, &parameters)?;
+    let scope = Scope {
+        context: permit.context(),
+        ..*scope
+    };
     let renewed = request.plan(&permit, &scope)?;
     Ok(Planned {
         txn: renewed.txn,

@@ -80,6 +80,8 @@ impl RecordChanges {
         let mut queue = self.lock();
         for change in changes {
             let (key, revision, exists) = match change {
+                // An update, such as a renewal, changes no count.
+                Change::Put { created: false, .. } => continue,
                 Change::Put { key, revision, .. } => (key, *revision, true),
                 Change::Delete { key, revision } => (key, *revision, false),
                 Change::DeleteRange {
