@@ -101,6 +101,8 @@ pub const CONTAINER_PATCH_DEPTH_MAX: usize = 16;
 /// Maximum size of an admission review. The API server accepts objects up to 3 MiB, and sends both
 /// the new and the old one.
 pub const REVIEW_BYTES_MAX: usize = 7 << 20;
+/// Maximum number of connections to the webhook, whose pod has less memory than a server.
+pub const REVIEW_CONNECTIONS_MAX: usize = 4_096;
 /// Maximum time for the webhook to respond. The API server does not wait longer.
 pub const REVIEW_MS_MAX: u64 = 30_000;
 /// Maximum length of a warning. Kubernetes truncates longer ones.

@@ -2,12 +2,18 @@
 
 use std::time::Duration;
 
-/// Default maximum number of client connections. An idle one costs about 20 KiB, so about 80 MiB in
-/// total. Above the limit, a new connection preempts the lowest-priority one, or is closed before
-/// its handshake.
-pub const CONNECTIONS_MAX: usize = 4_096;
+/// Default maximum number of client connections, with which one node can hold a fleet of 10,000
+/// clients. An idle one costs about 20 KiB, so about 240 MiB in total. Above the limit, a new
+/// connection preempts the lowest-priority one, or is closed before its handshake.
+pub const CONNECTIONS_MAX: usize = 12_288;
 /// Highest configurable `max_connections`.
 pub const CONNECTIONS_CEILING: usize = 100_000;
+/// Returns the maximum number of Watch and KeepAlive streams of leases on a node: two for each
+/// connection, and at least 1,024. Watches of secrets have the same limit, and are counted
+/// separately.
+pub fn streams_max(connections_max: usize) -> usize {
+    connections_max.saturating_mul(2).max(1_024)
+}
 /// Default maximum number of streams per connection. It keeps one multiplexing client from using up
 /// the in-flight request limit.
 pub const CONCURRENT_STREAMS_MAX: u32 = 256;
@@ -26,8 +32,8 @@ pub const ARRIVING_REQUESTS_MAX: usize = 4_096;
 pub const BODY_MS_MAX: u64 = 10_000;
 /// Minimum transfer rate of a request body.
 pub const BODY_BYTES_PER_SECOND_MIN: usize = 16 << 10;
-/// Maximum number of calls whose response is not fully sent, including streams such as Watch. With
-/// the per-stream send buffer, it bounds the memory that slow readers can hold.
+/// Maximum number of calls whose response is not fully sent. With the per-stream send buffer, it
+/// bounds the memory that slow readers can hold. Watch and KeepAlive streams are counted separately.
 pub const OPEN_CALLS_MAX: usize = 16_384;
 /// Default maximum size of a request message. It exceeds the transaction size limit, so an
 /// oversized write gets its error from the write path rather than from the transport.

@@ -62,10 +62,6 @@ pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;
 /// Maximum total message size of the waiting requests.
 pub const WAITING_BYTES_MAX: usize = 32 << 20;
 
-/// Maximum number of Watch and KeepAlive streams of leases per node. They check their token four
-/// times per second. At the limit, the keep-alive stream that has been idle longest is evicted.
-/// Watches of secrets have the same limits, and are counted separately.
-pub const STREAMS_MAX: usize = 1_024;
 /// Maximum number of streams per token on one node.
 pub const STREAMS_PER_TOKEN_MAX: usize = 64;
 /// A keep-alive stream that has renewed nothing for this long can be evicted.
@@ -75,8 +71,11 @@ pub const KEEP_ALIVE_IDLE_MS: u64 = 60_000;
 pub const STREAM_QUEUE_MESSAGES: usize = 2;
 /// A stream is closed if its client reads nothing for this long.
 pub const STREAM_SEND_MS_MAX: u64 = 10_000;
-/// Interval at which an idle stream checks its token, and so the longest it outlives the token.
-pub const STREAM_CHECK_MS: u64 = 250;
+/// Minimum interval at which changed records make an idle stream check its token. It bounds the
+/// cost of a record that many streams depend on and that changes constantly.
+pub const STREAM_RECHECK_MS_MIN: u64 = 250;
+/// As a safeguard, an idle stream checks its token at this interval even if nothing has changed.
+pub const STREAM_RECHECK_MS_MAX: u64 = 120_000;
 /// Timeout for confirming with the leader that a stream's token has become invalid.
 pub const STREAM_LEADERLESS_MS_MAX: u64 = 2_000;
 /// Timeout for processing one keep-alive message.
@@ -86,20 +85,20 @@ pub const KEEP_ALIVE_MESSAGE_MS_MAX: u64 = 10_000;
 pub const KEEP_ALIVE_NAMED_MS_MAX: u64 = 3_000;
 /// The part of that timeout available for renewing the tokens. The rest is for their leases.
 pub const KEEP_ALIVE_TOKEN_MS_MAX: u64 = 2_000;
-/// A watch rechecks each of its named tokens within this interval, even without an event.
-pub const WATCH_TOKENS_RECHECK_MS: u64 = 10_000;
+/// Number of named tokens that a watch checks at a time.
+pub const WATCH_TOKENS_PER_RECHECK: usize = 32;
+/// A watch with more named tokens than that checks each of them at this interval, even without an
+/// event. Timers fire slightly late, and the documented bound is ten seconds.
+pub const WATCH_TOKENS_RECHECK_MS: u64 = 8_000;
 /// Maximum number of tokens named by all watches on a node.
 pub const WATCH_TOKENS_ALL_MAX: usize = 200_000;
 /// A watch sends a progress message after this long without an event.
 pub const WATCH_PROGRESS_MS: u64 = 5_000;
-/// Pause between a watch's polls, so that one poll covers many commits.
+/// Pause after a watch has read events, so that its next message covers many commits.
 pub const WATCH_PACE_MS: u64 = 10;
 /// Size of events at which a watch message is full. The events of one revision are never split, and
 /// are at most a few hundred KiB.
 pub const WATCH_MESSAGE_BYTES: usize = 64 << 10;
-/// Interval at which an idle watch of secrets is authorized again although no record has changed,
-/// because a policy rule can expire. Each delivery is authorized in any case.
-pub const KV_WATCH_RECHECK_MS: u64 = 30_000;
 /// Timeout for confirming with the leader that the state for a delivery of secrets is current.
 pub const KV_WATCH_CONFIRM_MS_MAX: u64 = 5_000;
 /// Time in which a client must read a watch's initial state, which pins old versions of the state.
@@ -347,7 +346,7 @@ mod tests {
     use tenure_admission::SlotLimits;
     use tenure_edge::limits::{
         ARRIVING_REQUESTS_MAX, CONNECTIONS_MAX, OPEN_CALLS_MAX, REQUEST_BODIES_BYTES_MAX,
-        RESPONSE_BYTES_MAX,
+        RESPONSE_BYTES_MAX, streams_max,
     };
     use tenure_raft::limits::{PEER_HANDSHAKES_MAX, PEER_NON_MEMBER_CONNECTIONS_MAX};
 
@@ -382,7 +381,7 @@ mod tests {
             ("Responses not completely sent", count(OPEN_CALLS_MAX)),
             ("Request body bytes", bytes(REQUEST_BODIES_BYTES_MAX)),
             ("Unread response bytes", bytes(RESPONSE_BYTES_MAX)),
-            ("Watch and KeepAlive streams", count(STREAMS_MAX)),
+            ("Watch and KeepAlive streams", count(streams_max(CONNECTIONS_MAX))),
             ("Tokens named by watches", count(WATCH_TOKENS_ALL_MAX)),
             (
                 "Health watches beyond four per connection",

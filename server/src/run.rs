@@ -224,9 +224,10 @@ async fn run_server(
         audit: Arc::clone(&audit),
     });
     let _ = pipeline_slot.set(Arc::clone(&pipeline));
+    let connections_max = (config.listeners.iter()).map(|one| one.edge.limits.connections_max);
     let services = Arc::new(Services {
         pipeline: Arc::clone(&pipeline),
-        streams: Streams::new(watches),
+        streams: Streams::new(watches, connections_max.max().unwrap_or_default()),
         snapshot_saver: SnapshotSaver::default(),
     });
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tenure_client::proto::lease_service_client::LeaseServiceClient;
 use tenure_client::proto::{KeepAliveRequest, LeaseRenewal, WatchRequest};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -29,17 +29,6 @@ const IDLE_PEER_CONNECTIONS: usize = 300;
 /// The time limit for the first write after the active node is killed. It allows for a busy
 /// machine.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// Raises the open file limit, because these tests need more connections than the default allows.
-pub fn raise_file_limit() -> Outcome<()> {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        ..limit
-    };
-    setrlimit(Resource::Nofile, raised).map_err(text)
-}
 
 /// Holds `count` idle connections open, and reconnects whenever the server closes one.
 fn hold_idle_connections(tasks: &mut JoinSet<()>, address: SocketAddr, count: usize) {
@@ -183,7 +172,7 @@ fn new_connection_does_not_evict_a_pending_first_call() {
 }
 
 /// Opens a keep-alive stream that never sends a message.
-async fn open_idle_stream(
+pub async fn open_idle_stream(
     channel: &tonic::transport::Channel,
     token: &str,
 ) -> Outcome<tonic::Streaming<tenure_client::proto::KeepAliveResponse>> {

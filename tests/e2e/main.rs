@@ -23,6 +23,7 @@ mod dev_cluster;
 mod disk;
 mod expiration;
 mod failover;
+mod fleet;
 mod github;
 mod groups;
 mod guides;

@@ -45,6 +45,20 @@ impl Process {
         self.child.id()
     }
 
+    /// Returns the CPU time that the process has used.
+    pub fn cpu_time(&self) -> Result<Duration, String> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid()));
+        let stat = stat.map_err(|error| error.to_string())?;
+        // User and system time follow the process name, which may contain spaces.
+        let fields = stat.rsplit(')').next().unwrap_or_default();
+        let times = fields.split_whitespace().skip(11).take(2);
+        let ticks: Result<u64, _> = times.map(str::parse::<u64>).sum();
+        let ticks = ticks.map_err(|error| error.to_string())?;
+        Ok(Duration::from_millis(
+            ticks * 1_000 / rustix::param::clock_ticks_per_second(),
+        ))
+    }
+
     /// Returns the name used for the log files.
     pub fn name(&self) -> &str {
         &self.name

@@ -26,7 +26,7 @@ use tonic::body::Body;
 use super::ca_file::ReloadingDefaults;
 use super::review;
 use super::values::Defaults;
-use crate::limits::{REVIEW_BYTES_MAX, REVIEW_MS_MAX};
+use crate::limits::{REVIEW_BYTES_MAX, REVIEW_CONNECTIONS_MAX, REVIEW_MS_MAX};
 use crate::proxy::http_status;
 
 /// The webhook's path, the same as in Vault's injector.
@@ -113,6 +113,7 @@ async fn bind(options: &InjectorOptions) -> Result<ClientListener, InjectorError
         tls: ListenerTls::Files(TlsFiles::new(&options.cert_file, &options.key_file)),
         health_address: None,
         limits: EdgeLimits {
+            connections_max: REVIEW_CONNECTIONS_MAX,
             request_bytes_max: REVIEW_BYTES_MAX,
             request_duration_max: Duration::from_millis(REVIEW_MS_MAX),
             ..EdgeLimits::default()

@@ -11,18 +11,20 @@ mod read;
 mod secrets;
 mod tidy;
 mod tokens;
+mod topic;
 mod watch;
 
 pub use kv_deletions::{
     BackfillCursor, backfill_deletions, report_due_deletions, reschedule_deletions,
     scheduled_deletions,
 };
-pub use read::{floor, page};
+pub use read::{floor, page, page_between};
 pub use secrets::{
     SECRET_EVENTS_VERSION, record_secret_event, resume_recording, secret_page, start_recording,
 };
 pub use tidy::{EventTidy, EventTidyStep};
 pub use tokens::{TokenNotice, WatchedTokens};
+pub use topic::EventTopic;
 pub use watch::{WatchFilter, WatchLeases};
 
 #[cfg(test)]

@@ -6,7 +6,16 @@ use crate::state::{Event, EventFloor, Events, ReadError, RestoreMarks, View};
 /// Returns the events of the first `rows` transactions after revision `after`, with their
 /// revisions.
 pub fn page(view: &View<'_>, after: u64, rows: usize) -> Result<Vec<(u64, Vec<Event>)>, ReadError> {
-    let rows = view.peek::<Events>(Events::range_after(after), rows)?;
+    page_between(view, (after, u64::MAX), rows)
+}
+
+/// Like [`page`], but only up to and including the revision `last`.
+pub fn page_between(
+    view: &View<'_>,
+    (after, last): (u64, u64),
+    rows: usize,
+) -> Result<Vec<(u64, Vec<Event>)>, ReadError> {
+    let rows = view.peek::<Events>(Events::range_between(after, last), rows)?;
     Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
 }
 

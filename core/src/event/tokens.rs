@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{WatchLeases, watch::is_under_prefix};
+use super::{EventTopic, WatchLeases, watch::is_under_prefix};
 use crate::{
     barrier::TokenHash,
     state::{Event, EventSubject},
     token::{Context, TokenError, TokenHandle, find_by_hash, identify, is_allowed},
-    types::TokenId,
+    types::{TokenId, UnixMillis},
 };
 
 /// The tokens named in a watch request, identified by their positions in the request.
@@ -35,6 +35,8 @@ struct WatchedToken {
     /// `None` once the token is no longer valid.
     handle: Option<TokenHandle>,
     delivers_leases: bool,
+    /// When the result of the last check may change without a write.
+    checked_until: Option<UnixMillis>,
 }
 
 /// A status change of a watched token.
@@ -92,6 +94,7 @@ impl WatchedTokens {
             watched.tokens.push(WatchedToken {
                 handle: found.map(|caller| TokenHandle::new(caller.entry())),
                 delivers_leases: true,
+                checked_until: None,
             });
             match watched.tokens.last() {
                 Some(WatchedToken { handle: None, .. }) => {
@@ -109,6 +112,18 @@ impl WatchedTokens {
     pub fn begin(&mut self, is_confirmed: bool) {
         self.checked.clear();
         self.is_unconfirmed = !is_confirmed;
+    }
+
+    /// Returns the topics of the events that the watch may deliver, or that may terminate a token.
+    pub fn topics(&self) -> Vec<EventTopic<'static>> {
+        let ends_only = self.action.ends_only;
+        let owners = self.tokens.iter().filter_map(|token| token.handle.as_ref());
+        let leases = owners.map(|handle| EventTopic::LeasesOfToken {
+            owner: *handle.hash(),
+            ends_only,
+        });
+        let tokens = self.affected.keys().copied().map(EventTopic::Token);
+        leases.chain(tokens).chain([EventTopic::AuthPrefix]).collect()
     }
 
     /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.
@@ -158,17 +173,26 @@ impl WatchedTokens {
         Ok(is_match && prefix.is_none_or(|prefix| is_under_prefix(id.path(), prefix)))
     }
 
-    /// Rechecks the next `count` tokens in round-robin order.
+    /// Rechecks the next `count` tokens in round-robin order. Returns the earliest time at which one
+    /// of them, or a rule of its policies, expires.
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn recheck_next(&mut self, context: Context<'_>, count: usize) -> Result<(), TokenError> {
+    pub fn recheck_next(
+        &mut self,
+        context: Context<'_>,
+        count: usize,
+    ) -> Result<Option<UnixMillis>, TokenError> {
+        let mut first_expiry = None;
         for _ in 0..count.min(self.tokens.len()) {
             let position = u32::try_from(self.next).unwrap_or_default();
             self.recheck(context, position)?;
+            let token = self.tokens.get(self.next);
+            let expiry = token.and_then(|token| token.checked_until);
+            first_expiry = first_expiry.into_iter().chain(expiry).min();
             self.next = (self.next + 1) % self.tokens.len();
         }
-        Ok(())
+        Ok(first_expiry)
     }
 
     /// Returns the number of watched tokens.
@@ -179,6 +203,11 @@ impl WatchedTokens {
     /// Returns whether no token is watched.
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty()
+    }
+
+    /// Returns whether there are notices to take.
+    pub fn has_notices(&self) -> bool {
+        !self.notices.is_empty()
     }
 
     /// Returns and clears the pending notices. After this call, every token can be checked again.
@@ -202,7 +231,7 @@ impl WatchedTokens {
         match handle.entry(context)? {
             None if self.is_unconfirmed => return Err(TokenError::InvalidToken),
             None => {
-                token.handle = None;
+                (token.handle, token.checked_until) = (None, None);
                 self.notices.push((position, TokenNotice::Ended));
             }
             Some(entry) => {
@@ -215,6 +244,7 @@ impl WatchedTokens {
                     self.notices.push((position, TokenNotice::Denied));
                 }
                 token.delivers_leases = is_allowed;
+                token.checked_until = entry.authorized_until(context)?;
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Authorization and event filtering for watches. A watch is opened once, and its caller is
 //! authorized again before each delivery.
 
+use super::EventTopic;
 use crate::{
     barrier::TokenHash,
     identity,
@@ -136,6 +137,24 @@ impl WatchFilter {
             true => Err(MissingPrivilege::NoSudo("watch other tokens' leases").into()),
             false => Ok(()),
         }
+    }
+
+    /// Returns the topics of the events that the watch may deliver.
+    pub fn topics(&self) -> Vec<EventTopic<'_>> {
+        let ends_only = self.ends_only;
+        if let Some(FilterToken { hash, ancestors }) = &self.token {
+            let owner = *hash;
+            let tokens = ancestors.iter().chain([hash]).copied();
+            let leases = EventTopic::LeasesOfToken { owner, ends_only };
+            return tokens.map(EventTopic::Token).chain([leases]).collect();
+        }
+        let prefix = self.prefix.as_ref().map_or("", Path::as_str);
+        let mut topics = vec![EventTopic::LeasesUnder { prefix, ends_only }];
+        if self.readable_by.is_none() {
+            topics.push(EventTopic::AnyPrefix);
+            topics.extend(self.prefix.is_none().then_some(EventTopic::AnyToken));
+        }
+        topics
     }
 
     /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.

@@ -5,6 +5,7 @@ mod credentials;
 mod model;
 mod races;
 mod scenarios;
+mod topics;
 mod watched;
 
 use super::*;

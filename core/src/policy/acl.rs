@@ -62,6 +62,11 @@ impl Acl {
         self.own.is_current(now)
     }
 
+    /// Returns when the next rule expires.
+    pub fn expires(&self) -> Option<UnixMillis> {
+        self.own.expires
+    }
+
     /// Returns whether any rule constrains parameters. If none does, the caller can skip collecting
     /// them.
     pub fn constrains_parameters(&self) -> bool {

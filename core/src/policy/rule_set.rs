@@ -26,7 +26,7 @@ pub(super) struct RuleSet {
     /// The names of the source policies. Unnamed policies are omitted.
     pub names: Vec<PolicyName>,
     /// The earliest expiry time of any rule, after which the set must be compiled again.
-    expires: Option<UnixMillis>,
+    pub(super) expires: Option<UnixMillis>,
     /// Whether any rule has parameter constraints.
     pub constrains_parameters: bool,
 }

@@ -11,9 +11,9 @@ use prost::Message;
 use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
-use super::table::{FORMAT, Table, known_format};
+use super::table::{FORMAT, Table, associated_data, known_format};
 use crate::{
-    barrier::TokenHash,
+    barrier::{Barrier, TokenHash},
     types::{Accessor, LeaseId, Path, UnixMillis},
 };
 
@@ -79,6 +79,11 @@ impl Events {
     /// Returns the key range of the revisions after `after`, up to and including `last`.
     pub fn range_between(after: u64, last: u64) -> (bytes::Bytes, bytes::Bytes) {
         (Self::range_after(after).0, Self::range_after(last).0)
+    }
+
+    /// Decrypts a row of this table from its storage key and value.
+    pub fn open_row(barrier: &Barrier, key: &[u8], value: &[u8]) -> Option<Vec<Event>> {
+        Self::decode(&barrier.open(associated_data::<Self>(key), value).ok()?)
     }
 }
 

@@ -74,6 +74,16 @@ impl TokenEntry {
         own.into_iter().chain(self.ancestors_expire).min()
     }
 
+    /// Returns when the token's permissions may change although no record does: when the token, an
+    /// ancestor or a rule of its policies expires.
+    ///
+    /// # Errors
+    /// As [`Self::acl`].
+    pub fn authorized_until(&self, context: Context<'_>) -> Result<Option<UnixMillis>, ReadError> {
+        let rule_expires = self.acl(context)?.expires();
+        Ok(self.valid_until().into_iter().chain(rule_expires).min())
+    }
+
     /// Returns the token's type.
     pub fn kind(&self) -> TokenType {
         match self.record.accessor {

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 pub use accept::DrainOutcome;
 pub use conn::{ConnInfo, HealthWatchSlot};
 pub use layers::{
-    BodyBudget, BoxedService, Deadline, Edge, OperatorMatcher, RequestId, Reservation,
+    BodyBudget, BoxedService, Deadline, Edge, LimitedStream, OperatorMatcher, RequestId, Reservation,
     ResponseBudget,
 };
 pub use methods::Methods;

@@ -64,8 +64,9 @@ impl Readiness {
         }
         self.streams.set_shedding(sheds);
         if sheds || !unsealed {
-            self.streams.wake_idle_watches();
+            self.streams.wake_all();
         }
+        self.streams.advance_time(node.cluster_time_ms());
         self.shedding.refresh();
         let now = HealthState {
             ready: condition == Condition::Ready,

@@ -42,7 +42,7 @@ pub use self::{
     store::{StateView, transaction},
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,
-    watch_index::{Subscription, Topic, Wakeup, WatchIndex},
+    watch_index::{EventPage, RevisionEvents, Subscription, Topic, Wakeup, WatchIndex},
 };
 pub(crate) use self::{
     store::store_error,

@@ -41,7 +41,7 @@ pub struct StateObserver {
     pub rates: Arc<RateLimiter>,
     /// Collects the writes that change the numbers of tokens and leases.
     pub records: Arc<RecordChanges>,
-    /// Wakes the watches of secrets.
+    /// Wakes the watches and keep-alive streams.
     pub watches: Arc<WatchIndex>,
     /// Called when an external credential is queued for revocation.
     pub on_revocation_queued: Box<dyn Fn() + Send + Sync>,

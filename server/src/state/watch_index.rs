@@ -1,10 +1,12 @@
-//! Wakes the watches of secrets that an applied Raft entry concerns: those of a changed secret or
-//! one of its directories, and those whose authorization depends on a changed row. The cost of an
-//! entry does not depend on the number of unaffected watches.
+//! Wakes the streams that an applied Raft entry concerns: the watches of its events, and the
+//! streams whose authorization depends on a changed row. It also wakes a stream when its
+//! authorization expires. The cost of an entry does not depend on the number of unaffected streams.
+
+mod recent_events;
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    hash::Hash,
+    collections::{BTreeSet, HashMap},
+    hash::{BuildHasher, Hash, RandomState},
     ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -12,53 +14,185 @@ use std::{
 use bytes::Bytes;
 use tenure_core::{
     barrier::Barrier,
-    state::{SecretEvent, SecretEvents, TAG, Table},
-    types::MountId,
+    event::EventTopic,
+    state::{Event, Events, SecretEvent, SecretEvents, TAG, Table, ViewReadSet},
+    types::{MountId, UnixMillis},
 };
 use tenure_raft::state::Change;
 use tokio::sync::Notify;
 
-/// The secrets that a watch follows.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Topic {
-    /// The mount.
-    pub mount: MountId,
-    /// The secret or directory. Empty for the whole mount.
-    pub name: String,
-    /// Whether `name` is a directory.
-    pub is_prefix: bool,
+use self::recent_events::RecentEvents;
+pub use self::recent_events::{EventPage, RevisionEvents};
+use crate::limits::{STREAM_RECHECK_MS_MAX, STREAM_RECHECK_MS_MIN};
+
+/// A class of events that a watch follows.
+#[derive(Clone, Copy, Hash)]
+pub enum Topic<'a> {
+    /// Changes to a secret, or to those in a directory.
+    Secrets {
+        /// The mount.
+        mount: MountId,
+        /// The secret or directory. Empty for the whole mount.
+        name: &'a str,
+        /// Whether `name` is a directory.
+        is_prefix: bool,
+    },
+    /// Lease or token events.
+    Leases(EventTopic<'a>),
 }
 
-/// What a watch has to do, as of a revision.
+/// A reason to wake a stream. The index stores only a keyed hash of it. A collision causes nothing
+/// but a needless wakeup.
+#[derive(Hash)]
+enum Trigger<'a> {
+    Topic(Topic<'a>),
+    /// Every watch has this trigger for the table that holds its events.
+    EventTable(u8),
+    /// A change to the row with this storage key.
+    Row(&'a [u8]),
+}
+
+/// What a stream has to do, as of a revision.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Wakeup {
     /// The last revision that this node has applied. It may not be readable yet.
     pub revision: u64,
     /// The revisions since the previous wakeup that may have events for the watch.
     pub events: Option<RangeInclusive<u64>>,
-    /// Whether the watch must be authorized again.
+    /// Whether the stream must be authorized again.
     pub must_recheck: bool,
 }
 
-/// A node's open watches of secrets.
+/// A node's open watches and keep-alive streams.
 #[derive(Default)]
 pub struct WatchIndex(Mutex<Index>);
 
 #[derive(Default)]
 struct Index {
     revision: u64,
+    /// Cluster time, as last reported.
+    now_ms: u64,
     last_id: u64,
-    watches: HashMap<u64, Watch>,
-    by_topic: HashMap<Topic, HashSet<u64>>,
-    by_row: HashMap<Bytes, HashSet<u64>>,
+    hasher: RandomState,
+    streams: HashMap<u64, IndexedStream>,
+    /// Pairs of a trigger's hash and a stream's ID.
+    triggers: BTreeSet<(u64, u64)>,
+    /// Pairs of a stream's `recheck_at_ms` and its ID.
+    timers: BTreeSet<(u64, u64)>,
+    /// The newest lease events, while a watch follows any.
+    recent: Option<RecentEvents>,
 }
 
-struct Watch {
+#[derive(Default)]
+struct IndexedStream {
     notify: Arc<Notify>,
     pending: Wakeup,
+    /// When the stream must be authorized again. Zero if it has been woken to do so.
+    recheck_at_ms: u64,
+    /// A changed row does not wake the stream before this time.
+    earliest_recheck_ms: u64,
+    /// The last revision that changed a row that the authorization depends on.
+    changed_revision: u64,
 }
 
-impl Watch {
+impl WatchIndex {
+    /// Adds a stream. Its first wakeup covers all earlier revisions, and requests an authorization.
+    pub fn subscribe<'a>(
+        self: &Arc<Self>,
+        topics: impl IntoIterator<Item = Topic<'a>>,
+    ) -> Subscription {
+        let mut index = self.lock();
+        index.last_id += 1;
+        let id = index.last_id;
+        let triggers = topics.into_iter().flat_map(|topic| {
+            let table = match topic {
+                Topic::Secrets { .. } => SecretEvents::ID,
+                Topic::Leases(_) => Events::ID,
+            };
+            [Trigger::Topic(topic), Trigger::EventTable(table)]
+        });
+        let topics = index.hash_all(triggers);
+        (index.triggers).extend(topics.iter().map(|topic| (*topic, id)));
+        if index.recent.is_none() && index.is_watched(Events::ID) {
+            index.recent = Some(RecentEvents::after(index.revision));
+        }
+        let mut stream = IndexedStream::default();
+        stream.add_events(0, index.revision);
+        stream.request_recheck();
+        let notify = Arc::clone(&stream.notify);
+        index.streams.insert(id, stream);
+        Subscription {
+            index: Arc::clone(self),
+            id,
+            notify,
+            topics,
+            rows: Box::default(),
+        }
+    }
+
+    /// Makes every stream check again whether it can continue.
+    pub fn recheck_all(&self) {
+        (self.lock().streams.values_mut()).for_each(IndexedStream::request_recheck);
+    }
+
+    /// Wakes the streams that are due for an authorization at this cluster time. Timers follow
+    /// cluster time because that is what tokens expire by, and it can jump forward.
+    pub fn advance_time(&self, now_ms: u64) {
+        let mut index = self.lock();
+        index.now_ms = now_ms;
+        while let Some(&(at_ms, id)) = index.timers.first()
+            && at_ms <= now_ms
+        {
+            index.timers.pop_first();
+            index.schedule_recheck(id, 0);
+        }
+    }
+
+    /// Processes an applied entry, which ends at `revision`. `barrier` is `None` while sealed.
+    pub(super) fn applied(&self, changes: &[Change], revision: u64, barrier: Option<&Barrier>) {
+        let mut index = self.lock();
+        index.revision = revision;
+        if index.streams.is_empty() {
+            return;
+        }
+        for change in changes {
+            match change {
+                Change::Put {
+                    key,
+                    value,
+                    revision,
+                    ..
+                } => match **key {
+                    [TAG, table @ (Events::ID | SecretEvents::ID), ..] => {
+                        index.events_written(table, (key, value), *revision, barrier);
+                    }
+                    _ => index.row_changed(key, *revision),
+                },
+                Change::Delete { key, revision } => index.row_changed(key, *revision),
+                // No range deletion withdraws an authorization.
+                Change::DeleteRange { .. } => {}
+            }
+        }
+    }
+
+    /// Processes the replacement of the whole state, after which any revision may have events, and
+    /// any row may have changed.
+    pub(super) fn reset(&self, revision: u64) {
+        let mut index = self.lock();
+        index.revision = revision;
+        index.forget_events(revision);
+        for stream in index.streams.values_mut() {
+            stream.add_events(0, revision);
+            stream.request_recheck();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Index> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl IndexedStream {
     fn add_events(&mut self, first: u64, last: u64) {
         let earlier = self.pending.events.as_ref().map(|events| *events.start());
         self.pending.events = Some(earlier.map_or(first, |earlier| earlier.min(first))..=last);
@@ -71,125 +205,141 @@ impl Watch {
     }
 }
 
-impl WatchIndex {
-    /// Adds a watch. Its first wakeup covers all earlier revisions.
-    pub fn subscribe(self: &Arc<Self>, topic: Topic) -> Subscription {
-        let notify = Arc::new(Notify::new());
-        let mut index = self.lock();
-        index.last_id += 1;
-        let id = index.last_id;
-        let mut watch = Watch {
-            notify: Arc::clone(&notify),
-            pending: Wakeup::default(),
-        };
-        watch.add_events(0, index.revision);
-        index.watches.insert(id, watch);
-        index.by_topic.entry(topic.clone()).or_default().insert(id);
-        Subscription {
-            index: Arc::clone(self),
-            id,
-            notify,
-            topic,
-            rows: BTreeSet::new(),
-        }
-    }
-
-    /// Makes every watch check again whether it can continue.
-    pub fn recheck_all(&self) {
-        (self.lock().watches.values_mut()).for_each(Watch::request_recheck);
-    }
-
-    /// Processes an applied entry, which ends at `revision`. `barrier` is `None` while sealed.
-    pub(super) fn applied(&self, changes: &[Change], revision: u64, barrier: Option<&Barrier>) {
-        let mut index = self.lock();
-        index.revision = revision;
-        if index.watches.is_empty() {
-            return;
-        }
-        for change in changes {
-            match change {
-                Change::Put {
-                    key,
-                    value,
-                    revision,
-                    ..
-                } if key.starts_with(&[TAG, SecretEvents::ID]) => {
-                    match barrier.and_then(|barrier| SecretEvents::open_row(barrier, key, value)) {
-                        Some(events) => {
-                            (events.iter()).for_each(|one| index.emitted(one, *revision))
-                        }
-                        // The events cannot be read, so wake all watches. Each then fails when it
-                        // reads the row itself.
-                        None => index.wake_all(*revision, *revision),
-                    }
-                }
-                Change::Put { key, .. } | Change::Delete { key, .. } => index.row_changed(key),
-                Change::DeleteRange { .. } => {}
-            }
-        }
-    }
-
-    /// Processes the replacement of the whole state, after which any revision may have events.
-    pub(super) fn reset(&self, revision: u64) {
-        let mut index = self.lock();
-        index.revision = revision;
-        index.wake_all(0, revision);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Index> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// Returns the IDs of the streams that have a trigger.
+fn subscribers(triggers: &BTreeSet<(u64, u64)>, trigger: u64) -> impl Iterator<Item = u64> {
+    let pairs = triggers.range((trigger, 0)..);
+    pairs.map_while(move |&(other, id)| (other == trigger).then_some(id))
 }
 
 impl Index {
-    fn emitted(&mut self, event: &SecretEvent, revision: u64) {
+    /// Returns the sorted, distinct hashes of the triggers.
+    fn hash_all<'a>(&self, triggers: impl Iterator<Item = Trigger<'a>>) -> Box<[u64]> {
+        let mut hashes: Vec<u64> = triggers.map(|one| self.hasher.hash_one(one)).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        hashes.into()
+    }
+
+    /// Returns whether a watch follows any of the events in a table.
+    fn is_watched(&self, table: u8) -> bool {
+        let trigger = self.hasher.hash_one(Trigger::EventTable(table));
+        subscribers(&self.triggers, trigger).next().is_some()
+    }
+
+    fn events_written(
+        &mut self,
+        table: u8,
+        (key, value): (&Bytes, &Bytes),
+        revision: u64,
+        barrier: Option<&Barrier>,
+    ) {
+        if !self.is_watched(table) {
+            return;
+        }
+        let read = barrier.and_then(|barrier| {
+            if table == Events::ID {
+                self.leases_emitted(Events::open_row(barrier, key, value)?, revision);
+            } else {
+                for event in SecretEvents::open_row(barrier, key, value)? {
+                    self.secret_emitted(&event, revision);
+                }
+            }
+            Some(())
+        });
+        if read.is_none() {
+            // Wake all watches of the table. Each then fails when it reads the row itself.
+            self.forget_events(revision);
+            self.emitted(Trigger::EventTable(table), revision);
+        }
+    }
+
+    /// Makes the watches read the lease events up to this revision from the state.
+    fn forget_events(&mut self, revision: u64) {
+        if let Some(recent) = &mut self.recent {
+            *recent = RecentEvents::after(revision);
+        }
+    }
+
+    fn leases_emitted(&mut self, events: Vec<Event>, revision: u64) {
+        for event in &events {
+            event.for_each_topic(|one| self.emitted(Trigger::Topic(Topic::Leases(one)), revision));
+        }
+        if let Some(recent) = &mut self.recent {
+            recent.push(revision, events);
+        }
+    }
+
+    fn secret_emitted(&mut self, event: &SecretEvent, revision: u64) {
         let SecretEvent::Changed(change) = event else {
-            return self.wake_all(revision, revision);
+            return self.emitted(Trigger::EventTable(SecretEvents::ID), revision);
         };
         let name = change.name.as_str();
         let directories = name.match_indices('/').map(|(end, _)| (&name[..end], true));
         for (name, is_prefix) in directories.chain([("", true), (name, false)]) {
-            let topic = Topic {
+            let topic = Topic::Secrets {
                 mount: change.mount,
-                name: name.to_owned(),
+                name,
                 is_prefix,
             };
-            for id in self.by_topic.get(&topic).into_iter().flatten() {
-                if let Some(watch) = self.watches.get_mut(id) {
-                    watch.add_events(revision, revision);
-                }
+            self.emitted(Trigger::Topic(topic), revision);
+        }
+    }
+
+    fn emitted(&mut self, trigger: Trigger<'_>, revision: u64) {
+        for id in subscribers(&self.triggers, self.hasher.hash_one(trigger)) {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.add_events(revision, revision);
             }
         }
     }
 
-    fn row_changed(&mut self, key: &Bytes) {
-        for id in self.by_row.get(key).into_iter().flatten() {
-            if let Some(watch) = self.watches.get_mut(id) {
-                watch.request_recheck();
+    fn row_changed(&mut self, key: &[u8], revision: u64) {
+        let row = self.hasher.hash_one(Trigger::Row(key));
+        let ids: Vec<u64> = subscribers(&self.triggers, row).collect();
+        for id in ids {
+            let Some(stream) = self.streams.get_mut(&id) else {
+                continue;
+            };
+            stream.changed_revision = revision;
+            let earliest_ms = stream.earliest_recheck_ms;
+            if earliest_ms < stream.recheck_at_ms {
+                self.schedule_recheck(id, earliest_ms);
             }
         }
     }
 
-    fn wake_all(&mut self, first: u64, last: u64) {
-        (self.watches.values_mut()).for_each(|watch| watch.add_events(first, last));
+    /// Replaces a stream's timer, or wakes the stream if that time has come.
+    fn schedule_recheck(&mut self, id: u64, at_ms: u64) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        self.timers.remove(&(stream.recheck_at_ms, id));
+        if at_ms <= self.now_ms {
+            stream.recheck_at_ms = 0;
+            stream.request_recheck();
+        } else {
+            stream.recheck_at_ms = at_ms;
+            self.timers.insert((at_ms, id));
+        }
     }
 }
 
-/// One watch's entry in the index. Dropping it removes the entry.
+/// One stream's entry in the index. Dropping it removes the entry.
 pub struct Subscription {
     index: Arc<WatchIndex>,
     id: u64,
     notify: Arc<Notify>,
-    topic: Topic,
-    rows: BTreeSet<Bytes>,
+    /// The hashes of the stream's triggers.
+    topics: Box<[u64]>,
+    rows: Box<[u64]>,
 }
 
 impl Subscription {
     /// Returns what has happened since the previous call.
     pub fn take(&self) -> Wakeup {
         let mut index = self.index.lock();
-        let watch = index.watches.get_mut(&self.id);
-        let pending = watch.map(|watch| std::mem::take(&mut watch.pending));
+        let stream = index.streams.get_mut(&self.id);
+        let pending = stream.map(|stream| std::mem::take(&mut stream.pending));
         Wakeup {
             revision: index.revision,
             ..pending.unwrap_or_default()
@@ -201,126 +351,54 @@ impl Subscription {
         self.notify.notified().await;
     }
 
-    /// Sets the storage keys of the rows that the watch's authorization has read.
-    pub fn depend_on(&mut self, rows: BTreeSet<Bytes>) {
-        if rows == self.rows {
-            return;
-        }
+    /// Records an authorization at the time `now`. It holds until one of the rows in `reads`
+    /// changes, or until `expires`.
+    pub fn authorized(&mut self, reads: &ViewReadSet, now: UnixMillis, expires: Option<UnixMillis>) {
         let mut index = self.index.lock();
-        for row in self.rows.difference(&rows) {
-            remove(&mut index.by_row, row, self.id);
+        let rows = index.hash_all(reads.keys.iter().map(|key| Trigger::Row(key)));
+        let has_other_rows = rows != self.rows;
+        if has_other_rows {
+            for row in &self.rows {
+                index.triggers.remove(&(*row, self.id));
+            }
+            (index.triggers).extend(rows.iter().map(|row| (*row, self.id)));
+            self.rows = rows;
         }
-        for row in rows.difference(&self.rows) {
-            index.by_row.entry(row.clone()).or_default().insert(self.id);
+        let applied_revision = index.revision;
+        let Some(stream) = index.streams.get_mut(&self.id) else {
+            return;
+        };
+        // A row may have changed since the state was read. Changes to a row that was not in the
+        // index went unnoticed, so any later entry may have changed it.
+        if has_other_rows {
+            stream.changed_revision = applied_revision;
         }
-        // A newly added row may have changed between being read and being registered here.
-        if let Some(watch) = index.watches.get_mut(&self.id) {
-            watch.request_recheck();
-        }
-        drop(index);
-        self.rows = rows;
+        stream.earliest_recheck_ms = now.get().saturating_add(STREAM_RECHECK_MS_MIN);
+        let recheck_at_ms = match stream.changed_revision > reads.revision {
+            true => stream.earliest_recheck_ms,
+            false => now.get().saturating_add(STREAM_RECHECK_MS_MAX),
+        };
+        let expires_ms = expires.map_or(u64::MAX, UnixMillis::get);
+        // A time in the past must not make the stream spin, so it waits for the clock to advance.
+        let at_ms = recheck_at_ms.min(expires_ms).max(index.now_ms.saturating_add(1));
+        index.schedule_recheck(self.id, at_ms);
     }
 }
 
 impl Drop for Subscription {
     fn drop(&mut self) {
         let mut index = self.index.lock();
-        index.watches.remove(&self.id);
-        remove(&mut index.by_topic, &self.topic, self.id);
-        for row in &self.rows {
-            remove(&mut index.by_row, row, self.id);
+        if let Some(stream) = index.streams.remove(&self.id) {
+            index.timers.remove(&(stream.recheck_at_ms, self.id));
         }
-    }
-}
-
-fn remove<K: Eq + Hash>(map: &mut HashMap<K, HashSet<u64>>, key: &K, id: u64) {
-    if let Some(ids) = map.get_mut(key) {
-        ids.remove(&id);
-        if ids.is_empty() {
-            map.remove(key);
+        for trigger in self.topics.iter().chain(&self.rows) {
+            index.triggers.remove(&(*trigger, self.id));
+        }
+        if !index.is_watched(Events::ID) {
+            index.recent = None;
         }
     }
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use tenure_core::{
-        state::{SecretChange, SecretOperation},
-        types::{Path, UnixMillis},
-    };
-
-    use super::*;
-
-    fn mount(byte: u8) -> MountId {
-        MountId::from_slice(&[byte; 16]).unwrap()
-    }
-
-    /// Subscribes, and discards the first wakeup.
-    fn subscribe(index: &Arc<WatchIndex>, id: u8, name: &str, is_prefix: bool) -> Subscription {
-        let subscription = index.subscribe(Topic {
-            mount: mount(id),
-            name: name.to_owned(),
-            is_prefix,
-        });
-        assert_eq!(subscription.take().events, Some(0..=0));
-        subscription
-    }
-
-    #[test]
-    fn a_change_wakes_only_the_watches_of_its_secret_and_directories() {
-        let index = Arc::new(WatchIndex::default());
-        let watches = [
-            (1, "a/b/c", false, true),
-            (1, "a/b", true, true),
-            (1, "a", true, true),
-            (1, "", true, true),
-            (1, "a/b/c", true, false),
-            (1, "a/b", false, false),
-            (1, "a/bb", true, false),
-            (2, "", true, false),
-        ]
-        .map(|(id, name, is_prefix, wakes)| (subscribe(&index, id, name, is_prefix), wakes));
-        let event = SecretEvent::Changed(SecretChange {
-            mount: mount(1),
-            name: Path::parse("a/b/c").unwrap(),
-            operation: SecretOperation::Write,
-            versions: Vec::new(),
-            latest_version: 0,
-            at: UnixMillis::default(),
-        });
-        for revision in [5, 7] {
-            index.lock().emitted(&event, revision);
-        }
-        for (watch, wakes) in &watches {
-            assert_eq!(watch.take().events, wakes.then_some(5..=7));
-            assert_eq!(watch.take().events, None);
-        }
-        index.reset(9);
-        assert!((watches.iter()).all(|(watch, _)| watch.take().events == Some(0..=9)));
-    }
-
-    #[test]
-    fn a_row_wakes_only_the_watches_that_depend_on_it() {
-        let index = Arc::new(WatchIndex::default());
-        let mut watch = subscribe(&index, 1, "a", false);
-        let row = |byte| Bytes::from(vec![TAG, 0, byte]);
-        for byte in [1, 2] {
-            watch.depend_on([row(byte)].into());
-            assert!(watch.take().must_recheck);
-        }
-        for (byte, must_recheck) in [(1, false), (2, true), (3, false)] {
-            let (key, revision) = (row(byte), u64::from(byte));
-            index.applied(&[Change::Delete { key, revision }], revision, None);
-            let expected = Wakeup {
-                revision,
-                events: None,
-                must_recheck,
-            };
-            assert_eq!(watch.take(), expected);
-        }
-        drop(watch);
-        let index = index.lock();
-        assert!(index.watches.is_empty() && index.by_topic.is_empty() && index.by_row.is_empty());
-    }
-}
+mod tests;

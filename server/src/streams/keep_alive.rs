@@ -1,6 +1,8 @@
 //! The KeepAlive stream. Each message is a separate pipeline call, and they run in sequence.
-//! Between messages, the stream checks that its token is still valid. A message can also carry
-//! other tokens, whose renewals are each authorized with that token instead of the stream's.
+//! Between messages, the stream checks its token whenever the
+//! [`WatchIndex`](crate::state::WatchIndex) reports that it may have become invalid. A message can
+//! also carry other tokens, whose renewals are each authorized with that token instead of the
+//! stream's.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,17 +14,19 @@ use tenure_edge::{
     telemetry::ShedReason,
 };
 use tenure_proto::v1;
-use tokio::time::{Instant, sleep};
-use tonic::{Code, Request, Status};
+use tokio::time::Instant;
+use tonic::{Code, Extensions, Request, Status, metadata::MetadataMap};
 
 use super::{
     StreamSender, Streams,
     slots::{StreamOwner, StreamSlot},
+    wait_until_readable,
 };
 use crate::{
     error::Error,
-    limits::{KEEP_ALIVE_MESSAGE_MS_MAX, STREAM_CHECK_MS},
-    pipeline::{AnyCall, CallOptions, Context, Pipeline},
+    limits::KEEP_ALIVE_MESSAGE_MS_MAX,
+    pipeline::{AnyCall, CallOptions, Context, Pipeline, Scope},
+    state::Subscription,
 };
 
 /// The responses of a keep-alive stream.
@@ -51,7 +55,14 @@ impl Streams {
         let slot = self.slots.keep_alive(&owner);
         let slot = slot.inspect_err(|_| metrics.shed(ShedReason::Streams))?;
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
-        let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
+        let (metadata, extensions, inbound) = request.into_parts();
+        let task = KeepAliveTask {
+            streams: self.clone(),
+            pipeline: Arc::clone(pipeline),
+            context,
+            metadata,
+            extensions,
+        };
         tokio::spawn(async move {
             let result = tokio::select! {
                 biased;
@@ -59,69 +70,92 @@ impl Streams {
                     metrics.shed(ShedReason::Streams);
                     Err(Error::too_many_streams().into())
                 }
-                result = run(&streams, &pipeline, context, request, &sender, &slot) => result,
+                result = task.run(inbound, &sender, &slot) => result,
             };
             drop(slot);
-            // A watch that closed while this stream was open did not clear the event cache, so the
-            // last stream to close must do it.
-            streams.on_stream_closed();
             sender.finish(result);
         });
         Ok(stream)
     }
 }
 
-async fn run(
-    streams: &Streams,
-    pipeline: &Pipeline,
+struct KeepAliveTask {
+    streams: Streams,
+    pipeline: Arc<Pipeline>,
     context: Context,
-    request: Request<Inbound>,
-    sender: &StreamSender<v1::KeepAliveResponse>,
-    slot: &StreamSlot,
-) -> Result<(), Status> {
-    let (metadata, mut extensions, mut inbound) = request.into_parts();
-    let check_interval = Duration::from_millis(STREAM_CHECK_MS);
-    loop {
-        let message = tokio::select! {
-            biased;
-            () = streams.stop.cancelled() => return Err(Error::stopping().into()),
-            () = sender.messages.closed() => return Ok(()),
-            message = inbound.try_next() => message,
-            () = sleep(check_interval) => {
-                pipeline.recheck_locally(&context, &(), |_, _| Ok(())).await?;
-                streams.check_serving()?;
+    /// The headers and extensions of the request that opened the stream.
+    metadata: MetadataMap,
+    extensions: Extensions,
+}
+
+impl KeepAliveTask {
+    /// Serves the stream until it fails or the client closes it.
+    // The steps are boxed, so that an idle stream does not reserve memory for them.
+    async fn run(
+        &self,
+        mut inbound: Inbound,
+        sender: &StreamSender<v1::KeepAliveResponse>,
+        slot: &StreamSlot,
+    ) -> Result<(), Status> {
+        let mut subscription = self.streams.watch_index.subscribe([]);
+        loop {
+            let message = tokio::select! {
+                biased;
+                () = self.streams.stop.cancelled() => return Err(Error::stopping().into()),
+                () = sender.messages.closed() => return Ok(()),
+                () = subscription.woken() => None,
+                message = inbound.try_next() => match message.map_err(with_reason)? {
+                    // The client has closed its side of the stream, or disconnected.
+                    None => return Ok(()),
+                    message => message,
+                },
+            };
+            self.streams.check_serving(&self.pipeline)?;
+            let Some(message) = message else {
+                Box::pin(self.recheck(&mut subscription)).await?;
                 continue;
+            };
+            let response = Box::pin(self.renew(message)).await?;
+            slot.record_renewal();
+            if !Box::pin(sender.send(response)).await? {
+                return Ok(());
             }
+        }
+    }
+
+    /// Checks that the stream's token is still valid, and subscribes to the rows that the result
+    /// depends on.
+    async fn recheck(&self, subscription: &mut Subscription) -> Result<(), Error> {
+        wait_until_readable(&self.pipeline, subscription.take().revision).await?;
+        let subscribe = |scope: &Scope<'_>, _| {
+            let (context, expires) = (scope.context, scope.caller.entry().valid_until());
+            subscription.authorized(&context.view.reads(), context.now, expires);
+            Ok(())
         };
-        // The client has closed its side of the stream, or disconnected.
-        let Some(mut message) = message.map_err(with_reason)? else {
-            return Ok(());
-        };
-        streams.check_serving()?;
-        // Each message is an ordinary request, with the stream's token and connection.
+        (self.pipeline.recheck_locally(&self.context, &(), subscribe)).await
+    }
+
+    /// Executes a message as an ordinary request, with the stream's token and connection.
+    async fn renew(
+        &self,
+        mut message: v1::KeepAliveRequest,
+    ) -> Result<v1::KeepAliveResponse, Status> {
+        let mut extensions = self.extensions.clone();
         let deadline = Instant::now() + Duration::from_millis(KEEP_ALIVE_MESSAGE_MS_MAX);
         extensions.insert(Deadline(deadline));
         extensions.insert(RequestId::next());
         let tokens = std::mem::take(&mut message.tokens);
-        let response = if tokens.is_empty() {
+        if tokens.is_empty() {
             let message: Box<dyn AnyCall> = Box::new(message);
-            let request = Request::from_parts(metadata.clone(), extensions.clone(), message);
-            let reply = pipeline.call(request, CallOptions::default()).await?;
-            reply.into_inner().into_message()?
-        } else {
-            // Check the stream's token here. A message that carries other tokens may make no call
-            // with the stream's token, and a steady flow of messages prevents the periodic check
-            // from running.
-            pipeline
-                .recheck_locally(&context, &(), |_, _| Ok(()))
-                .await?;
-            let caller = (&metadata, &extensions);
-            named::renew(pipeline, caller, message.renewals, tokens).await?
-        };
-        slot.record_renewal();
-        if !sender.send(response).await? {
-            return Ok(());
+            let request = Request::from_parts(self.metadata.clone(), extensions, message);
+            let reply = self.pipeline.call(request, CallOptions::default()).await?;
+            return Ok(reply.into_inner().into_message()?);
         }
+        // Check the stream's token here, because a message that carries other tokens may make no
+        // call with it.
+        (self.pipeline.recheck_locally(&self.context, &(), |_, _| Ok(()))).await?;
+        let caller = (&self.metadata, &extensions);
+        named::renew(&self.pipeline, caller, message.renewals, tokens).await
     }
 }
 

@@ -1,8 +1,10 @@
 //! The Watch and KeepAlive streams. A stream is opened like any other call. After that, it
 //! continues only while this node's state shows that its token is still valid and authorized, which
-//! the pipeline checks. The streams' memory is bounded, and is released when the last one closes.
+//! the pipeline checks. An idle stream does not poll: the [`WatchIndex`] wakes it when the result of
+//! that check may have changed. The streams' memory is bounded, and is released when the last one
+//! closes.
 
-mod event_cache;
+mod cursor;
 mod keep_alive;
 mod kv_watch;
 mod slots;
@@ -17,7 +19,10 @@ use std::{
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
-use tenure_edge::listen::{Applied, Reservation, ResponseBudget};
+use tenure_edge::{
+    limits::streams_max,
+    listen::{Applied, Reservation, ResponseBudget},
+};
 use tokio::{
     sync::mpsc::{OwnedPermit, Receiver, Sender, channel},
     time::timeout,
@@ -26,44 +31,53 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use self::{event_cache::EventCache, slots::StreamLimiter};
+use self::slots::StreamLimiter;
 pub use self::{
     keep_alive::KeepAliveStream, kv_watch::KvWatchStream, slots::StreamOwner, watch::WatchStream,
 };
 use crate::{
     error::Error,
     limits::{STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
+    pipeline::Pipeline,
     reason,
     state::WatchIndex,
 };
 
 /// The state shared by all of a node's streams. Clones share it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Streams {
     /// Limits the Watch and KeepAlive streams of leases.
     slots: StreamLimiter,
     /// Limits the watches of secrets separately. Agents open many by default, and must not use up
     /// the capacity for the streams that renew leases and report revocations.
     kv_slots: StreamLimiter,
-    event_cache: Arc<EventCache>,
     watch_index: Arc<WatchIndex>,
     stop: CancellationToken,
     shedding: Arc<AtomicBool>,
 }
 
 impl Streams {
-    /// Creates the streams of a node whose applied entries are reported to `watch_index`.
-    pub fn new(watch_index: Arc<WatchIndex>) -> Self {
+    /// Creates the streams of a node whose applied entries are reported to `watch_index`, and whose
+    /// largest listener accepts `connections_max` connections.
+    pub fn new(watch_index: Arc<WatchIndex>, connections_max: usize) -> Self {
+        let streams_max = streams_max(connections_max);
         Self {
+            slots: StreamLimiter::new(streams_max),
+            kv_slots: StreamLimiter::new(streams_max),
             watch_index,
-            ..Self::default()
+            stop: CancellationToken::new(),
+            shedding: Arc::default(),
         }
     }
 
-    /// Makes the watches of secrets notice that this node is sealed or is shedding load. The other
-    /// streams poll.
-    pub fn wake_idle_watches(&self) {
+    /// Makes the streams notice that this node is sealed or is shedding load.
+    pub fn wake_all(&self) {
         self.watch_index.recheck_all();
+    }
+
+    /// Wakes the streams whose authorization has expired at this cluster time.
+    pub fn advance_time(&self, now_ms: u64) {
+        self.watch_index.advance_time(now_ms);
     }
 
     /// Closes all streams, for shutdown.
@@ -82,7 +96,9 @@ impl Streams {
         self.shedding.load(Ordering::Relaxed)
     }
 
-    fn check_serving(&self) -> Result<(), Error> {
+    /// Fails if this node is sealed or is shedding load.
+    fn check_serving(&self, pipeline: &Pipeline) -> Result<(), Error> {
+        pipeline.state.check_unsealed()?;
         if !self.is_shedding() {
             return Ok(());
         }
@@ -93,20 +109,25 @@ impl Streams {
             message,
         ))
     }
-
-    /// Called when a stream of leases closes. Clears the event cache if it was the last one.
-    fn on_stream_closed(&self) {
-        if self.slots.is_empty() {
-            self.event_cache.clear();
-        }
-    }
 }
+
+/// Waits until a revision is readable on this node. The watch index reports each revision slightly
+/// before that.
+async fn wait_until_readable(pipeline: &Pipeline, revision: u64) -> Result<(), Error> {
+    let mut applied = pipeline.state.node.watch_applied()?;
+    let reached = applied.wait_for(|applied| applied.revision >= revision);
+    reached.await.map(drop).map_err(|_| Error::stopping())
+}
+
+/// An entry of a stream's queue. The message is boxed, because the channel allocates room for 32
+/// entries at once.
+type Queued<M> = Result<Box<(M, Reservation)>, Status>;
 
 /// The sending side of a response stream.
 struct StreamSender<M> {
-    messages: Sender<Result<(M, Reservation), Status>>,
+    messages: Sender<Queued<M>>,
     /// A reserved queue slot, so that the final error can always be sent.
-    final_permit: OwnedPermit<Result<(M, Reservation), Status>>,
+    final_permit: OwnedPermit<Queued<M>>,
     /// Queued messages count against the client's limit for unread responses.
     budget: ResponseBudget,
 }
@@ -116,12 +137,12 @@ impl<M: prost::Message + 'static> StreamSender<M> {
         budget: Option<ResponseBudget>,
     ) -> Result<(Self, BoxStream<'static, Result<M, Status>>), Error> {
         let budget = budget.ok_or_else(|| Error::internal("the request has no response budget"))?;
-        let (messages, queue): (_, Receiver<_>) = channel(STREAM_QUEUE_MESSAGES + 1);
+        let (messages, queue): (_, Receiver<Queued<M>>) = channel(STREAM_QUEUE_MESSAGES + 1);
         let final_permit = messages
             .clone()
             .try_reserve_owned()
             .map_err(|_| Error::internal("failed to reserve a slot in a new stream's queue"))?;
-        let stream = ReceiverStream::new(queue).map_ok(|(message, _reservation)| message);
+        let stream = ReceiverStream::new(queue).map_ok(|queued| queued.0);
         Ok((
             Self {
                 messages,
@@ -146,7 +167,8 @@ impl<M: prost::Message + 'static> StreamSender<M> {
                     ResponseBudget::EXHAUSTED,
                 )
             })?;
-        match timeout(send_timeout, self.messages.send(Ok((message, reservation)))).await {
+        let queued = Ok(Box::new((message, reservation)));
+        match timeout(send_timeout, self.messages.send(queued)).await {
             Ok(sent) => Ok(sent.is_ok()),
             Err(_) => Err(Error::slow_consumer()),
         }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::{
     error::Error,
-    limits::{KEEP_ALIVE_IDLE_MS, STREAMS_MAX, STREAMS_PER_TOKEN_MAX, WATCH_TOKENS_ALL_MAX},
+    limits::{KEEP_ALIVE_IDLE_MS, STREAMS_PER_TOKEN_MAX, WATCH_TOKENS_ALL_MAX},
     pipeline::Scope,
 };
 
@@ -57,18 +57,19 @@ pub(super) struct StreamLimiter {
     named_tokens: FairLimiter<ClientNetwork>,
 }
 
-impl Default for StreamLimiter {
-    fn default() -> Self {
+impl StreamLimiter {
+    /// Creates the limits of a node with at most `streams_max` streams.
+    pub(super) fn new(streams_max: usize) -> Self {
         Self {
-            by_address: FairLimiter::new(SlotLimits::with_total(STREAMS_MAX)),
+            by_address: FairLimiter::new(SlotLimits::with_total(streams_max)),
             // The node-wide total is enforced by the address limiter above.
             by_tree: FairLimiter::new(SlotLimits {
                 total: usize::MAX,
-                per_client: SlotLimits::with_total(STREAMS_MAX).per_client,
+                per_client: SlotLimits::with_total(streams_max).per_client,
                 reserved: 0,
             }),
             by_token: FairLimiter::new(SlotLimits {
-                total: STREAMS_MAX,
+                total: streams_max,
                 per_client: STREAMS_PER_TOKEN_MAX,
                 reserved: 0,
             }),
@@ -149,11 +150,6 @@ impl StreamLimiter {
             activity,
         })
     }
-
-    /// Returns whether no stream is open.
-    pub(super) fn is_empty(&self) -> bool {
-        self.by_address.in_use() == 0
-    }
 }
 
 /// Takes one slot. If `evictable` is set, the slot can be evicted later, according to that
@@ -189,6 +185,8 @@ impl StreamSlot {
 mod tests {
     use super::*;
 
+    const STREAMS_MAX: usize = 1_024;
+
     /// A token that is the top of its own tree.
     fn owner(token: u16, address: u8) -> StreamOwner {
         let mut bytes = [0; 32];
@@ -209,7 +207,7 @@ mod tests {
 
     #[test]
     fn one_token_or_address_cannot_take_all_slots() {
-        let slots = StreamLimiter::default();
+        let slots = StreamLimiter::new(STREAMS_MAX);
         let per_client_limit = SlotLimits::with_total(STREAMS_MAX).per_client;
         let mut held: Vec<StreamSlot> = (0..STREAMS_PER_TOKEN_MAX)
             .map(|_| slots.watch(&owner(0, 1), 0).unwrap())
@@ -230,12 +228,12 @@ mod tests {
         };
         held.push(slots.watch(&root, 0).unwrap());
         drop(held);
-        assert!(slots.is_empty() && slots.by_token.in_use() == 0);
+        assert!(slots.by_address.in_use() == 0 && slots.by_token.in_use() == 0);
     }
 
     #[test]
     fn named_tokens_are_limited_per_address() {
-        let slots = StreamLimiter::default();
+        let slots = StreamLimiter::new(STREAMS_MAX);
         let per_client_limit = SlotLimits::with_total(WATCH_TOKENS_ALL_MAX).per_client;
         for _ in 0..3 {
             let _held = slots.watch(&owner(0, 1), per_client_limit).unwrap();
@@ -246,7 +244,7 @@ mod tests {
 
     #[test]
     fn child_tokens_share_their_trees_limit() {
-        let slots = StreamLimiter::default();
+        let slots = StreamLimiter::new(STREAMS_MAX);
         let per_client_limit = SlotLimits::with_total(STREAMS_MAX).per_client;
         let child = |number: usize| StreamOwner {
             tree_root: owner(0, 0).token,
@@ -261,12 +259,12 @@ mod tests {
         assert!(slots.watch(&child(per_client_limit + 2), 0).is_err());
         held.push(slots.watch(&owner(5_000, 1), 0).unwrap());
         drop((held, idle));
-        assert!(slots.is_empty() && slots.by_tree.in_use() == 0);
+        assert!(slots.by_address.in_use() == 0 && slots.by_tree.in_use() == 0);
     }
 
     #[test]
     fn idle_keep_alive_streams_are_evicted() {
-        let slots = StreamLimiter::default();
+        let slots = StreamLimiter::new(STREAMS_MAX);
         let per_client_limit = SlotLimits::with_total(STREAMS_MAX).per_client;
         let held: Vec<StreamSlot> = (0..per_client_limit)
             .map(|n| {

@@ -1,5 +1,6 @@
 //! The Watch stream. It delivers events from this node's own state, once each and in order, as long
-//! as the caller is authorized to see them.
+//! as the caller is authorized to see them. An idle watch sleeps until the
+//! [`WatchIndex`](crate::state::WatchIndex) wakes it.
 //!
 //! **Invariant:** an event is authorized against a state that contains it. The events of one
 //! revision are sent in one message, so that a watch always resumes after a complete revision.
@@ -7,33 +8,37 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::stream::BoxStream;
+use prost::Message;
 use tenure_core::{
     event::{TokenNotice, WatchFilter, WatchLeases, WatchedTokens},
-    state::{Event, View},
+    state::Event,
     token::{Action, authorize},
-    types::TokenId,
+    types::{TokenId, UnixMillis},
 };
 use tenure_edge::{listen::ResponseBudget, telemetry::ShedReason};
 use tenure_proto::v1;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
 use super::{
     StreamSender, Streams,
-    event_cache::{EventPage, RevisionEvents},
-    slots::{StreamOwner, StreamSlot},
+    cursor::Cursor,
+    slots::StreamOwner,
+    wait_until_readable,
 };
 use crate::{
     error::Error,
     limits::{
-        STREAM_CHECK_MS, WATCH_MESSAGE_BYTES, WATCH_PACE_MS, WATCH_PROGRESS_MS,
+        WATCH_MESSAGE_BYTES, WATCH_PACE_MS, WATCH_PROGRESS_MS, WATCH_TOKENS_PER_RECHECK,
         WATCH_TOKENS_RECHECK_MS,
     },
     operations::{event_to_proto, watch_action},
     pipeline::{AnyCall, CallOptions, CallParameters, Context, Pipeline, Scope},
-    state::StateView,
+    state::{EventPage, RevisionEvents, Subscription, Topic},
 };
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(WATCH_PROGRESS_MS);
 
 /// The responses of a watch.
 pub type WatchStream = BoxStream<'static, Result<v1::WatchResponse, Status>>;
@@ -112,173 +117,201 @@ impl Streams {
             Ok((WatchFilter::open(&permit)?, named_tokens, slot))
         };
         let opened = pipeline.recheck(&context, &parameters, open);
-        // If this fails, the event cache may need clearing: a stream that closed meanwhile saw this
-        // watch's slot in use, and so did not clear it.
-        let (event_filter, named_tokens, slot) =
-            opened.await.inspect_err(|_| self.on_stream_closed())?;
+        let (event_filter, named_tokens, slot) = opened.await?;
         let (sender, stream) = StreamSender::new(budget)?;
-        let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
-        tokio::spawn(async move {
-            let mut task = WatchTask {
-                streams: &streams,
-                pipeline: &pipeline,
+        let topics = match &named_tokens {
+            Some(named_tokens) => named_tokens.topics(),
+            None => event_filter.topics(),
+        };
+        let subscription = (self.watch_index).subscribe(topics.into_iter().map(Topic::Leases));
+        let mut task = WatchTask {
+            watch: Watch {
+                streams: self.clone(),
+                pipeline: Arc::clone(pipeline),
                 context,
                 request,
                 action,
                 event_filter,
-                named_tokens,
-                delivered_to: after,
-                last_check: Instant::now(),
-                _slot: slot,
+            },
+            named_tokens,
+            subscription,
+            cursor: Cursor::after(after),
+        };
+        let stop = self.stop.clone();
+        tokio::spawn(async move {
+            let result = tokio::select! {
+                biased;
+                () = stop.cancelled() => Err(Error::stopping()),
+                () = sender.messages.closed() => Ok(()),
+                result = task.serve(&sender) => result,
             };
-            let result = task.run(&sender).await.map_err(Status::from);
+            let (result, watch) = (result.map_err(Status::from), &task.watch);
             // Audit the close under the same request ID as the open.
-            (pipeline.audit_final_response(&task.request, &task.context, result.clone())).await;
-            drop(task);
-            streams.on_stream_closed();
+            let pipeline = &watch.pipeline;
+            Box::pin(pipeline.audit_final_response(&watch.request, &watch.context, result.clone()))
+                .await;
+            drop(slot);
             sender.finish(result);
         });
         Ok(stream)
     }
 }
 
-struct WatchTask<'a> {
-    streams: &'a Streams,
-    pipeline: &'a Pipeline,
+/// The parts of an open watch that never change.
+struct Watch {
+    streams: Streams,
+    pipeline: Arc<Pipeline>,
     context: Arc<Context>,
     /// The request that opened the watch.
     request: v1::WatchRequest,
     action: WatchLeases,
     event_filter: WatchFilter,
-    /// The tokens listed in the request, if any. Their leases are watched instead of those that
-    /// `event_filter` selects.
-    named_tokens: Option<WatchedTokens>,
-    /// All events up to this revision have been delivered.
-    delivered_to: u64,
-    /// When the caller was last authorized.
-    last_check: Instant,
-    _slot: StreamSlot,
 }
 
-impl WatchTask<'_> {
-    async fn run(&mut self, sender: &StreamSender<v1::WatchResponse>) -> Result<(), Error> {
-        let mut applied = self.pipeline.state.node.watch_applied()?;
-        if !sender.send(self.progress_message()).await? {
-            return Ok(());
-        }
-        let mut sent_at = Instant::now();
+struct WatchTask {
+    watch: Watch,
+    /// The tokens listed in the request, if any. Their leases are watched instead of those that the
+    /// event filter selects.
+    named_tokens: Option<WatchedTokens>,
+    subscription: Subscription,
+    cursor: Cursor,
+}
+
+impl WatchTask {
+    /// Serves the watch until it fails.
+    // The steps are boxed, so that an idle watch does not reserve memory for them.
+    async fn serve(&mut self, sender: &StreamSender<v1::WatchResponse>) -> Result<(), Error> {
+        Box::pin(self.send(sender, Vec::new())).await?;
+        let mut progress_at = Instant::now() + PROGRESS_INTERVAL;
         loop {
-            if self.streams.stop.is_cancelled() {
-                return Err(Error::stopping());
+            let wakeup = self.subscription.take();
+            self.cursor.advance(&wakeup);
+            let has_backlog = self.cursor.has_backlog();
+            let mut events = Vec::new();
+            if has_backlog || wakeup.must_recheck {
+                wait_until_readable(&self.watch.pipeline, wakeup.revision).await?;
+                // Events are read only when they can be queued at once, so that a slow reader
+                // receives none that it is no longer authorized to see.
+                Box::pin(sender.wait_for_capacity()).await?;
             }
-            if sender.messages.is_closed() {
-                return Ok(());
+            if wakeup.must_recheck {
+                Box::pin(self.recheck()).await?;
             }
-            applied.borrow_and_update();
-            let before = self.delivered_to;
-            let mut last_sent = None;
-            for message in self.next_messages().await? {
-                // A slow reader must not receive events that it is no longer authorized to see.
-                if self.last_check.elapsed() > Duration::from_millis(STREAM_CHECK_MS) {
-                    // Named tokens may have become invalid too, so rebuild the remaining messages.
-                    if let Some(last_sent) = last_sent.filter(|_| self.named_tokens.is_some()) {
-                        self.delivered_to = last_sent;
-                        break;
-                    }
-                    if self.streams.stop.is_cancelled() {
-                        return Err(Error::stopping());
-                    }
-                    self.last_check = Instant::now();
-                    self.recheck_authorization().await?;
-                }
-                last_sent = Some(message.revision);
-                if !sender.send(message).await? {
-                    return Ok(());
-                }
-                sent_at = Instant::now();
+            if has_backlog {
+                events = Box::pin(self.read_events()).await?;
             }
-            self.streams.check_serving()?;
-            if sent_at.elapsed() >= Duration::from_millis(WATCH_PROGRESS_MS) {
-                if !sender.send(self.progress_message()).await? {
-                    return Ok(());
-                }
-                sent_at = Instant::now();
+            let has_notices = (self.named_tokens.as_ref()).is_some_and(WatchedTokens::has_notices);
+            if !events.is_empty() || has_notices || Instant::now() >= progress_at {
+                Box::pin(self.send(sender, events)).await?;
+                progress_at = Instant::now() + PROGRESS_INTERVAL;
             }
-            if self.delivered_to > before {
-                sleep(Duration::from_millis(WATCH_PACE_MS)).await;
+            self.watch.streams.check_serving(&self.watch.pipeline)?;
+            if self.cursor.has_backlog() {
+                tokio::task::yield_now().await;
                 continue;
             }
+            if has_backlog {
+                // Let the next message cover several commits.
+                sleep(Duration::from_millis(WATCH_PACE_MS)).await;
+            }
             tokio::select! {
-                () = self.streams.stop.cancelled() => return Err(Error::stopping()),
-                () = sender.messages.closed() => return Ok(()),
-                changed = applied.changed() => {
-                    changed.map_err(|_| Error::stopping())?;
-                    sleep(Duration::from_millis(WATCH_PACE_MS)).await;
-                }
-                () = sleep(Duration::from_millis(STREAM_CHECK_MS)) => {}
+                () = self.subscription.woken() => {}
+                () = sleep_until(progress_at) => {}
             }
         }
     }
 
-    /// Builds a progress message with the current revision, and notices of any listed tokens that
-    /// have become invalid or were denied.
-    fn progress_message(&mut self) -> v1::WatchResponse {
-        v1::WatchResponse {
-            events: Vec::new(),
-            revision: self.delivered_to,
-            tokens: self
-                .named_tokens
-                .as_mut()
-                .map(take_token_notices)
-                .unwrap_or_default(),
-        }
+    /// Queues a message with these events, the current revision, and notices of any named tokens
+    /// that have become invalid or were denied.
+    async fn send(
+        &mut self,
+        sender: &StreamSender<v1::WatchResponse>,
+        events: Vec<v1::LeaseEvent>,
+    ) -> Result<(), Error> {
+        let notices = self.named_tokens.as_mut().map(take_token_notices);
+        let message = v1::WatchResponse {
+            events,
+            revision: self.cursor.delivered_to,
+            tokens: notices.unwrap_or_default(),
+        };
+        sender.send(message).await.map(drop)
     }
 
-    /// Checks that the caller is still authorized for the watch.
-    async fn recheck_authorization(&self) -> Result<(), Error> {
-        let parameters = CallParameters::new(&self.request, None);
-        let allow = |scope: &Scope<'_>, _| self.authorize_watch(scope);
-        let pipeline = self.pipeline;
-        let result = pipeline.recheck_locally(&self.context, &parameters, allow);
-        result.await
+    /// Checks that the caller and the next named tokens are still authorized, and subscribes to the
+    /// rows that the result depends on.
+    async fn recheck(&mut self) -> Result<(), Error> {
+        let watch = &self.watch;
+        let parameters = CallParameters::new(&watch.request, None);
+        let check = |scope: &Scope<'_>, is_confirmed| {
+            watch.authorize(scope)?;
+            let (view, now) = (scope.context.view, scope.context.now);
+            let mut expires = scope.caller.entry().authorized_until(scope.context)?;
+            let mut reads = view.reads();
+            if let Some(named_tokens) = &mut self.named_tokens {
+                named_tokens.begin(is_confirmed);
+                let first_expiry =
+                    named_tokens.recheck_next(scope.context, WATCH_TOKENS_PER_RECHECK)?;
+                // A short list was checked completely, and can wait for a change like the caller.
+                // A longer one is checked in turns, to keep its rows out of the index.
+                let next_check = match named_tokens.len().div_ceil(WATCH_TOKENS_PER_RECHECK) {
+                    0 | 1 => {
+                        reads = view.reads();
+                        first_expiry
+                    }
+                    turns => Some(now.saturating_add_ms(WATCH_TOKENS_RECHECK_MS / turns as u64)),
+                };
+                expires = earliest(expires, next_check);
+            }
+            self.subscription.authorized(&reads, now, expires);
+            Ok(())
+        };
+        (watch.pipeline.recheck_locally(&watch.context, &parameters, check)).await
     }
 
-    fn authorize_watch(&self, scope: &Scope<'_>) -> Result<(), Error> {
+    /// Reads a message's worth of events from one state, authorizes them against that same state,
+    /// and moves the cursor past them.
+    async fn read_events(&mut self) -> Result<Vec<v1::LeaseEvent>, Error> {
+        let watch = &self.watch;
+        let range = (self.cursor.delivered_to, self.cursor.read_to);
+        let parameters = CallParameters::new(&watch.request, None);
+        let read = |scope: &Scope<'_>, is_confirmed| {
+            watch.authorize(scope)?;
+            if let Some(named_tokens) = &mut self.named_tokens {
+                named_tokens.begin(is_confirmed);
+            }
+            let (revisions, to) = match self.subscription.lease_events(scope.context.view, range)? {
+                EventPage::Events(revisions, to) => (revisions, to),
+                EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
+            };
+            let (mut visible, mut bytes) = (Vec::new(), 0);
+            for RevisionEvents { revision, events } in revisions {
+                for event in events.iter() {
+                    let is_visible = match &mut self.named_tokens {
+                        Some(named_tokens) => named_tokens.matches(scope.context, event)?,
+                        None => watch.event_filter.matches(scope.context, event)?,
+                    };
+                    if is_visible {
+                        let event = watch.to_proto(scope, event, revision)?;
+                        bytes += event.encoded_len();
+                        visible.push(event);
+                    }
+                }
+                if bytes >= WATCH_MESSAGE_BYTES {
+                    return Ok((visible, revision));
+                }
+            }
+            Ok((visible, to))
+        };
+        let (events, to) = (watch.pipeline.recheck_locally(&watch.context, &parameters, read)).await?;
+        self.cursor.delivered_to = to;
+        Ok(events)
+    }
+}
+
+impl Watch {
+    fn authorize(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let permit = authorize(scope.context, scope.caller, self.action.clone())?;
         Ok(self.event_filter.check_still_allowed(&permit)?)
-    }
-
-    /// Returns the next messages to send. Even without events, it authorizes the caller
-    /// periodically.
-    async fn next_messages(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
-        let is_check_due = self.last_check.elapsed() >= Duration::from_millis(STREAM_CHECK_MS);
-        if !is_check_due && let Some(to) = self.skippable_up_to()? {
-            self.delivered_to = to;
-            return Ok(Vec::new());
-        }
-        self.last_check = Instant::now();
-        self.build_messages().await
-    }
-
-    /// Returns the revision up to which no event matches this watch, or `None` if one may match.
-    fn skippable_up_to(&self) -> Result<Option<u64>, Error> {
-        let state = StateView(self.pipeline.state.node.view()?);
-        // Get the keyring after the snapshot, so that it has every barrier key that the snapshot
-        // uses.
-        let keys = self.pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&state, &keys.barrier);
-        let page = self.streams.event_cache.after(&view, self.delivered_to)?;
-        let EventPage::Events(revisions, to) = page else {
-            return Ok(None);
-        };
-        let mut events = revisions
-            .iter()
-            .flat_map(|revisions| revisions.events.iter());
-        let may_match = |event: &Event| match &self.named_tokens {
-            Some(named_tokens) => named_tokens.may_match(event),
-            None => self.event_filter.may_match(event),
-        };
-        Ok((!events.any(may_match)).then_some(to))
     }
 
     /// Converts an event to its API form. Includes the lease's payload if the watch requested
@@ -297,68 +330,10 @@ impl WatchTask<'_> {
         }
         Ok(message)
     }
+}
 
-    /// Builds the next messages from one state, and authorizes them against that same state.
-    async fn build_messages(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
-        let (after, event_cache) = (self.delivered_to, &self.streams.event_cache);
-        let parameters = CallParameters::new(&self.request, None);
-        let pipeline = self.pipeline;
-        let mut named_tokens = self.named_tokens.take();
-        let result = pipeline.recheck_locally(&self.context, &parameters, |scope, is_confirmed| {
-            self.authorize_watch(scope)?;
-            if let Some(named_tokens) = &mut named_tokens {
-                named_tokens.begin(is_confirmed);
-                // Each check covers a fraction of the tokens, so that all are rechecked within
-                // `WATCH_TOKENS_RECHECK_MS`.
-                let checks_per_round = WATCH_TOKENS_RECHECK_MS / STREAM_CHECK_MS;
-                let count = named_tokens.len().div_ceil(checks_per_round as usize);
-                named_tokens.recheck_next(scope.context, count)?;
-            }
-            let (revisions, mut to) = match event_cache.after(scope.context.view, after)? {
-                EventPage::Events(revisions, to) => (revisions, to),
-                EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
-            };
-            let mut messages = MessageBatcher::default();
-            for RevisionEvents { revision, events } in revisions {
-                let mut visible = Vec::new();
-                for event in events.iter() {
-                    let is_visible = match &mut named_tokens {
-                        Some(named_tokens) => named_tokens.matches(scope.context, event)?,
-                        None => self.event_filter.matches(scope.context, event)?,
-                    };
-                    if is_visible {
-                        visible.push(self.to_proto(scope, event, revision)?);
-                    }
-                }
-                messages.add(revision, visible);
-                // Payloads can be large, so stop after one full message. The next call continues
-                // from here.
-                if !messages.full.is_empty() {
-                    to = revision;
-                    break;
-                }
-            }
-            let mut messages = messages.finish(to);
-            let notices = named_tokens
-                .as_mut()
-                .map(take_token_notices)
-                .unwrap_or_default();
-            match messages.first_mut() {
-                _ if notices.is_empty() => {}
-                Some(first) => first.tokens = notices,
-                None => messages.push(v1::WatchResponse {
-                    events: Vec::new(),
-                    revision: to,
-                    tokens: notices,
-                }),
-            }
-            Ok((messages, to))
-        });
-        let (messages, to) = result.await?;
-        self.delivered_to = to;
-        self.named_tokens = named_tokens;
-        Ok(messages)
-    }
+fn earliest(one: Option<UnixMillis>, other: Option<UnixMillis>) -> Option<UnixMillis> {
+    one.into_iter().chain(other).min()
 }
 
 /// Returns the pending notices about a watch's named tokens.
@@ -376,40 +351,4 @@ fn take_token_notices(named_tokens: &mut WatchedTokens) -> Vec<v1::WatchedToken>
         .into_iter()
         .map(notice)
         .collect()
-}
-
-/// Batches events into messages.
-#[derive(Default)]
-struct MessageBatcher {
-    full: Vec<v1::WatchResponse>,
-    current: v1::WatchResponse,
-    bytes: usize,
-}
-
-impl MessageBatcher {
-    fn add(&mut self, revision: u64, events: Vec<v1::LeaseEvent>) {
-        if events.is_empty() {
-            return;
-        }
-        for event in events {
-            self.bytes += prost::Message::encoded_len(&event);
-            self.current.events.push(event);
-        }
-        self.current.revision = revision;
-        if self.bytes >= WATCH_MESSAGE_BYTES {
-            self.full.push(std::mem::take(&mut self.current));
-            self.bytes = 0;
-        }
-    }
-
-    /// Returns the messages. The last one carries `to`, the last revision that was scanned.
-    fn finish(mut self, to: u64) -> Vec<v1::WatchResponse> {
-        if !self.current.events.is_empty() {
-            self.full.push(self.current);
-        }
-        if let Some(last) = self.full.last_mut() {
-            last.revision = to;
-        }
-        self.full
-    }
 }

@@ -14,12 +14,11 @@ use std::path::PathBuf;
 use tenure_client::proto::{CreateTokenRequest, LookupSelfRequest};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
 };
 use tokio::task::JoinSet;
 
 use self::client::{Call, Client, Protocol, Reply};
-use crate::crowds::raise_file_limit;
 use crate::ready::metric_value;
 use crate::{create_token, ensure, run, text, token_request};
 

@@ -47,9 +47,6 @@ pub async fn connections(node: &mut Node, limit: usize) -> Outcome<()> {
 
 pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> Outcome<()> {
     const SHED: &str = r#"tenure_requests_shed_total{reason="arriving"}"#;
-    // HTTP/1.1 would otherwise reach the connection limit first.
-    node.cluster.options.listener = "  max_connections = 8192\n".to_owned();
-    node.cluster.restart(0).await?;
     node.unseal().await?;
     let call = Call::grpc(&CreateTokenRequest::default()).post("auth/token/create", &json!({}));
     let call = call.incomplete();

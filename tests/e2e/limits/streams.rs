@@ -2,6 +2,7 @@
 
 use prost::Message;
 use tenure_client::proto::{KeepAliveRequest, WatchRequest};
+use tenure_edge::limits::CONNECTIONS_MAX;
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
@@ -13,6 +14,11 @@ use crate::ensure;
 const STREAMS_PER_TOKEN: usize = 64;
 
 pub async fn open_streams(node: &mut Node, limit: usize) -> Outcome<()> {
+    // The limit is proportional to `max_connections`, so a smaller node keeps the test short.
+    const SCALE: usize = 16;
+    node.cluster.options.listener = format!("  max_connections = {}\n", CONNECTIONS_MAX / SCALE);
+    node.cluster.restart(0).await?;
+    let limit = limit / SCALE;
     node.unseal().await?;
     let watch = Call::grpc(&WatchRequest::default());
     let silent = Call::grpc(&KeepAliveRequest::default()).incomplete();

@@ -3,6 +3,7 @@
 
 mod closing;
 pub mod commands;
+mod idle;
 mod keep_alive;
 mod ledger;
 mod lifetimes;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{seconds, text};
 
-/// A revoked token's stream closes within this time. The node checks the token every 250 ms, and
+/// A revoked token's stream closes within this time. The node checks the token within 300 ms, and
 /// the machine may be busy.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 

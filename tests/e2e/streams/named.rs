@@ -366,11 +366,8 @@ fn cpu_time(
     cluster: &mut tenure_tests::server_cluster::ServerCluster,
     index: usize,
 ) -> Outcome<u64> {
-    let pid = cluster.node_mut(index)?.process()?.pid();
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).map_err(text)?;
-    let fields = stat.rsplit(')').next().unwrap_or_default();
-    let mut times = fields.split_whitespace().skip(11).take(2);
-    times.try_fold(0, |sum, time| Ok(sum + time.parse::<u64>().map_err(text)?))
+    let time = cluster.node_mut(index)?.process()?.cpu_time()?;
+    Ok(time.as_millis() as u64 / 10)
 }
 
 /// Ten idle watches of 1,000 tokens each use little CPU. Fails if every token is rechecked four

@@ -7,6 +7,7 @@
 
 mod certificates;
 mod cluster;
+mod fleet;
 mod network;
 mod node;
 mod slow;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 
 pub use certificates::TestCa;
 pub use cluster::{Keys, ServerCluster, ServerOptions};
+pub use fleet::{Fleet, raise_file_limit};
 pub use network::{Host, Network, can_create_networks};
 pub use node::{ServerNode, is_invalid_token};
 pub use slow::{Link, SlowHardware};

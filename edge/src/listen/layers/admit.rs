@@ -20,7 +20,7 @@ use super::client_address::client_address;
 use super::dependencies::{Edge, OperatorMatcher};
 use super::middleware::{Middleware, Next};
 use super::responses::MeteredBody;
-use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX};
+use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX, streams_max};
 use crate::telemetry::{Metrics, ShedReason};
 
 /// Returns whether the request is a health check. Health checks have a separate limit, so that a
@@ -50,6 +50,11 @@ fn is_seal_request(request: &Request<Body>) -> bool {
     )
 }
 
+/// A response extension that marks a long-lived stream, whose handler has authenticated the client
+/// and applied the limits on streams. It does not use up the capacity for ordinary responses.
+#[derive(Clone, Copy, Debug)]
+pub struct LimitedStream;
+
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct Admit {
     in_flight: FairLimiter<ClientNetwork>,
@@ -57,6 +62,9 @@ pub(in crate::listen) struct Admit {
     /// one share.
     in_flight_by_token: FairLimiter<u64>,
     open_calls: FairLimiter<ClientNetwork>,
+    /// Counts each [`LimitedStream`] instead of `open_calls`, until its last byte is sent. That can
+    /// be long after its handler has ended it.
+    open_streams: FairLimiter<ClientNetwork>,
     bodies: BodyBudget,
     health: FairLimiter<ClientNetwork>,
     hasher: RandomState,
@@ -78,6 +86,10 @@ impl Admit {
             in_flight: FairLimiter::new(in_flight),
             in_flight_by_token: FairLimiter::new(in_flight),
             open_calls: FairLimiter::new(SlotLimits::with_total(limits.open_calls_max)),
+            // There are two limits on streams: one for leases and one for secrets.
+            open_streams: FairLimiter::new(SlotLimits::with_total(
+                2 * streams_max(limits.connections_max),
+            )),
             bodies: edge.bodies.clone(),
             health: FairLimiter::new(SlotLimits::with_total(HEALTH_CALLS_MAX)),
             hasher: RandomState::new(),
@@ -148,7 +160,7 @@ impl Middleware for Admit {
         }
         // The `in_flight` slot is released with the response headers, and the `open_calls` slot
         // with the last byte. A stream that waits for events therefore holds only the latter.
-        let (in_flight, open_calls) = match self.acquire(&request, network) {
+        let (in_flight, mut open_calls) = match self.acquire(&request, network) {
             Ok(slots) => slots,
             Err(error) => return self.shed(error.into()),
         };
@@ -161,6 +173,11 @@ impl Middleware for Admit {
             return response;
         }
         let (head, body) = response.into_parts();
+        if head.extensions.get::<LimitedStream>().is_some()
+            && let Ok(slot) = self.open_streams.acquire(network, SlotClass::Common)
+        {
+            open_calls = slot;
+        }
         match MeteredBody::new(body, protocol, budget, open_calls).await {
             Ok(body) => Response::from_parts(head, Body::new(body)),
             Err(status) => status.into_http(),

@@ -18,6 +18,7 @@ mod responses;
 mod scrub;
 
 pub(super) use admit::Admit;
+pub use admit::LimitedStream;
 pub(super) use assemble::AssembleMessages;
 pub use bodies::BodyBudget;
 pub(super) use catch_panic::CatchPanic;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
 use http::{Request, Response};
-use tenure_edge::listen::Applied;
+use tenure_edge::listen::{Applied, LimitedStream};
 use tenure_proto::{
     Rpc,
     v1::{self, restore_snapshot_request::Part},
@@ -47,21 +47,27 @@ async fn keep_alive(services: Arc<Services>, request: Request<Body>) -> StreamRe
     let gzip = accepts_gzip(request.headers());
     let request = tonic::Request::from_http(request.map(requests));
     let messages = services.streams.keep_alive(&services.pipeline, request);
-    Ok(response(messages.await?, gzip))
+    Ok(limited(response(messages.await?, gzip)))
 }
 
 async fn watch(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let gzip = accepts_gzip(request.headers());
     let request = single(request).await?;
     let messages = services.streams.watch(&services.pipeline, request);
-    Ok(response(messages.await?, gzip))
+    Ok(limited(response(messages.await?, gzip)))
 }
 
 async fn kv_watch(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let request = single(request).await?;
     let messages = services.streams.kv_watch(&services.pipeline, request);
     // The length of a compressed message would reveal something about the secrets in it.
-    Ok(response(messages.await?, false))
+    Ok(limited(response(messages.await?, false)))
+}
+
+/// Marks the response of a stream that counts against the node's limits on streams.
+fn limited(mut response: Response<Body>) -> Response<Body> {
+    response.extensions_mut().insert(LimitedStream);
+    response
 }
 
 async fn save(services: Arc<Services>, request: Request<Body>) -> StreamResult {

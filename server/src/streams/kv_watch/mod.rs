@@ -6,7 +6,6 @@
 //! acknowledged writes. No value is sent before it is audited.
 
 mod batch;
-mod cursor;
 mod task;
 
 use std::sync::Arc;
@@ -59,9 +58,14 @@ impl Streams {
         let outcome = opened.as_ref().map(|_| CallResponse::new(()));
         let audited = pipeline.audit_response(&request, &context, outcome.map_err(Status::clone));
         let audited = audited.await;
-        let (topic, slot) = audited.and(opened)?;
+        let (target, slot) = audited.and(opened)?;
 
-        let subscription = self.watch_index.subscribe(topic.clone());
+        let mount = target.mount_id();
+        let subscription = self.watch_index.subscribe([Topic::Secrets {
+            mount,
+            name: target.name(),
+            is_prefix: request.prefix,
+        }]);
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
         tokio::spawn(async move {
             let task = WatchTask {
@@ -70,7 +74,7 @@ impl Streams {
                 context: &context,
                 request: &request,
                 sender: &sender,
-                mount: topic.mount,
+                mount,
             };
             let result = task.run(subscription).await;
             // Audit the close under the same request ID as the open.
@@ -88,7 +92,7 @@ impl Streams {
         context: &Context,
         request: &v1::KvServiceWatchRequest,
         scope: &Scope<'_>,
-    ) -> Result<(Topic, StreamSlot), Error> {
+    ) -> Result<(WatchTarget, StreamSlot), Error> {
         let authorized =
             WatchTarget::authorize(scope.context, scope.caller, kv_watch_request(request));
         let authorized = authorized.map_err(Error::from);
@@ -118,12 +122,7 @@ impl Streams {
         let slot = self.kv_slots.watch(&StreamOwner::new(scope)?, 0);
         let slot =
             slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
-        let topic = Topic {
-            mount: target.mount_id(),
-            name: target.name().to_owned(),
-            is_prefix: request.prefix,
-        };
-        Ok((topic, slot))
+        Ok((target, slot))
     }
 }
 

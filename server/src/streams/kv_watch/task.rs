@@ -13,18 +13,18 @@ use tenure_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 
-use super::{batch::Batch, compacted, cursor::Cursor};
+use super::{batch::Batch, compacted};
 use crate::{
     error::Error,
     limits::{
-        KV_WATCH_CONFIRM_MS_MAX, KV_WATCH_RECHECK_MS, KV_WATCH_STATE_MS_MAX, WATCH_PACE_MS,
+        KV_WATCH_CONFIRM_MS_MAX, KV_WATCH_STATE_MS_MAX, WATCH_PACE_MS,
         WATCH_PROGRESS_MS,
     },
     operations::kv_watch_request,
     pipeline::{Context, Pipeline, Scope},
     random::SystemRandom,
     state::{Pinned, Subscription},
-    streams::{StreamSender, Streams},
+    streams::{StreamSender, Streams, cursor::Cursor, wait_until_readable},
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(WATCH_PROGRESS_MS);
@@ -37,12 +37,6 @@ pub(super) struct WatchTask<'a> {
     pub(super) sender: &'a StreamSender<v1::KvServiceWatchResponse>,
     /// The mount that the watch was opened on.
     pub(super) mount: MountId,
-}
-
-/// What makes an idle watch check its authorization again.
-struct Triggers {
-    subscription: Subscription,
-    recheck_at: Instant,
 }
 
 /// The part of the initial state that has not been sent.
@@ -64,29 +58,25 @@ impl WatchTask<'_> {
     }
 
     // The steps are boxed, so that an idle watch does not reserve memory for them.
-    async fn serve(&self, subscription: Subscription) -> Result<(), Status> {
-        let mut triggers = Triggers {
-            subscription,
-            recheck_at: Instant::now(),
-        };
+    async fn serve(&self, mut subscription: Subscription) -> Result<(), Status> {
         let (after, mut progress_at) = match self.request.start_revision {
             Some(start) => (start.saturating_sub(1), Instant::now()),
             None => {
-                let revision = Box::pin(self.send_state(&mut triggers)).await?;
+                let revision = Box::pin(self.send_state(&mut subscription)).await?;
                 (revision, Instant::now() + PROGRESS_INTERVAL)
             }
         };
         let mut cursor = Cursor::after(after);
         loop {
-            let wakeup = triggers.subscription.take();
+            let wakeup = subscription.take();
             cursor.advance(&wakeup);
-            self.check_serving()?;
+            self.streams.check_serving(self.pipeline)?;
             let has_backlog = cursor.has_backlog();
-            if has_backlog || wakeup.must_recheck || Instant::now() >= triggers.recheck_at {
-                self.wait_until_readable(wakeup.revision).await?;
+            if has_backlog || wakeup.must_recheck {
+                wait_until_readable(self.pipeline, wakeup.revision).await?;
                 if !has_backlog {
-                    Box::pin(self.recheck(&mut triggers)).await?;
-                } else if Box::pin(self.send_changes(&mut triggers, &mut cursor)).await? {
+                    Box::pin(self.recheck(&mut subscription)).await?;
+                } else if Box::pin(self.send_changes(&mut subscription, &mut cursor)).await? {
                     progress_at = Instant::now() + PROGRESS_INTERVAL;
                 }
             }
@@ -103,14 +93,14 @@ impl WatchTask<'_> {
                 sleep(Duration::from_millis(WATCH_PACE_MS)).await;
             }
             tokio::select! {
-                () = triggers.subscription.woken() => {}
-                () = sleep_until(progress_at.min(triggers.recheck_at)) => {}
+                () = subscription.woken() => {}
+                () = sleep_until(progress_at) => {}
             }
         }
     }
 
     /// Sends the state at one revision, in as many messages as it takes, and returns that revision.
-    async fn send_state(&self, triggers: &mut Triggers) -> Result<u64, Status> {
+    async fn send_state(&self, subscription: &mut Subscription) -> Result<u64, Status> {
         let snapshot = self.pin_confirmed().await?;
         let (started, mut sent_at) = (Instant::now(), Instant::now());
         // All names and versions come from the snapshot. Each message after the first is
@@ -119,7 +109,7 @@ impl WatchTask<'_> {
         let (mut unsent, mut newer) = (UnsentState::default(), None);
         loop {
             let state = newer.as_ref().unwrap_or(&snapshot);
-            let batch = self.with_target(state, triggers, |scope, target| {
+            let batch = self.with_target(state, subscription, |scope, target| {
                 if unsent.events.is_empty() {
                     self.read_state_page(&snapshot, target, &mut unsent)?;
                 }
@@ -146,7 +136,7 @@ impl WatchTask<'_> {
                 return Err(Error::slow_consumer().into());
             }
             self.sender.wait_for_capacity().await?;
-            self.check_serving()?;
+            self.streams.check_serving(self.pipeline)?;
             newer = Some(self.pin_confirmed().await?);
         }
     }
@@ -181,13 +171,13 @@ impl WatchTask<'_> {
     /// to see any.
     async fn send_changes(
         &self,
-        triggers: &mut Triggers,
+        subscription: &mut Subscription,
         cursor: &mut Cursor,
     ) -> Result<bool, Status> {
         self.sender.wait_for_capacity().await?;
         let state = self.pin_confirmed().await?;
         let range = (cursor.delivered_to, cursor.read_to);
-        let (batch, revision) = self.with_target(&state, triggers, |scope, target| {
+        let (batch, revision) = self.with_target(&state, subscription, |scope, target| {
             self.read_changes(scope, target, range)
         })?;
         drop(state);
@@ -232,8 +222,8 @@ impl WatchTask<'_> {
     }
 
     /// Checks that the caller is still authorized, while there is nothing to deliver.
-    async fn recheck(&self, triggers: &mut Triggers) -> Result<(), Error> {
-        let check = |scope: &Scope<'_>, _| self.authorize(scope, triggers).map(drop);
+    async fn recheck(&self, subscription: &mut Subscription) -> Result<(), Error> {
+        let check = |scope: &Scope<'_>, _| self.authorize(scope, subscription).map(drop);
         self.pipeline
             .recheck_locally(self.context, &(), check)
             .await
@@ -243,38 +233,26 @@ impl WatchTask<'_> {
     fn with_target<T>(
         &self,
         state: &Pinned,
-        triggers: &mut Triggers,
+        subscription: &mut Subscription,
         read: impl FnOnce(&Scope<'_>, &WatchTarget) -> Result<T, Error>,
     ) -> Result<T, Error> {
         (self.pipeline).with_scope(state, self.context, &(), |scope, _| {
-            read(scope, &self.authorize(scope, triggers)?)
+            read(scope, &self.authorize(scope, subscription)?)
         })
     }
 
     /// Authorizes the watch, and subscribes to the rows that the result depends on: the token and
     /// its ancestors, their revocations, the policies, the entity and the mount table.
-    fn authorize(&self, scope: &Scope<'_>, triggers: &mut Triggers) -> Result<WatchTarget, Error> {
+    fn authorize(&self, scope: &Scope<'_>, subscription: &mut Subscription) -> Result<WatchTarget, Error> {
         let request = kv_watch_request(self.request);
         let (target, _) = WatchTarget::authorize(scope.context, scope.caller, request)?;
         let view = scope.context.view;
         if target.mount_id() != self.mount {
             return Err(compacted(view.revision() + 1));
         }
-        triggers.subscription.depend_on(view.reads().keys);
-        // A token's expiry changes no row until the token is cleaned up, which may be much later. A
-        // timer must therefore trigger the check.
-        let valid_ms = match scope.caller.entry().valid_until() {
-            Some(at) => at.get().saturating_sub(scope.context.now.get()),
-            None => u64::MAX,
-        };
-        let wait = Duration::from_millis(valid_ms.clamp(WATCH_PACE_MS, KV_WATCH_RECHECK_MS));
-        triggers.recheck_at = Instant::now() + wait;
+        let expires = scope.caller.entry().authorized_until(scope.context)?;
+        subscription.authorized(&view.reads(), scope.context.now, expires);
         Ok(target)
-    }
-
-    fn check_serving(&self) -> Result<(), Error> {
-        self.pipeline.state.check_unsealed()?;
-        self.streams.check_serving()
     }
 
     /// Takes a snapshot of the state that has every acknowledged write. It waits through an
@@ -283,14 +261,6 @@ impl WatchTask<'_> {
         let deadline = Instant::now() + Duration::from_millis(KV_WATCH_CONFIRM_MS_MAX);
         let pinned = self.pipeline.state.pin_confirmed(deadline).await;
         pinned.map_err(|_| Error::no_active_node())
-    }
-
-    /// Waits until a revision is readable on this node. The watch index reports each revision
-    /// slightly before that.
-    async fn wait_until_readable(&self, revision: u64) -> Result<(), Error> {
-        let mut applied = self.pipeline.state.node.watch_applied()?;
-        let reached = applied.wait_for(|applied| applied.revision >= revision);
-        reached.await.map(drop).map_err(|_| Error::stopping())
     }
 
     /// Queues a message. If the client has disconnected, [`Self::run`] ends the watch.
