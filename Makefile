@@ -6,7 +6,7 @@ DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -140,6 +140,9 @@ bench-quick: bench-build ## the same for three nodes and 64 clients only (about 
 
 bench-failover: bench-build ## the gap in writes when the active node is killed with SIGKILL
 	$(BENCH) failover
+
+bench-fleet: bench-build ## 10,000 clients with streams: memory, idle CPU, and resuming after a leader kill (about 3 minutes)
+	$(BENCH) fleet
 
 bench-ready: bench-build ## time to ready with 1,000 and with 200,000 live leases: fails when it grows
 	$(BENCH) ready

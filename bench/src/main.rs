@@ -67,6 +67,8 @@ enum Run {
     Operations(runs::operations::Arguments),
     /// Measure the pause in writes when the active node is killed
     Failover(runs::failover::Arguments),
+    /// Measure memory, idle CPU usage and failover with thousands of connected clients
+    Fleet(runs::fleet::Arguments),
     /// Measure startup time for different numbers of live leases
     Ready(runs::ready::Arguments),
     /// Measure the revocation and cleanup of a large token tree and lease prefix
@@ -124,6 +126,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
         Run::Growth(arguments) => runs::growth::run(arguments, &dir).await,
         Run::Operations(arguments) => runs::operations::run(arguments, &dir).await,
         Run::Failover(arguments) => runs::failover::run(arguments, &dir).await,
+        Run::Fleet(arguments) => runs::fleet::run(arguments, &dir).await,
         Run::Ready(arguments) => runs::ready::run(arguments, &dir).await,
         Run::Tree(arguments) => runs::tree::run(arguments, &dir).await,
         Run::Expiry(arguments) => runs::expiry::run(arguments, &dir).await,

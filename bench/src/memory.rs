@@ -6,6 +6,8 @@ use tenure_tests::server_cluster::Outcome;
 pub const ANONYMOUS: &str = "RssAnon:";
 /// All resident memory, including the executable.
 pub const RESIDENT: &str = "VmRSS:";
+/// The most resident memory that the process has had.
+pub const PEAK: &str = "VmHWM:";
 
 /// Returns a process's memory usage of the given kind, in MiB.
 ///

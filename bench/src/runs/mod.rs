@@ -5,6 +5,7 @@ pub mod compare;
 pub mod database;
 pub mod expiry;
 pub mod failover;
+pub mod fleet;
 pub mod growth;
 pub mod operations;
 pub mod pki;
