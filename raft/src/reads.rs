@@ -87,6 +87,9 @@ impl ReadBatcher {
         let (queue, mut waiting) = mpsc::unbounded_channel::<Waiter>();
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
+                // A round costs far more than a read, so let the requests that are ready to run
+                // join this one.
+                tokio::task::yield_now().await;
                 let mut batch = vec![first];
                 while let Ok(next) = waiting.try_recv() {
                     batch.push(next);

@@ -381,7 +381,10 @@ mod tests {
             ("Responses not completely sent", count(OPEN_CALLS_MAX)),
             ("Request body bytes", bytes(REQUEST_BODIES_BYTES_MAX)),
             ("Unread response bytes", bytes(RESPONSE_BYTES_MAX)),
-            ("Watch and KeepAlive streams", count(streams_max(CONNECTIONS_MAX))),
+            (
+                "Watch and KeepAlive streams",
+                count(streams_max(CONNECTIONS_MAX)),
+            ),
             ("Tokens named by watches", count(WATCH_TOKENS_ALL_MAX)),
             (
                 "Health watches beyond four per connection",

@@ -68,7 +68,9 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let mut peak_mib = report_memory(cluster, &fleet, &NODES)?;
     let mut added_cpu: f64 = 0.0;
     for (node, (idle, empty)) in idle_cpu.iter().zip(&empty_cpu).enumerate() {
-        println!("node {node}: {idle:.1}% of a core with idle clients, {empty:.1}% without clients");
+        println!(
+            "node {node}: {idle:.1}% of a core with idle clients, {empty:.1}% without clients"
+        );
         added_cpu = added_cpu.max(idle - empty);
     }
 
@@ -119,7 +121,10 @@ fn report_memory(cluster: &mut ServerCluster, fleet: &Fleet, nodes: &[usize]) ->
     let mut highest = 0;
     for &node in nodes {
         let pid = cluster.node_mut(node)?.process()?.pid();
-        let (now, peak) = (memory::mib(pid, memory::RESIDENT)?, memory::mib(pid, memory::PEAK)?);
+        let (now, peak) = (
+            memory::mib(pid, memory::RESIDENT)?,
+            memory::mib(pid, memory::PEAK)?,
+        );
         let clients = fleet.clients_on(node);
         println!("node {node}: {clients} clients, {now} MiB resident, {peak} MiB at the peak");
         highest = highest.max(peak);
@@ -137,6 +142,7 @@ async fn cpu_percent(cluster: &mut ServerCluster, period: Duration) -> Outcome<V
     sleep(period).await;
     let (after, elapsed) = (cpu_times()?, started.elapsed());
     let used = after.into_iter().zip(before);
-    let percent = |(after, before): (Duration, Duration)| (after - before).div_duration_f64(elapsed) * 100.0;
+    let percent =
+        |(after, before): (Duration, Duration)| (after - before).div_duration_f64(elapsed) * 100.0;
     Ok(used.map(percent).collect())
 }

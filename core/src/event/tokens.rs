@@ -123,7 +123,10 @@ impl WatchedTokens {
             ends_only,
         });
         let tokens = self.affected.keys().copied().map(EventTopic::Token);
-        leases.chain(tokens).chain([EventTopic::AuthPrefix]).collect()
+        leases
+            .chain(tokens)
+            .chain([EventTopic::AuthPrefix])
+            .collect()
     }
 
     /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.

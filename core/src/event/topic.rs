@@ -47,7 +47,9 @@ impl Event {
                     if let Some(owner) = self.token {
                         visit(EventTopic::LeasesOfToken { owner, ends_only });
                     }
-                    let parents = path.match_indices('/').filter_map(|(end, _)| path.get(..end));
+                    let parents = path
+                        .match_indices('/')
+                        .filter_map(|(end, _)| path.get(..end));
                     for prefix in parents.chain(["", path]) {
                         visit(EventTopic::LeasesUnder { prefix, ends_only });
                     }

@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 pub use accept::DrainOutcome;
 pub use conn::{ConnInfo, HealthWatchSlot};
 pub use layers::{
-    BodyBudget, BoxedService, Deadline, Edge, LimitedStream, OperatorMatcher, RequestId, Reservation,
-    ResponseBudget,
+    BodyBudget, BoxedService, Deadline, Edge, LimitedStream, OperatorMatcher, RequestId,
+    Reservation, ResponseBudget,
 };
 pub use methods::Methods;
 pub use protocol::{Protocol, is_upload};

@@ -113,34 +113,32 @@ async fn execute(
     pipeline: Arc<OnceLock<Arc<Pipeline>>>,
     mut request: ForwardRequest,
 ) -> Result<ForwardResponse, Status> {
-        let context = forwarded_context(&mut request)?;
-        let pipeline = pipeline.get().ok_or_else(Error::no_active_node)?;
-        let span = tracing::info_span!(
-            "forwarded",
-            method = request.method,
-            request_id = context.trace_id,
-            peer = context.remote,
-        );
-        let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
-        let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method)
-        else {
-            return Err(unknown().into());
-        };
-        let call = decode(request.body);
-        let call =
-            call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
-        // Node-local calls are never forwarded.
-        if call.kind().access == Access::Local {
-            return Err(unknown().into());
-        }
-        let response = pipeline.serve(&*call, &context).instrument(span).await?;
-        let is_wrapped = response.wrap_info().is_some();
-        let bytes = response.into_bytes();
-        let (body, wrap_info) = match is_wrapped {
-            true => (Bytes::new(), bytes),
-            false => (bytes, Bytes::new()),
-        };
-Ok(ForwardResponse { body, wrap_info })
+    let context = forwarded_context(&mut request)?;
+    let pipeline = pipeline.get().ok_or_else(Error::no_active_node)?;
+    let span = tracing::info_span!(
+        "forwarded",
+        method = request.method,
+        request_id = context.trace_id,
+        peer = context.remote,
+    );
+    let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
+    let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method) else {
+        return Err(unknown().into());
+    };
+    let call = decode(request.body);
+    let call = call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+    // Node-local calls are never forwarded.
+    if call.kind().access == Access::Local {
+        return Err(unknown().into());
+    }
+    let response = pipeline.serve(&*call, &context).instrument(span).await?;
+    let is_wrapped = response.wrap_info().is_some();
+    let bytes = response.into_bytes();
+    let (body, wrap_info) = match is_wrapped {
+        true => (Bytes::new(), bytes),
+        false => (bytes, Bytes::new()),
+    };
+    Ok(ForwardResponse { body, wrap_info })
 }
 
 /// Builds the context of a forwarded call, including its caller and deadline.

@@ -20,7 +20,8 @@ use tenure_edge::listen::Applied;
 use tenure_proto::{
     Rpc,
     internal::{
-        ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap, forward_service_client::ForwardServiceClient,
+        ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap,
+        forward_service_client::ForwardServiceClient,
     },
     v1,
 };
@@ -97,7 +98,8 @@ pub async fn send(
     let leadership = *node.leadership().borrow();
     let (channel, mut call) = prepare_forward(node, kind.method, body, context)?;
     let sender = pipeline.forwarder.sender(node);
-    let batched = (sender.as_deref()).and_then(|sender| sender.enqueue(&mut call, context.deadline));
+    let batched =
+        (sender.as_deref()).and_then(|sender| sender.enqueue(&mut call, context.deadline));
     let result = match batched {
         Some(batched) => batched.result().await,
         // Boxed, so that every call's future does not reserve memory for it.

@@ -353,7 +353,12 @@ impl Subscription {
 
     /// Records an authorization at the time `now`. It holds until one of the rows in `reads`
     /// changes, or until `expires`.
-    pub fn authorized(&mut self, reads: &ViewReadSet, now: UnixMillis, expires: Option<UnixMillis>) {
+    pub fn authorized(
+        &mut self,
+        reads: &ViewReadSet,
+        now: UnixMillis,
+        expires: Option<UnixMillis>,
+    ) {
         let mut index = self.index.lock();
         let rows = index.hash_all(reads.keys.iter().map(|key| Trigger::Row(key)));
         let has_other_rows = rows != self.rows;
@@ -380,7 +385,9 @@ impl Subscription {
         };
         let expires_ms = expires.map_or(u64::MAX, UnixMillis::get);
         // A time in the past must not make the stream spin, so it waits for the clock to advance.
-        let at_ms = recheck_at_ms.min(expires_ms).max(index.now_ms.saturating_add(1));
+        let at_ms = recheck_at_ms
+            .min(expires_ms)
+            .max(index.now_ms.saturating_add(1));
         index.schedule_recheck(self.id, at_ms);
     }
 }

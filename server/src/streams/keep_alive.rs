@@ -153,7 +153,10 @@ impl KeepAliveTask {
         }
         // Check the stream's token here, because a message that carries other tokens may make no
         // call with it.
-        (self.pipeline.recheck_locally(&self.context, &(), |_, _| Ok(()))).await?;
+        (self
+            .pipeline
+            .recheck_locally(&self.context, &(), |_, _| Ok(())))
+        .await?;
         let caller = (&self.metadata, &extensions);
         named::renew(&self.pipeline, caller, message.renewals, tokens).await
     }

@@ -21,12 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
-use super::{
-    StreamSender, Streams,
-    cursor::Cursor,
-    slots::StreamOwner,
-    wait_until_readable,
-};
+use super::{StreamSender, Streams, cursor::Cursor, slots::StreamOwner, wait_until_readable};
 use crate::{
     error::Error,
     limits::{
@@ -265,7 +260,10 @@ impl WatchTask {
             self.subscription.authorized(&reads, now, expires);
             Ok(())
         };
-        (watch.pipeline.recheck_locally(&watch.context, &parameters, check)).await
+        (watch
+            .pipeline
+            .recheck_locally(&watch.context, &parameters, check))
+        .await
     }
 
     /// Reads a message's worth of events from one state, authorizes them against that same state,
@@ -302,7 +300,10 @@ impl WatchTask {
             }
             Ok((visible, to))
         };
-        let (events, to) = (watch.pipeline.recheck_locally(&watch.context, &parameters, read)).await?;
+        let (events, to) = (watch
+            .pipeline
+            .recheck_locally(&watch.context, &parameters, read))
+        .await?;
         self.cursor.delivered_to = to;
         Ok(events)
     }

@@ -63,7 +63,9 @@ async fn check_streams_end(
     ensure(first.tokens.is_empty(), || format!("{first:?}"))?;
     end_token().await?;
     let error = wait_for_close(&mut watch, WAIT_TIMEOUT).await?;
-    ensure(error.reason() == Some("INVALID_TOKEN"), || error.to_string())?;
+    ensure(error.reason() == Some("INVALID_TOKEN"), || {
+        error.to_string()
+    })?;
     expect_end(&mut keep_alive, "INVALID_TOKEN").await?;
     wait_until("the named token is reported", WAIT_TIMEOUT, async || {
         let message = naming.next().await.map_err(text)?;

@@ -73,7 +73,10 @@ fn an_event_wakes_the_watches_that_it_matches() {
             assert_eq!(is_woken, list.may_match(event), "{event:?} {list:?}");
         }
         // The second watch is that of the child's own leases, under any path.
-        assert_eq!(wakes(event, &filters[1].topics()), filters[1].may_match(event));
+        assert_eq!(
+            wakes(event, &filters[1].topics()),
+            filters[1].may_match(event)
+        );
         if let EventSubject::Lease(_) = event.subject {
             for filter in filters.iter().step_by(3) {
                 assert_eq!(wakes(event, &filter.topics()), filter.may_match(event));

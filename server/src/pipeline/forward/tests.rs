@@ -45,7 +45,9 @@ async fn execute(
 }
 
 fn long_body() -> Bytes {
-    (0..20 * FORWARD_PART_BYTES + 7).map(|n| (n % 251) as u8).collect()
+    (0..20 * FORWARD_PART_BYTES + 7)
+        .map(|n| (n % 251) as u8)
+        .collect()
 }
 
 fn request(method: &str, body: impl Into<Bytes>) -> ForwardRequest {

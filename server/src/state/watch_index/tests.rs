@@ -113,11 +113,23 @@ fn a_lease_event_wakes_only_its_watches_unless_it_is_unreadable() {
     let index = Arc::new(WatchIndex::default());
     let leases_of = |byte, ends_only| {
         let owner = token(byte);
-        Some(Topic::Leases(EventTopic::LeasesOfToken { owner, ends_only }))
+        Some(Topic::Leases(EventTopic::LeasesOfToken {
+            owner,
+            ends_only,
+        }))
     };
-    let topics = [leases_of(1, false), leases_of(1, true), leases_of(2, false), None];
+    let topics = [
+        leases_of(1, false),
+        leases_of(1, true),
+        leases_of(2, false),
+        None,
+    ];
     let streams = topics.map(|topic| subscribe(&index, topic));
-    let woken = || streams.each_ref().map(|one| one.take().events == Some(3..=3));
+    let woken = || {
+        streams
+            .each_ref()
+            .map(|one| one.take().events == Some(3..=3))
+    };
     index.applied(&entry, 3, Some(&barrier));
     assert_eq!(woken(), [true, false, false, false]);
     index.applied(&entry, 3, None);
@@ -180,7 +192,13 @@ fn an_idle_stream_is_woken_only_when_its_authorization_expires() {
         (Some(0), 1),
         (None, STREAM_RECHECK_MS_MAX),
     ] {
-        authorize(&mut stream, 1, 0, now, valid_ms.map(|valid_ms| now + valid_ms));
+        authorize(
+            &mut stream,
+            1,
+            0,
+            now,
+            valid_ms.map(|valid_ms| now + valid_ms),
+        );
         now += due_ms;
         assert!(!is_due_at(&index, &stream, now - 1), "{valid_ms:?}");
         assert!(is_due_at(&index, &stream, now), "{valid_ms:?}");

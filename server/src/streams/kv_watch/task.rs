@@ -16,10 +16,7 @@ use tonic::Status;
 use super::{batch::Batch, compacted};
 use crate::{
     error::Error,
-    limits::{
-        KV_WATCH_CONFIRM_MS_MAX, KV_WATCH_STATE_MS_MAX, WATCH_PACE_MS,
-        WATCH_PROGRESS_MS,
-    },
+    limits::{KV_WATCH_CONFIRM_MS_MAX, KV_WATCH_STATE_MS_MAX, WATCH_PACE_MS, WATCH_PROGRESS_MS},
     operations::kv_watch_request,
     pipeline::{Context, Pipeline, Scope},
     random::SystemRandom,
@@ -243,7 +240,11 @@ impl WatchTask<'_> {
 
     /// Authorizes the watch, and subscribes to the rows that the result depends on: the token and
     /// its ancestors, their revocations, the policies, the entity and the mount table.
-    fn authorize(&self, scope: &Scope<'_>, subscription: &mut Subscription) -> Result<WatchTarget, Error> {
+    fn authorize(
+        &self,
+        scope: &Scope<'_>,
+        subscription: &mut Subscription,
+    ) -> Result<WatchTarget, Error> {
         let request = kv_watch_request(self.request);
         let (target, _) = WatchTarget::authorize(scope.context, scope.caller, request)?;
         let view = scope.context.view;
