@@ -58,6 +58,7 @@ mod partition;
 mod paths;
 mod payloads;
 mod pgp;
+mod pki;
 mod policies;
 mod program;
 mod quorum;

@@ -30,6 +30,9 @@ mod syntax;
 mod urls;
 mod validity;
 
+#[cfg(test)]
+mod tests;
+
 use tenure_core::types::ClusterVersion;
 
 use crate::{

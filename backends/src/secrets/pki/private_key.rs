@@ -79,7 +79,7 @@ impl KeyPair {
         let decoded = match kind.is_slow() {
             true => Self::decode(request.compute(GENERATE, input)?),
             false => {
-                let generated = request.remember(GENERATE.name, || generate(&input));
+                let generated = request.remember(kind.name(), || generate(&input));
                 Self::decode(generated.ok_or(MALFORMED)?.as_slice())
             }
         };

@@ -7,12 +7,13 @@ use tenure_core::request_error::RequestError;
 use super::{
     ca_request::{self, CERTIFICATE_FIELDS},
     certificate::Certificate,
+    constraints,
     csr::{self, CSR},
     extensions::{ExtensionList, Usages},
     import::Bundle,
     issuers::{ISSUER_REF, requested_reference},
     join::joined,
-    names::Names,
+    names::{AltNames, Names},
     output::{self, Output},
     public_key::PublicKey,
     signer::{SignatureOptions, Signer, Template, new_serial},
@@ -160,6 +161,10 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         extensions,
     };
     let signed = signer.sign(request, &mut template, SignatureOptions::read(request)?)?;
+    let extensions = Certificate::parse(&signed).ok_or(MALFORMED)?.extensions;
+    if let Some((names, _)) = AltNames::decode(&extensions) {
+        constraints::check(&signer.certificate, &names)?;
+    }
     template.store(request, &issuer.id, &signed)?;
 
     let output = Output::read(request)?;

@@ -18,7 +18,7 @@ resource "vault_pki_secret_backend_root_cert" "root" {
   backend               = vault_mount.pki["root"].path
   type                  = "existing"
   key_ref               = vault_pki_secret_backend_key.root.key_id
-  common_name           = "Root"
+  common_name           = "Root CA"
   organization          = "Example"
   issuer_name           = "root"
   ttl                   = "240h"
@@ -28,14 +28,14 @@ resource "vault_pki_secret_backend_root_cert" "root" {
 resource "vault_pki_secret_backend_intermediate_cert_request" "services" {
   backend     = vault_mount.pki["services"].path
   type        = "exported"
-  common_name = "Services"
+  common_name = "Services CA"
 }
 
 resource "vault_pki_secret_backend_root_sign_intermediate" "services" {
   backend         = vault_mount.pki["root"].path
   issuer_ref      = vault_pki_secret_backend_root_cert.root.issuer_id
   csr             = vault_pki_secret_backend_intermediate_cert_request.services.csr
-  common_name     = "Services"
+  common_name     = "Services CA"
   ttl             = "120h"
   max_path_length = 0
   revoke          = true
@@ -105,7 +105,7 @@ resource "vault_pki_secret_backend_role" "web" {
   key_usage              = ["KeyEncipherment", "DigitalSignature"]
   ext_key_usage          = ["ServerAuth"]
   organization           = ["Example", local.text]
-  not_before_duration    = var.updated ? "2m" : "45s"
+  not_before_duration    = var.updated ? "20s" : "10s"
 
   policy_identifier {
     oid    = "1.3.6.1.4.1.32473.1"

@@ -1,0 +1,70 @@
+//! Issuing certificates on a cluster. The examples in docs/pki.md cover a single node.
+
+use serde_json::json;
+
+use crate::{ensure, http_client::Http, other_nodes_of, run, stable_cluster};
+
+#[test]
+fn standby_issues_unstored_certificates_itself() {
+    run("pki::standby_issues_unstored", async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let (active, root) = (cluster.wait_active().await?, cluster.root());
+        let [standby, _] = other_nodes_of(active);
+        let mut http = Http::connect(&cluster, standby, root.expose()).await?;
+        // P-384 is used in the compute pool, and P-256 inline.
+        let ca = |name: &str, bits: u32| json!({"common_name": name, "issuer_name": name, "key_type": "ec", "key_bits": bits});
+        let role = |no_store: bool| json!({"key_type": "ec", "ttl": "1h", "no_store": no_store});
+        for (path, body, status) in [
+            ("sys/mounts/pki", json!({"type": "pki"}), 204),
+            ("pki/root/generate/internal", ca("fast", 256), 200),
+            ("pki/root/generate/internal", ca("slow", 384), 200),
+            ("pki/roles/stored", role(false), 200),
+            ("pki/roles/unstored", role(true), 200),
+        ] {
+            http.request("POST", path, &body.to_string())
+                .await?
+                .must_be(status)?;
+        }
+
+        // With this header, a standby redirects what it cannot serve itself.
+        let headers = format!(
+            "x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n",
+            root.expose()
+        );
+        let body = r#"{"common_name":"localhost"}"#;
+        for issuer in ["fast", "slow"] {
+            for (role, status) in [("unstored", 200), ("stored", 307)] {
+                let path = format!("/v1/pki/issuer/{issuer}/issue/{role}");
+                http.send("POST", &path, &headers, body)
+                    .await?
+                    .must_be(status)?;
+            }
+        }
+        let stored = http
+            .request("POST", "pki/issuer/slow/issue/stored", body)
+            .await?;
+        let serial = stored.must_be(200)?.text("/data/serial_number")?;
+        let listed = http
+            .request("LIST", "pki/certs/detailed", "")
+            .await?
+            .must_be(200)?;
+        let details = listed.json()["data"]["key_info"].take();
+        let is_complete = details.as_object().is_some_and(|all| all.len() == 3);
+        ensure(
+            is_complete && details[&serial]["issuer"] == "CN=slow",
+            || listed.body.clone(),
+        )?;
+
+        // Anyone may list the issuers, and a page has details only for its own keys.
+        let page = http
+            .send("LIST", "/v1/pki/issuers?limit=1", "", "")
+            .await?
+            .must_be(200)?;
+        let (id, details) = (
+            page.text("/data/keys/0")?,
+            page.json()["data"]["key_info"].take(),
+        );
+        let is_only = details.as_object().is_some_and(|all| all.keys().eq([&id]));
+        ensure(is_only, || page.body.clone())
+    });
+}
