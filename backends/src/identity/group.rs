@@ -13,7 +13,7 @@ use tenure_core::{
 use super::{
     NAMESPACE_ID, alias,
     fields::{self, Criterion, GROUP_TYPE, ID, MEMBER_ENTITIES, MEMBER_GROUPS, METADATA},
-    ids_or_null, list_by, meta_json,
+    ids_or_null, list_by, list_with_details, meta_json,
 };
 use crate::{
     backend::Reply,
@@ -86,7 +86,13 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by::<Groups>(request, |group| vec![group.id.to_string()])
+    list_with_details::<Groups>(request, |group| {
+        let mut details = json!({ "name": group.name });
+        if let Some(alias) = &group.alias {
+            details["alias"] = alias::to_json(request, group.id, alias)?;
+        }
+        Ok(Some((group.id.to_string(), details)))
+    })
 }
 
 pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {

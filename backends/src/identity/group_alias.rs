@@ -11,13 +11,17 @@ use tenure_core::{
 use super::{
     alias::to_json,
     fields::{self, GROUP_ID, MOUNT_ACCESSOR, NAME, non_empty_text},
-    list_by,
+    list_with_details,
 };
 use crate::{backend::Reply, errors::NOT_FOUND, request::Request};
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by::<Groups>(request, |group| {
-        Vec::from_iter(group.alias.map(|alias| alias.id.to_string()))
+    list_with_details::<Groups>(request, |group| match &group.alias {
+        Some(alias) => {
+            let details = to_json(request, group.id, alias)?;
+            Ok(Some((alias.id.to_string(), details)))
+        }
+        None => Ok(None),
     })
 }
 

@@ -268,23 +268,48 @@ const NAMESPACE_ID: &str = "root";
 /// Lists a page of entities or groups, using `names` to produce the keys for each.
 fn list_by<T: Table>(
     request: &Request<'_>,
-    names: impl FnMut(T::Value) -> Vec<String>,
+    mut names: impl FnMut(T::Value) -> Vec<String>,
+) -> Result<Reply, RequestError> {
+    list_page::<T>(request, |record, reply| {
+        reply.keys.extend(names(record));
+        Ok(())
+    })
+}
+
+/// Like [`list_by`], for a list with `key_info`. `describe` returns a record's key and details, or
+/// `None` to omit it.
+fn list_with_details<T: Table>(
+    request: &Request<'_>,
+    describe: impl Fn(T::Value) -> Result<Option<(String, Value)>, RequestError>,
+) -> Result<Reply, RequestError> {
+    list_page::<T>(request, |record, reply| {
+        if let Some((key, details)) = describe(record)? {
+            reply.key_info.insert(key.clone(), details.to_string());
+            reply.keys.push(key);
+        }
+        Ok(())
+    })
+}
+
+fn list_page<T: Table>(
+    request: &Request<'_>,
+    mut add: impl FnMut(T::Value, &mut Reply) -> Result<(), RequestError>,
 ) -> Result<Reply, RequestError> {
     let after = request.page.start(T::read_key)?;
     let page = identity::list::<T>(request.context, after.as_ref(), request.page.limit)?;
-    let keys: Vec<_> = page.records.into_iter().flat_map(names).collect();
-    if keys.is_empty() && after.is_none() && page.next.is_none() {
+    let mut reply = Reply::default();
+    for record in page.records {
+        add(record, &mut reply)?;
+    }
+    if reply.keys.is_empty() && after.is_none() && page.next.is_none() {
         return Err(NOT_FOUND);
     }
     let mut next = Vec::new();
     if let Some(key) = &page.next {
         T::write_key(key, &mut next);
     }
-    Ok(Reply {
-        keys,
-        next_page: hex::encode(next),
-        ..Reply::default()
-    })
+    reply.next_page = hex::encode(next);
+    Ok(reply)
 }
 
 fn meta_json(meta: &Meta) -> Value {

@@ -84,6 +84,8 @@ fn group_is_found_by_id_name_and_alias() {
         cluster.list("identity/group-alias/id").unwrap(),
         [alias.as_str()]
     );
+    let listed = cluster.request("identity/group-alias/id", TestRequest::List("", 10));
+    assert_eq!(listed.unwrap().key_info[&alias], alias_data.to_string());
     let by_id = json!({"id": alias_data["canonical_id"]});
     let group = cluster.write("identity/lookup/group", by_id).unwrap();
     let expected = json!({"type": "external", "alias": alias_data, "member_entity_ids": null});

@@ -220,3 +220,29 @@ fn renewal_outlasts_the_jwt_but_not_the_role() {
     cluster.delete(ROLE).unwrap();
     assert_eq!(reason(cluster.renew(&token.id)), "NOT_RENEWABLE");
 }
+
+#[test]
+fn external_groups_follow_the_latest_login_and_not_a_renewal() {
+    let key = Key::generate("P-256");
+    let mut cluster = cluster_with(&key, json!({"groups_claim": "groups"}));
+    let group = json!({"name": "oncall", "type": "external", "policies": "pager"});
+    let id = cluster.write("identity/group", group).unwrap()["id"].clone();
+    let mounts = cluster.rows::<tenure_core::state::Mounts>();
+    let mount = &mounts[0].value[0].accessor;
+    let alias = json!({"name": "On Call", "mount_accessor": mount, "canonical_id": id});
+    cluster.write("identity/group-alias", alias).unwrap();
+    let mut first = None;
+    for (groups, is_member) in [
+        (json!(["Everyone", "On Call"]), true),
+        (json!(["oncall"]), false),
+        (json!("On Call"), true),
+        (json!([]), false),
+    ] {
+        let jwt = key.sign(&claims(json!({ "groups": groups })));
+        let created = log_in(&mut cluster, &jwt).unwrap();
+        let renewed = cluster.renew(first.get_or_insert(created.id)).unwrap();
+        for info in [created.info, renewed.info] {
+            assert_eq!(!info.identity_policies.is_empty(), is_member, "{groups}");
+        }
+    }
+}
