@@ -19,9 +19,9 @@ use crate::{
     uncommitted::{Basis, EntryRows, Uncommitted, Visibility},
 };
 
-/// How long a batch may wait to become as large as the entry in flight before it. Every entry costs
-/// each node two fsyncs, so a small one is worth proposing only if the entry before it is slow.
-const FILL_TIME_MAX: Duration = Duration::from_millis(5);
+/// How long a batch may wait behind an entry in flight, to become as large as recent entries. Every
+/// entry costs each node two fsyncs, so a small one is worth proposing only if that entry is slow.
+const FILL_TIME_MAX: Duration = Duration::from_millis(20);
 
 pub(super) type Reply = oneshot::Sender<Result<Revision, SubmitError>>;
 
@@ -86,8 +86,10 @@ pub(super) struct Queue {
     next_revision: Revision,
     /// Revision of the last transaction that is known to be applied.
     applied: Revision,
-    /// The last revision and the number of transactions of each entry in flight, oldest first.
-    in_flight: VecDeque<(Revision, usize)>,
+    /// The last revision of each entry in flight, oldest first.
+    in_flight: VecDeque<Revision>,
+    /// The most transactions in a recent entry. It shrinks by a quarter with each smaller one.
+    recent_size: usize,
     /// The batches that have not been proposed, oldest first.
     batches: VecDeque<Batch>,
     /// The number of transactions in `batches`.
@@ -107,6 +109,7 @@ impl Queue {
             next_revision: applied + 1,
             applied,
             in_flight: VecDeque::new(),
+            recent_size: 0,
             batches: VecDeque::new(),
             queued: 0,
             rows: VecDeque::new(),
@@ -223,13 +226,15 @@ impl Queue {
     /// Takes the oldest batch if it is time to propose it. It then counts as in flight.
     pub fn next_step(&mut self, now: Instant) -> Step {
         self.wake_at = 0;
-        if let (Some(batch), Some(&(_, size))) = (self.batches.front(), self.in_flight.back()) {
+        if let Some(batch) = self.batches.front()
+            && !self.in_flight.is_empty()
+        {
             if batch.is_dependent || self.in_flight.len() >= ENTRIES_IN_FLIGHT_MAX {
                 return Step::Wait(None);
             }
             let due = batch.started + FILL_TIME_MAX;
-            if self.batches.len() == 1 && self.queued < size && now < due {
-                self.wake_at = size;
+            if self.batches.len() == 1 && self.queued < self.recent_size && now < due {
+                self.wake_at = self.recent_size;
                 return Step::Wait(Some(due));
             }
         }
@@ -239,14 +244,15 @@ impl Queue {
         let size = batch.transactions.len();
         self.queued -= size;
         self.in_flight
-            .push_back((batch.first_revision + size as u64 - 1, size));
+            .push_back(batch.first_revision + size as u64 - 1);
+        self.recent_size = size.max(self.recent_size * 3 / 4);
         Step::Propose(batch)
     }
 
     /// Records that the oldest entry in flight was applied. Returns its rows, so that the caller
     /// can free them after it has unlocked the queue.
     pub fn mark_applied(&mut self) -> Option<Arc<EntryRows>> {
-        (self.applied, _) = self.in_flight.pop_front()?;
+        self.applied = self.in_flight.pop_front()?;
         self.rows.pop_front()
     }
 
