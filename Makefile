@@ -6,7 +6,7 @@ DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -39,6 +39,7 @@ test: ## the main suite: units, properties, crash tests, clusters of real proces
 	.ci/stage schemas $(MAKE) test-deploy test-proto
 	.ci/stage build $(CARGO) build --locked --workspace --all-targets
 	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
+	.ci/stage migrate env SECRETS=30 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
 	.ci/stage doctests .ci/isolated $(CARGO) test --locked --workspace --doc
@@ -63,6 +64,9 @@ test-dist: dist ## the quick start from the tarball, the Debian package and `car
 
 test-clients: build ## third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)
+
+test-migrate: build test-setup ## `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
+	tests/migrate/run $(TENURE)
 
 test-helm: build ## lint the Helm chart, and check what it renders; needs Helm 3 or micromamba
 	tests/helm/run $(TENURE)

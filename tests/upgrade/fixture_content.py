@@ -367,6 +367,16 @@ def write_groups(r: Recorder) -> None:
     r.read("kv1/team/app", auth["client_token"])
 
 
+def write_xchacha20_key(r: Recorder) -> None:
+    """Needs cluster version 4."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 4:
+        return
+    r.store("transit/keys/xchacha", {"type": "xchacha20-poly1305"})
+    plaintext = {"plaintext": b64("message")}
+    ciphertext = r.write("transit/encrypt/xchacha", plaintext)["data"]["ciphertext"]
+    r.expect("POST", "transit/decrypt/xchacha", {"ciphertext": ciphertext}, response={"data": plaintext})
+
+
 def write_mysql(r: Recorder) -> None:
     """Needs cluster version 3. It issues no user, so nothing ever connects to the address."""
     if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 3:

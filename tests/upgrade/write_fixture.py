@@ -170,6 +170,7 @@ def write_shamir(node: Node, binary: Path, target: Path) -> None:
     if recorder.supports("sys/cluster-version"):
         content.write_version_2(recorder)
         content.write_raised_limits(recorder)
+        content.write_xchacha20_key(recorder)
         content.write_mysql(recorder)
         content.write_pki(recorder)
         content.write_groups(recorder)
