@@ -138,6 +138,8 @@ def check_conflicts(migrate: Migrate, source: DevServer, target: DevServer) -> N
 
 def check_failures(migrate: Migrate, source: DevServer, target: DevServer, home: Path) -> None:
     skipped = ("-exclude=secret/bulk", "-exclude=transit/keys/hmac")
+    # Policies keep the new IDs of groups that a run skips.
+    same(migrate.run(*skipped, "-exclude=identity").total("updated"), 0)
     # Without its state, a migration finds that the copies are equal.
     report = migrate.run(*skipped, f"-state={home}/other-state")
     same((report.total("created"), report.total("updated")), (0, 0), str(report.document["counts"]))

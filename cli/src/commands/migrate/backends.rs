@@ -14,7 +14,8 @@ use super::{
 };
 
 const STATIC_ROLES: (&str, &str) = (
-    "A static role is not copied, because creating it rotates a credential that the source manages.",
+    "A static role is not copied, because creating it rotates a credential that the source \
+     manages.",
     "When you move its clients, delete the role on the source and create it in Tenure.",
 );
 
@@ -100,8 +101,10 @@ impl Contents<'_> {
             .await;
         self.roles("roles/", fields::role).await;
         let finding = (
-            "A CA's private key cannot be read, so issuers, certificates and revocations are not copied.",
-            "Create an intermediate CA in Tenure and have the old CA sign it, or import the key if you have it. Keep serving the old CRL until its certificates expire.",
+            "A CA's private key cannot be read, so issuers, certificates and revocations are not \
+             copied.",
+            "Create an intermediate CA in Tenure and have the old CA sign it, or import the key \
+             if you have it. Keep serving the old CRL until its certificates expire.",
         );
         self.report("issuers/", finding).await;
     }
@@ -166,7 +169,8 @@ impl Contents<'_> {
             true => Ok(()),
             false => Err(Error::new(
                 format!(
-                    "The roles are not copied, because they would accept certificates that these CRLs revoke: {}. A CRL cannot be read back.",
+                    "The roles are not copied, because they would accept certificates that these \
+                     CRLs revoke: {}. A CRL cannot be read back.",
                     missing.join(", ")
                 ),
                 format!(

@@ -162,7 +162,8 @@ pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<b
         migration.not_copied(
             &record.name,
             "oidc_client_secret cannot be read, so OIDC logins do not work yet.",
-            "Write the whole configuration again, with oidc_client_id and oidc_client_secret. Add Tenure's redirect URIs to the provider and the roles.",
+            "Write the whole configuration again, with oidc_client_id and oidc_client_secret. \
+             Add Tenure's redirect URIs to the provider and the roles.",
         );
     }
     Ok(true)
@@ -178,8 +179,10 @@ pub(super) fn aws_config(migration: &Migration, record: &mut Record) -> Result<b
     {
         migration.not_copied(
             &record.name,
-            "The AWS secret key cannot be read. Until it has a key, Tenure uses the credentials of its node.",
-            "Write access_key and secret_key. Use a new key, so that a rotation on one server does not lock out the other.",
+            "The AWS secret key cannot be read. Until it has a key, Tenure uses the credentials \
+             of its node.",
+            "Write access_key and secret_key. Use a new key, so that a rotation on one server \
+             does not lock out the other.",
         );
     }
     Ok(true)
@@ -243,7 +246,8 @@ pub(super) fn database_connection(migration: &Migration, record: &mut Record) ->
     migration.not_copied(
         &record.name,
         "The database password and client key cannot be read.",
-        "Write username and password. Use a new account, so that rotate-root on one server does not lock out the other.",
+        "Write username and password. Use a new account, so that rotate-root on one server does \
+         not lock out the other.",
     );
     let url = text(&record.fields, "connection_url");
     let is_postgres = plugin.starts_with("postgresql");
@@ -255,7 +259,8 @@ pub(super) fn database_connection(migration: &Migration, record: &mut Record) ->
         migration.differs(
             &record.name,
             "Tenure requires TLS to the database, and verifies its certificate.",
-            "Set tls_ca for a private CA. Without TLS, add sslmode=disable (PostgreSQL) or tls=false (MySQL) to connection_url.",
+            "Set tls_ca for a private CA. Without TLS, add sslmode=disable (PostgreSQL) or \
+             tls=false (MySQL) to connection_url.",
         );
     }
     Ok(true)

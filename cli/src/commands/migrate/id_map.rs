@@ -2,6 +2,9 @@
 
 use std::collections::HashMap;
 
+/// The parts of templates that an identifier follows.
+const TEMPLATE_PREFIXES: [&str; 2] = ["identity.entity.aliases.", "identity.groups.ids."];
+
 /// The new value of each of the source's identifiers. `None` if its object is not in Tenure.
 #[derive(Default)]
 pub(super) struct IdMap(HashMap<String, Option<String>>);
@@ -52,7 +55,15 @@ impl IdMap {
                     out.missing.push(word.to_owned());
                     out.text.push_str(part);
                 }
-                None => out.text.push_str(part),
+                None => {
+                    if TEMPLATE_PREFIXES
+                        .iter()
+                        .any(|prefix| out.text.ends_with(prefix))
+                    {
+                        out.missing.push(word.to_owned());
+                    }
+                    out.text.push_str(part);
+                }
             }
         }
         out
@@ -87,6 +98,7 @@ mod tests {
         ] {
             assert_eq!(ids.rewrite(before).text, after);
         }
+        assert_eq!(ids.rewrite("identity.groups.ids.c-1.name").missing, ["c-1"]);
         assert_eq!(
             ids.rewrite("aliases.auth_ldap_1.id").missing,
             ["auth_ldap_1"]

@@ -14,7 +14,18 @@ use super::{
     report::{Kind, Outcome},
 };
 
+/// The start of the names of the state's entries for IDs. Their `target` is the new ID.
+const ID_ENTRY: &str = "ID ";
+
 pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
+    // Policies and groups keep referring to a copy even if this run skips it or fails to read it.
+    for (name, entry) in migration.state.under(ID_ENTRY) {
+        let old_id = name.trim_start_matches(ID_ENTRY);
+        migration
+            .ids
+            .borrow_mut()
+            .insert(old_id, Some(&entry.target));
+    }
     let entities = read_all(migration, "entity").await;
     let copy_entity = async |entity: &Fields| {
         let fields = select(entity.clone(), &["metadata", "policies", "disabled"]);
@@ -60,7 +71,9 @@ async fn read_all(migration: &Migration, owner: &str) -> Vec<Fields> {
     let directory = format!("identity/{owner}/id/");
     let objects = RefCell::new(Vec::new());
     let read = async |id: &String| {
-        migration.ids.borrow_mut().insert(id, None);
+        if !migration.ids.borrow().contains(id) {
+            migration.ids.borrow_mut().insert(id, None);
+        }
         let path = format!("{directory}{id}");
         let fields = migration.step(&path, migration.source.fields(&path)).await;
         objects.borrow_mut().extend(fields);
@@ -120,9 +133,16 @@ async fn copy_owner(
             .ids
             .borrow_mut()
             .insert(old_id, id.as_deref().or(planned));
+        let name = format!("{ID_ENTRY}{old_id}");
+        match id {
+            Some(id) => migration.remember(&name, "", &id, None)?,
+            None => migration.state.set(&name, None)?,
+        }
         Ok(outcome)
     };
-    migration.copy(kind, &path, copy).await;
+    if migration.copy(kind, &path, copy).await.is_none() {
+        return;
+    }
     let Some(new_id) = migration.ids.borrow().get(old_id) else {
         return;
     };
@@ -143,7 +163,8 @@ async fn copy_owner(
         if mount.backend == "aws" {
             migration.differs(
                 &mount.path,
-                "Tenure names AWS aliases by the principal's unique ID, so logins may not find the copied aliases.",
+                "Tenure names AWS aliases by the principal's unique ID, so logins may not find \
+                 the copied aliases.",
                 "Rename each alias to the unique ID of its IAM user or role.",
             );
         }

@@ -249,12 +249,14 @@ impl VersionedSecret<'_> {
             match version.data {
                 None if !is_copied => self.migration.not_copied(
                     self.name,
-                    "It has deleted versions, which cannot be read. Their numbers are destroyed in Tenure.",
+                    "It has deleted versions, which cannot be read. Their numbers are destroyed \
+                     in Tenure.",
                     "If you need them, undelete them on the source and run the migration again.",
                 ),
                 Some(_) if !version.deletion_time.is_empty() => self.migration.differs(
                     self.name,
-                    "It has versions with a deletion time. In Tenure, delete_version_after counts from the copy.",
+                    "It has versions with a deletion time. In Tenure, delete_version_after \
+                     counts from the copy.",
                     "Run the migration again after that time, or delete the versions yourself.",
                 ),
                 _ => {}

@@ -47,7 +47,8 @@ pub(super) async fn report_unsupported(migration: &Migration) {
     migration.not_copied(
         "auth/token/",
         "Tokens, their leases and their cubbyholes cannot be read.",
-        "Have clients log in again. Keep the source running until it has revoked its dynamic credentials.",
+        "Have clients log in again. Keep the source running until it has revoked its dynamic \
+         credentials.",
     );
     for (directory, problem, remedy) in UNSUPPORTED {
         report_each(migration, directory, problem, remedy).await;
@@ -91,7 +92,8 @@ fn optional<T: Default>(migration: &Migration, path: &str, result: Result<T>) ->
         Some(403) => {
             migration.not_copied(
                 path,
-                "Objects under this path cannot be copied, and the source's token may not check for any.",
+                "Objects under this path cannot be copied, and the source's token may not check \
+                 for any.",
                 "Check by hand, or grant the token access.",
             );
             Ok(T::default())

@@ -45,8 +45,8 @@ pub(super) const HELP: &str = "\
 The source is only read. Run the command again to resume after an interruption, or to catch up with
 the source. It updates its own copies, and reports a conflict for anything else that differs.
 
-The VAULT_ and BAO_ variables and ~/.vault-token apply only to the source. Tenure is selected only by
-the connection flags, the TENURE_ variables and ~/.tenure-token.
+The VAULT_ and BAO_ variables and ~/.vault-token apply only to the source. Tenure is selected only
+by the connection flags, the TENURE_ variables and ~/.tenure-token.
 
 The report lists what failed, what cannot be copied and what behaves differently, each with a
 remedy. The exit code is 2 if anything failed or is in conflict.";

@@ -151,7 +151,8 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
         if (&existing.backend, existing.is_versioned) != (&mount.backend, mount.is_versioned) {
             return Err(Error::new(
                 "Conflict: Tenure has a mount of another type or kv version at this path.",
-                "Move or disable Tenure's mount, upgrade it with `tenure kv enable-versioning`, or skip it with -exclude.",
+                "Move or disable Tenure's mount, upgrade it with `tenure kv enable-versioning`, \
+                 or skip it with -exclude.",
             ));
         }
         migration.remember(&mount.path, "", "", None)?;

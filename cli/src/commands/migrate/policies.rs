@@ -94,7 +94,8 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     let invalid = |problem: String| {
         Error::new(
             format!("Tenure cannot accept the policy: {problem}"),
-            "Write a corrected policy to Tenure, and skip this one with -exclude. Until then, tokens with this policy get neither its grants nor its denials.",
+            "Write a corrected policy to Tenure, and skip this one with -exclude. Until then, \
+             tokens with this policy get neither its grants nor its denials.",
         )
     };
     PolicyName::parse(name).map_err(|error| invalid(error.to_string()))?;
@@ -159,7 +160,8 @@ fn rule_difference(path: &str, capabilities: &[&str]) -> Option<(&'static str, &
         |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
     if path == "sys/policy" || path.starts_with("sys/policy/") {
         Some((
-            "Rules for sys/policy have no effect: Tenure authorizes those requests as sys/policies/acl.",
+            "Rules for sys/policy have no effect: Tenure authorizes those requests as \
+             sys/policies/acl.",
             "Add the same rules for sys/policies/acl.",
         ))
     } else if starts_with_any(&[

@@ -111,8 +111,10 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
             .is_some_and(|target| !source.includes(target, is_untouched))
     {
         return Err(Error::new(
-            "Conflict: Tenure's key has versions that the source's lacks. Replacing it would make their ciphertexts unreadable.",
-            "Skip the key with -exclude. If it has encrypted nothing, delete it in Tenure and run the migration with -overwrite.",
+            "Conflict: Tenure's key has versions that the source's lacks. Replacing it would \
+             make their ciphertexts unreadable.",
+            "Skip the key with -exclude. If it has encrypted nothing, delete it in Tenure and \
+             run the migration with -overwrite.",
         ));
     }
     if let Some(outcome) = migration.resolve(name, &observed, None)? {
@@ -172,7 +174,8 @@ fn obstacle(info: &Fields) -> Option<(String, &'static str)> {
             "If you need it, restore it on the source and run the migration again.",
         ))
     } else if !is_set(info, "exportable") {
-        let remedy = "Set exportable=true in its config on the source, which cannot be undone, and run the migration again. Or re-encrypt the data with a new key.";
+        let remedy = "Set exportable=true in its config on the source, which cannot be undone, \
+         and run the migration again. Or re-encrypt the data with a new key.";
         Some(("The key is not exportable.".to_owned(), remedy))
     } else {
         None
@@ -284,27 +287,32 @@ impl Key {
             migration.not_copied(
                 name,
                 "Its versions below min_decryption_version cannot be exported.",
-                "If you need them, lower min_decryption_version or set allow_plaintext_backup on the source, and run the migration again.",
+                "If you need them, lower min_decryption_version or set allow_plaintext_backup on \
+                 the source, and run the migration again.",
             );
         }
         if is_set(&self.info, "convergent_encryption") {
             migration.differs(
                 name,
-                "With associated_data, convergent encryption produces other ciphertexts than the source does. Old ones still decrypt.",
-                "If you use associated_data and look data up by its ciphertext, rewrap the stored ciphertexts in Tenure.",
+                "With associated_data, convergent encryption produces other ciphertexts than the \
+                 source does. Old ones still decrypt.",
+                "If you use associated_data and look data up by its ciphertext, rewrap the \
+                 stored ciphertexts in Tenure.",
             );
         }
         if is_set(&self.info, "auto_rotate_period") {
             migration.differs(
                 name,
                 "Both servers now rotate the key, so later versions with the same number differ.",
-                "Move its clients before the next rotation, or turn rotation off on the source and run the migration again.",
+                "Move its clients before the next rotation, or turn rotation off on the source \
+                 and run the migration again.",
             );
         }
         if text(&self.info, "type").starts_with("rsa") {
             migration.differs(
                 name,
-                "RSA keys decrypt and verify all old data, but encrypt only with OAEP, and sign only SHA-256, SHA-384 and SHA-512 digests with the auto or hash salt length.",
+                "RSA keys decrypt and verify all old data, but encrypt only with OAEP, and sign \
+                 only SHA-256, SHA-384 and SHA-512 digests with the auto or hash salt length.",
                 "Change the clients that use other options.",
             );
         }
