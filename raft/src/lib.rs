@@ -19,6 +19,7 @@ pub mod node;
 pub mod options;
 pub mod peer_server;
 pub mod peers;
+mod read_memo;
 pub mod reads;
 pub mod recover;
 pub mod resolver;

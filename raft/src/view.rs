@@ -10,6 +10,7 @@ pub use crate::state::error::ViewError;
 use crate::{
     codec::CodecError,
     limits::BACKUP_READ_AHEAD_BYTES,
+    read_memo::{ReadMemo, Row},
     state::{AppliedInfo, AppliedRecord, Generation, read_applied},
     txn::Record,
     types::Revision,
@@ -32,6 +33,7 @@ struct Pinned {
     snapshot: Snapshot<'static>,
     applied: AppliedRecord,
     generation: Arc<Generation>,
+    memo: ReadMemo,
 }
 
 impl View {
@@ -51,6 +53,7 @@ impl View {
             snapshot,
             applied,
             generation,
+            memo: ReadMemo::default(),
         };
         Ok(Self(Arc::new(pinned), None))
     }
@@ -124,10 +127,19 @@ impl View {
         if let Some(written) = self.1.as_ref().and_then(|rows| rows.get(key)) {
             return Ok(written);
         }
-        match self.0.snapshot.get_pinned(key)? {
-            Some(value) => Ok(Some(decode_record(&value)?)),
-            None => Ok(None),
+        let known = self.0.memo.get(key);
+        match known {
+            Some(Row::Absent) => return Ok(None),
+            Some(Row::Record(record)) => return Ok(Some(record.clone())),
+            Some(Row::Revision(_)) | None => {}
         }
+        let stored = self.0.snapshot.get_pinned(key)?;
+        let record = stored.map(|stored| decode_record(&stored)).transpose()?;
+        if known.is_none() {
+            let row = record.clone().map_or(Row::Absent, Row::Record);
+            self.0.memo.insert(key, &row);
+        }
+        Ok(record)
     }
 
     /// Returns the revision that last wrote a key, without copying its value.
@@ -137,11 +149,20 @@ impl View {
         if let Some(written) = self.1.as_ref().and_then(|rows| rows.get(key)) {
             return Ok(written.map(|record| record.mod_revision));
         }
+        match self.0.memo.get(key) {
+            Some(Row::Absent) => return Ok(None),
+            Some(Row::Revision(revision)) => return Ok(Some(*revision)),
+            Some(Row::Record(record)) => return Ok(Some(record.mod_revision)),
+            None => {}
+        }
         let Some(stored) = self.0.snapshot.get_pinned(key)? else {
+            self.0.memo.insert(key, &Row::Absent);
             return Ok(None);
         };
         let header = stored.get(..RECORD_HEADER_BYTES).unwrap_or(&stored);
-        Ok(Some(decode_record(header)?.mod_revision))
+        let revision = decode_record(header)?.mod_revision;
+        self.0.memo.insert(key, &Row::Revision(revision));
+        Ok(Some(revision))
     }
 
     /// Returns up to `limit` records from `start` (inclusive) to `end` (exclusive), in key order.
