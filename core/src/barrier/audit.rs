@@ -17,10 +17,10 @@ impl AuditKey {
     /// Returns the prefixed, hex-encoded HMAC of `value`.
     pub fn hash(&self, value: &str) -> String {
         let tag = hmac::sign(&self.0, value.as_bytes());
-        let mut encoded = String::with_capacity(PREFIX.len() + 2 * tag.as_ref().len());
-        encoded.push_str(PREFIX);
-        encoded.push_str(&hex::encode(tag));
-        encoded
+        let mut digits = [0; 64];
+        // This cannot fail: a tag has 32 bytes.
+        let _ = hex::encode_to_slice(tag, &mut digits);
+        [PREFIX, str::from_utf8(&digits).unwrap_or_default()].concat()
     }
 }
 

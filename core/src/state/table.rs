@@ -48,7 +48,9 @@ pub struct Row<T: Table> {
 
 /// Returns the storage key of a row.
 pub fn key_of<T: Table>(key: &T::Key) -> Bytes {
-    let mut out = vec![TAG, T::ID];
+    // Enough for most keys, so that the buffer does not have to grow.
+    let mut out = Vec::with_capacity(64);
+    out.extend([TAG, T::ID]);
     T::write_key(key, &mut out);
     out.into()
 }

@@ -220,7 +220,7 @@ fn waits_for_active(metadata: &MetadataMap) -> WaitForActive {
 }
 
 /// Reads the token from `x-vault-token` or `authorization: Bearer …`. Other schemes are ignored.
-fn token_from_metadata(metadata: &MetadataMap) -> Result<Option<TokenId>, Error> {
+pub fn token_from_metadata(metadata: &MetadataMap) -> Result<Option<TokenId>, Error> {
     let text = |key| metadata.get(key).map(|value| value.to_str());
     if let Some(value) = text("x-vault-token") {
         let value = value.map_err(|_| Error::invalid_token())?;

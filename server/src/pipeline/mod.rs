@@ -62,7 +62,7 @@ pub use self::{
         Access, Call, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
         UnauthenticatedEndpoint, UnauthenticatedScope,
     },
-    context::{CallOptions, Context},
+    context::{CallOptions, Context, token_from_metadata},
     expected_mount::ExpectedMount,
     external_work::ExternalWork,
     list_window::ListWindow,

@@ -55,16 +55,13 @@ impl RequestId {
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Vault clients expect the UUID format.
-        let (p, n) = (self.process, self.number);
-        write!(
-            f,
-            "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",
-            p >> 32,
-            p >> 16 & 0xffff,
-            p & 0xffff,
-            n >> 48,
-            n & 0xffff_ffff_ffff
-        )
+        let mut text = *b"00000000-0000-0000-0000-000000000000";
+        let mut bits = u128::from(self.process) << 64 | u128::from(self.number);
+        for digit in text.iter_mut().rev().filter(|digit| **digit != b'-') {
+            *digit = b"0123456789abcdef"[(bits & 0xf) as usize];
+            bits >>= 4;
+        }
+        f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
     operations::Refused,
     pipeline::{
         AnyCall, CallOptions, Context, ListOptions, ListWindow, RawParameters,
-        UnauthenticatedEndpoint,
+        UnauthenticatedEndpoint, token_from_metadata,
         wrap::{HttpPath, WRAP_TTL},
     },
 };
@@ -52,14 +52,19 @@ impl HttpCaller {
 
     /// Wraps a call as a pipeline request, including the raw fields for parameter constraints.
     pub fn request<C>(&self, call: C) -> tonic::Request<C> {
-        let mut extensions = self.extensions.clone();
-        if let Some(raw_parameters) = &self.raw_parameters {
-            extensions.insert(raw_parameters.clone());
+        self.clone().into_request(call)
+    }
+
+    /// Like [`Self::request`], without copying the headers.
+    pub fn into_request<C>(self, call: C) -> tonic::Request<C> {
+        let mut extensions = self.extensions;
+        if let Some(raw_parameters) = self.raw_parameters {
+            extensions.insert(raw_parameters);
         }
         if self.metadata.contains_key(WRAP_TTL) {
-            extensions.insert(HttpPath(self.path.clone()));
+            extensions.insert(HttpPath(self.path));
         }
-        tonic::Request::from_parts(self.metadata.clone(), extensions, call)
+        tonic::Request::from_parts(self.metadata, extensions, call)
     }
 
     /// Wraps a rejected request as a pipeline request. The raw fields are dropped, because no
@@ -70,12 +75,12 @@ impl HttpCaller {
             ..self.clone()
         };
         let path = self.path.clone();
-        caller.request(Box::new(Refused { path, ..call }))
+        caller.into_request(Box::new(Refused { path, ..call }))
     }
 
     /// Returns the token in the headers, parsed as the pipeline does.
     pub fn own_token(&self) -> Option<String> {
-        let context = Context::from_request(&self.request(()), CallOptions::default()).ok()?;
-        Some(context.token().ok()?.expose().to_owned())
+        let token = token_from_metadata(&self.metadata).ok()??;
+        Some(token.expose().to_owned())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serializer;
 use serde_json::{Map, Value, json, value::RawValue};
 use tenure_proto::v1;
 use zeroize::Zeroizing;
@@ -98,23 +99,28 @@ impl Envelope {
             false => self.warnings.into(),
         };
         let wrap_info = self.wrap_info.as_ref().map_or(Value::Null, wrap_info);
-        let mut fields = self.top_level_fields;
-        fields.extend([
-            ("request_id".to_owned(), request_id.into()),
-            ("lease_id".to_owned(), lease_id.into()),
-            ("renewable".to_owned(), renewable.into()),
-            ("lease_duration".to_owned(), seconds.into()),
-            ("wrap_info".to_owned(), wrap_info),
-            ("warnings".to_owned(), warnings),
-            ("auth".to_owned(), self.auth),
-        ]);
-        fields.remove("data");
-        let mut text = Value::from(fields).to_string().into_bytes();
+        let fields = [
+            ("auth", self.auth),
+            ("lease_duration", seconds.into()),
+            ("lease_id", lease_id.into()),
+            ("renewable", renewable.into()),
+            ("request_id", request_id.into()),
+            ("warnings", warnings),
+            ("wrap_info", wrap_info),
+        ];
+        let is_standard = |name: &str| name == "data" || fields.iter().any(|(own, _)| *own == name);
+        let extra = self.top_level_fields.iter();
+        let extra = extra.map(|(name, value)| (name.as_str(), value));
+        let standard = fields.iter().map(|(name, value)| (*name, value));
+        let mut text = Vec::with_capacity(1 << 10);
+        // Serializing cannot fail: it writes to memory, and all keys are strings.
+        let all = standard.chain(extra.filter(|(name, _)| !is_standard(name)));
+        let _ = serde_json::Serializer::new(&mut text).collect_map(all);
         // Remove the closing brace to append the data, which may already be serialized.
         text.pop();
         text.extend_from_slice(b",\"data\":");
         match &self.data {
-            Data::Value(value) => text.extend_from_slice(value.to_string().as_bytes()),
+            Data::Value(value) => drop(serde_json::to_writer(&mut text, value)),
             Data::Text(data) => text.extend_from_slice(data),
         }
         text.push(b'}');

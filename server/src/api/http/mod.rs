@@ -76,7 +76,7 @@ const REQUEST_ID_HEADER: &str = "x-tenure-request-id";
 /// Parses a request, executes it through the pipeline and formats the response.
 async fn serve(
     services: &Services,
-    caller: &HttpCaller,
+    caller: HttpCaller,
     mut input: Input,
     binding: HttpBinding,
 ) -> Result<Reply, Status> {
@@ -92,10 +92,10 @@ async fn serve(
         {
             return Err(error.into());
         }
-        Err(error) => return reject(services, caller, Refused::from_error(&error)).await,
+        Err(error) => return reject(services, &caller, Refused::from_error(&error)).await,
     };
     let options = caller.options(input.window.clone());
-    let response = pipeline.call(caller.request(call), options).await?;
+    let response = pipeline.call(caller.into_request(call), options).await?;
     let (headers, response, _) = response.into_parts();
     let mut reply = match response.wrap_info() {
         Some(info) => Reply::wrapped(info.clone()),
@@ -180,8 +180,11 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     };
     let path = route::canonical(uri.path())?;
     check_namespace(&parts.headers)?;
+    let content_type = parts.headers.get(CONTENT_TYPE).cloned();
+    let accept = parts.headers.get(ACCEPT).cloned();
+    let request_id = parts.headers.get(REQUEST_ID_HEADER).cloned();
     let mut caller = HttpCaller {
-        metadata: MetadataMap::from_headers(parts.headers.clone()),
+        metadata: MetadataMap::from_headers(parts.headers),
         extensions: parts.extensions,
         path: path.strip_prefix("/v1/").unwrap_or(&path).to_owned(),
         raw_parameters: None,
@@ -212,8 +215,6 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         }
         RouteMatch::NoRoute => return reject(&services, &caller, Refused::no_route()).await,
     };
-    let content_type = parts.headers.get(CONTENT_TYPE).cloned();
-    let request_id = parts.headers.get(REQUEST_ID_HEADER);
     // An invalid ID is rejected later, by the call itself.
     let request_id = request_id.map_or_else(String::new, |id| {
         String::from_utf8_lossy(id.as_bytes()).into_owned()
@@ -249,7 +250,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         fields,
         bytes,
         content_type,
-        accept: parts.headers.get(ACCEPT).cloned(),
+        accept,
         own_token: caller.own_token(),
         is_async: false,
         window: ListWindow::default(),
@@ -264,7 +265,8 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
             handler(services, caller.clone(), input(fields?)).await
         }
         (Handler::Call(binding), Ok(fields)) => {
-            serve(&services, &caller, input(fields), binding).await
+            let input = input(fields);
+            serve(&services, caller, input, binding).await
         }
         // Unreachable in practice: streamed routes were served above.
         (Handler::Streamed(_), Ok(_)) => {

@@ -68,7 +68,7 @@ pub fn format_records(
         RequestPart::new(hasher, request, token.as_deref(), auth.accessor.as_deref());
     let error = (outcome.error).map(|error| DeviceHasher::redact_tokens(hasher, error));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
-    let mut lines = Vec::with_capacity(2 << 10);
+    let mut lines = Vec::with_capacity(4 << 10);
     let mut push = |kind, auth: &Auth<'_>, response, error| {
         lines.extend_from_slice(device.prefix.as_bytes());
         let line = Line {
