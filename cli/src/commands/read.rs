@@ -6,7 +6,7 @@ use super::common::{CommonArgs, Context};
 use crate::{
     data_input,
     failure::{Failure, code},
-    output::{data_report, leased_report},
+    output::{auth_report, data_report, leased_report},
 };
 
 /// Flags of `tenure read`.
@@ -27,7 +27,7 @@ pub(crate) struct ReadArgs {
 pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let parameters = data_input::object(&data_input::fields(&args.parameters).await?)?;
     let client = context.client(&args.common)?;
-    let read = client
+    let mut read = client
         .read(args.path.trim_matches('/'), parameters.as_bytes())
         .await
         .map_err(|error| Failure::call("reading", &error))?;
@@ -36,9 +36,13 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
     }
     let id = client.last_request_id();
     let deleted = read.deleted;
-    let report = match read.lease_id.as_str() {
-        "" => data_report(&read.data, read.lease_duration, read.warnings, id)?,
-        _ => leased_report(read, id)?,
+    let report = match (read.auth.take(), read.lease_id.is_empty()) {
+        (Some(mut auth), _) => {
+            auth.warnings.extend(read.warnings);
+            auth_report(auth, id)
+        }
+        (None, true) => data_report(&read.data, read.lease_duration, read.warnings, id)?,
+        (None, false) => leased_report(read, id)?,
     };
     args.common
         .output

@@ -143,6 +143,7 @@ impl DocumentCache {
         if let Some(entry) = entries.get(&key) {
             return Arc::clone(entry);
         }
+        // The budget is full again shortly after an entry's last fetch.
         let last_fetch = |entry: &Entry| lock(&entry.status).budget_full_at;
         entries.retain(|other, entry| {
             let is_superseded = other.scope.mount == scope.mount && other.scope != scope;

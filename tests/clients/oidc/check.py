@@ -117,9 +117,9 @@ def check_form_post_to_server(server: DevServer) -> None:
     url = server.call("POST", "auth/sso/oidc/auth_url", request)["data"]["auth_url"]
     assert "confirmed your identity" in succeed(f"node browser.mjs '{url}'")
     state = urllib.parse.parse_qs(url)["state"][0]
-    callback = f"auth/sso/oidc/callback?state={state}&code=no_code&client_nonce=mine"
-    assert server.call("GET", callback)["auth"]["metadata"]["email"] == "ann@example.com"
-    assert server.request("GET", callback)[0] == 400
+    collect = f"tenure read -format=json auth/sso/oidc/callback state={state} code=no_code client_nonce=mine"
+    assert json.loads(succeed(collect))["auth"]["metadata"]["email"] == "ann@example.com"
+    assert "Expired or missing OAuth state" in shell(collect).stderr
 
 
 def check_machine_login(issuer: str) -> None:
@@ -176,6 +176,9 @@ def main() -> None:
             configure(server, issuer, oidc_response_mode="form_post", **implicit)
             check_login()
             print("ok: form_post, with a code and with an ID token", flush=True)
+            configure(server, issuer, oidc_client_id="signed")
+            check_login()
+            print("ok: a signed UserInfo response", flush=True)
             configure(server, issuer)
             check_refusal("bob", "does not match")
             check_refusal("nobody", "access_denied")

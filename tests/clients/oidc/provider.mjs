@@ -27,6 +27,7 @@ const provider = new Provider(issuer, {
   cookies: { keys: [randomUUID()] },
   clients: [
     client("tenure", { grant_types: ["authorization_code", "client_credentials"] }),
+    client("signed", { userinfo_signed_response_alg: "RS256" }),
     client("implicit", { grant_types: ["implicit"], response_types: ["id_token"] }),
   ],
   pkce: { required: () => true },
@@ -38,6 +39,7 @@ const provider = new Provider(issuer, {
   }),
   features: {
     devInteractions: { enabled: false },
+    jwtUserinfo: { enabled: true },
     clientCredentials: { enabled: true },
     resourceIndicators: {
       getResourceServerInfo: (_, audience) => ({ scope: "", audience, accessTokenFormat: "jwt" }),

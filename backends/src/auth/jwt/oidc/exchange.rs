@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value;
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, token::ErrorKind};
 use zeroize::Zeroizing;
 
 use super::{
@@ -150,13 +150,16 @@ pub(super) fn add_user_info(
     let problem = match send(request, outgoing)? {
         None => "did not respond".to_owned(),
         Some((200, body)) => {
-            let user_info = serde_json::from_slice(body).ok().map(Claims::new);
-            // The response may be a signed JWT. If its keys must be fetched first, the pending call
-            // takes precedence over this plan's result.
-            let user_info = user_info.or_else(|| {
-                let jwt = std::str::from_utf8(body).ok()?;
-                Provider::cached(request, config).verify(jwt).ok()
-            });
+            let user_info = match serde_json::from_slice(body) {
+                Ok(object) => Some(Claims::new(object)),
+                // The response may be a signed JWT.
+                Err(_) => {
+                    match Provider::cached(request, config).verify(&String::from_utf8_lossy(body)) {
+                        Err(error) if error.kind == ErrorKind::InvalidArgument => None,
+                        verified => Some(verified?),
+                    }
+                }
+            };
             match user_info {
                 Some(user_info) if user_info.text("sub") == claims.text("sub") => {
                     claims.merge_user_info(&user_info);
