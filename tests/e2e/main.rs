@@ -59,6 +59,7 @@ mod paths;
 mod payloads;
 mod pgp;
 mod pki;
+mod pki_revocation;
 mod policies;
 mod program;
 mod quorum;

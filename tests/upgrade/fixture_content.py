@@ -413,6 +413,30 @@ def write_cert_auth(r: Recorder) -> None:
     r.store("auth/cert/crls/services", {"crl": bundle})
 
 
+def write_pki_revocation(r: Recorder) -> None:
+    """Needs cluster version 4. Rotating the CRL reads all of its records."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 4:
+        return
+    r.write("sys/mounts/revoking", {"type": "pki"})
+    r.write("revoking/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
+    role = {"allow_any_name": True, "key_type": "ec", "ttl": "12h", "generate_lease": True}
+    r.write("revoking/roles/leased", role)
+    r.store("revoking/config/crl", {"expiry": "48h", "auto_rebuild": True, "enable_delta": True})
+    r.store("revoking/config/auto-tidy", {"tidy_cert_store": True, "safety_buffer": "1h"})
+    packed, unpacked, valid = (
+        r.write("revoking/issue/leased", {"common_name": "app.test"}) for _ in range(3)
+    )
+    # Tidy packs the first CRL entry into a chunk, and the second stays in its own row.
+    r.write("revoking/revoke", {"serial_number": packed["data"]["serial_number"]})
+    r.write("revoking/tidy", {"tidy_revoked_certs": True})
+    r.write("revoking/revoke", {"serial_number": unpacked["data"]["serial_number"]})
+    for issued in (packed, unpacked, valid):
+        r.read(f"revoking/cert/{issued['data']['serial_number']}")
+    r.expect_valid_lease(valid["lease_id"])
+    r.expect("GET", "revoking/crl/rotate", response={"data": {"success": True}})
+    r.expect("GET", "revoking/tidy-status", response={"data": {"tidy_revoked_certs": True}})
+
+
 def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
     r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})

@@ -26,6 +26,8 @@ pub enum FollowUp {
     Reset(ConnectionKey),
     /// Runs the mount's periodic task now instead of within the next minute.
     Periodic(MountId),
+    /// Like `Periodic`, but the response waits only briefly for the task.
+    StartPeriodic(MountId),
 }
 
 /// A credential to create.

@@ -29,6 +29,16 @@ pub trait Record: Message + Default {
     const KIND: u8;
 }
 
+/// A record that was read by [`Request::peek_page`].
+pub(crate) struct PeekedRecord<R> {
+    pub name: String,
+    pub record: R,
+    /// The revision of the transaction that last wrote the record.
+    pub revision: u64,
+    /// The position at which the following records start.
+    pub cursor: Vec<u8>,
+}
+
 /// Identifies a record by name, or by group and name. Each record type uses only one of the two
 /// forms.
 #[derive(Clone, Copy)]
@@ -200,6 +210,46 @@ impl Request<'_> {
         }
         records.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         Ok(records)
+    }
+
+    /// Returns up to `limit` records from `cursor`, which is empty at first. Without a group, it
+    /// returns those of all groups. Only an empty page marks the end. The request does not conflict
+    /// with changes to these records.
+    pub(crate) fn peek_page<R: Record>(
+        &self,
+        group: Option<&str>,
+        cursor: &[u8],
+        limit: usize,
+    ) -> Result<Vec<PeekedRecord<R>>, RequestError> {
+        let (start, end) = range_of::<BackendRows>(&self.key_prefix::<R>(group).0);
+        let range = (start.max(cursor.to_vec().into()), end);
+        let rows = self.context.view.peek::<BackendRows>(range, limit)?;
+        let records = rows.into_iter().map(|row| {
+            Ok(PeekedRecord {
+                record: decode(&row.value)?,
+                name: row.value.name,
+                revision: row.mod_revision,
+                cursor: successor(&key_of::<BackendRows>(&row.key)).into(),
+            })
+        });
+        records.collect()
+    }
+
+    /// Calls `visit` for the records of every page. See [`Self::peek_page`].
+    pub(crate) fn peek_all<R: Record>(
+        &self,
+        group: Option<&str>,
+        mut visit: impl FnMut(PeekedRecord<R>),
+    ) -> Result<(), RequestError> {
+        let mut cursor = Vec::new();
+        loop {
+            let page = self.peek_page(group, &cursor, PAGE_ROWS_MAX)?;
+            let Some(last) = page.last() else {
+                return Ok(());
+            };
+            cursor.clone_from(&last.cursor);
+            page.into_iter().for_each(&mut visit);
+        }
     }
 
     /// Returns the requested page of record names.

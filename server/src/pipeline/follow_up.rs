@@ -15,7 +15,7 @@ use tenure_core::{
     dedupe::SavedResponse,
     lease::credential::{self, ChangeOutcome, PendingRevocations, RevocationTarget},
     state::View,
-    types::{UnixMillis, limits::CLEANUP_ROWS_MAX},
+    types::{MountId, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
 use tenure_edge::listen::Applied;
 use tokio::{
@@ -44,6 +44,8 @@ use crate::{
 /// The polling interval while waiting for revocations. Polling is needed because leases under a
 /// prefix are cleaned up in steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a response waits for a periodic task that continues in the background.
+const PERIODIC_WAIT: Duration = Duration::from_millis(250);
 
 impl Pipeline {
     /// Runs a call's follow-up, and then returns its response.
@@ -98,15 +100,12 @@ impl Pipeline {
                 Ok(response)
             }
             FollowUp::Periodic(mount) => {
-                let (state, credentials) = (state.clone(), Arc::clone(credentials));
-                let periodic_task =
-                    tokio::spawn(
-                        async move { periodic::run_now(&state, &credentials, mount).await },
-                    );
-                let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
-                let wait_deadline = context.deadline.checked_sub(margin);
-                // The transaction has committed, whatever the result of this task.
-                let _ = timeout_at(wait_deadline.unwrap_or(context.deadline), periodic_task).await;
+                self.run_periodic(mount, context.deadline, context).await;
+                Ok(response)
+            }
+            FollowUp::StartPeriodic(mount) => {
+                let until = Instant::now() + PERIODIC_WAIT;
+                self.run_periodic(mount, until, context).await;
                 Ok(response)
             }
             FollowUp::Revoke(revocation) => {
@@ -114,6 +113,18 @@ impl Pipeline {
                 Ok(response)
             }
         }
+    }
+
+    /// Starts a mount's periodic task, and waits for it until `until` or shortly before the call's
+    /// deadline.
+    async fn run_periodic(&self, mount: MountId, until: Instant, context: &Context) {
+        let state = self.state.clone();
+        let credentials = Arc::clone(&self.external_work.credentials);
+        let task = tokio::spawn(async move { periodic::run_now(&state, &credentials, mount).await });
+        let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
+        let latest = context.deadline.checked_sub(margin).unwrap_or(context.deadline);
+        // The transaction has committed, whatever the result of this task.
+        let _ = timeout_at(until.min(latest), task).await;
     }
 }
 

@@ -17,11 +17,13 @@ mod keys;
 mod name_rules;
 mod names;
 mod output;
+mod fetch;
 mod pem;
 mod policies;
 mod private_key;
 mod public_key;
 mod role;
+mod revocation;
 mod serial;
 mod sign_ca;
 mod signer;
@@ -53,6 +55,13 @@ const GROUPS: &[&[Endpoint]] = &[
     keys::ENDPOINTS,
     urls::ENDPOINTS,
     // Revocation.
+    fetch::ENDPOINTS,
+    revocation::revoke::ENDPOINTS,
+    revocation::config::ENDPOINTS,
+    revocation::crl::ENDPOINTS,
+    revocation::external_crl::ENDPOINTS,
+    revocation::ocsp::ENDPOINTS,
+    revocation::tidy::ENDPOINTS,
 ];
 
 /// The engine.
@@ -66,7 +75,7 @@ pub static BACKEND: Backend = Backend {
     endpoints: join::joined!(Endpoint, GROUPS),
     no_such_path: NO_SUCH_PATH,
     logins: None,
-    periodic: None,
-    credentials: None,
+    periodic: Some(revocation::periodic),
+    credentials: Some(revocation::LEASE_HOOKS),
     min_cluster_version: ClusterVersion::V4,
 };

@@ -1,0 +1,243 @@
+//! The OCSP responder (RFC 6960). It only reads, so any node answers.
+
+use std::time::Duration;
+
+use aws_lc_rs::digest;
+use der::{Encode, asn1::GeneralizedTime, oid::db::{rfc5912, rfc6960}};
+use tenure_core::request_error::RequestError;
+
+use super::{Authority, Revocation, config::CrlConfig};
+use crate::{
+    backend::{Endpoint, EndpointAuth, Reply, Verb},
+    fields::{Field, FieldKind},
+    json,
+    request::Request,
+    secrets::pki::{
+        asn1::{self, Element, INTEGER, OCTET_STRING, SEQUENCE, constructed, element, primitive, sequence},
+        certificate::Certificate,
+        public_key::{Algorithm, PublicKey},
+        serial::Serial,
+        store::{Config, Issuer, MALFORMED},
+    },
+};
+
+const CONTENT_TYPE: &str = "application/ocsp-response";
+/// The limit on a request in base64. It fits about a hundred certificates.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
+/// The longest nonce that RFC 9654 allows, with its header.
+const NONCE_BYTES_MAX: usize = 128 + 3;
+const ENUMERATED: u8 = 0x0a;
+
+/// The values of OCSPResponseStatus.
+const SUCCESSFUL: u8 = 0;
+const MALFORMED_REQUEST: u8 = 1;
+const UNAUTHORIZED: u8 = 6;
+
+const REQUEST: Field = Field::new(
+    "request",
+    FieldKind::Text,
+    "The DER request in base64. Over HTTP, a POST can instead have the DER request as its body, \
+     with the content type `application/ocsp-request`.",
+);
+
+const fn endpoint(verb: Verb, path: &'static str, fields: &'static [Field]) -> Endpoint {
+    Endpoint {
+        caller: EndpointAuth::Unauthenticated,
+        fields,
+        runs_on_standby: matches!(verb, Verb::Write),
+        data_bytes_max: REQUEST_BYTES_MAX,
+        ..Endpoint::new(verb, path, answer, "Answer an OCSP request.")
+    }
+}
+
+pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
+    endpoint(Verb::Read, "ocsp", &[REQUEST]),
+    endpoint(Verb::Write, "ocsp", &[REQUEST]),
+    endpoint(Verb::Read, "ocsp/{request...}", &[]),
+];
+
+/// Identifies a certificate by its serial number and the hashes of its issuer's name and key.
+struct CertId<'a> {
+    /// The encoding, which the response repeats.
+    der: &'a [u8],
+    hash: &'static digest::Algorithm,
+    name_hash: &'a [u8],
+    key_hash: &'a [u8],
+    serial: Serial,
+}
+
+impl<'a> CertId<'a> {
+    fn parse(id: Element<'a>) -> Option<Self> {
+        let [algorithm, name_hash, key_hash, serial] = id.children(SEQUENCE)?[..] else {
+            return None;
+        };
+        Some(Self {
+            der: id.der,
+            hash: match algorithm.children(SEQUENCE)?.first()?.oid()? {
+                rfc5912::ID_SHA_1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
+                rfc5912::ID_SHA_256 => &digest::SHA256,
+                rfc5912::ID_SHA_384 => &digest::SHA384,
+                rfc5912::ID_SHA_512 => &digest::SHA512,
+                _ => return None,
+            },
+            name_hash: name_hash.content_of(OCTET_STRING)?,
+            key_hash: key_hash.content_of(OCTET_STRING)?,
+            serial: Serial::new(serial.content_of(INTEGER)?),
+        })
+    }
+
+    fn names(&self, issuer: &Certificate<'_>) -> bool {
+        let hash = |bytes| digest::digest(self.hash, bytes);
+        let key = PublicKey::parse(issuer.public_key);
+        hash(issuer.subject).as_ref() == self.name_hash
+            && key.is_some_and(|key| hash(key.bytes).as_ref() == self.key_hash)
+    }
+}
+
+struct OcspRequest<'a> {
+    certificates: Vec<CertId<'a>>,
+    /// The value of the nonce extension.
+    nonce: Option<&'a [u8]>,
+}
+
+impl<'a> OcspRequest<'a> {
+    /// Parses a request for at least one certificate. A signature on it is ignored.
+    fn parse(der: &'a [u8]) -> Option<Self> {
+        let fields = asn1::parse_sequence(der)?.first()?.children(SEQUENCE)?;
+        let field = |tag: u8| fields.iter().find(|field| field.tag == tag);
+        let requests = field(SEQUENCE)?.children(SEQUENCE)?.into_iter();
+        let certificates = requests.map(|one| CertId::parse(*one.children(SEQUENCE)?.first()?));
+        let certificates: Vec<_> = certificates.collect::<Option<_>>()?;
+        let extensions = match field(constructed(2)) {
+            Some(extensions) => asn1::parse_sequence(extensions.content)?,
+            None => Vec::new(),
+        };
+        let mut nonce = None;
+        for extension in extensions {
+            let parts = extension.children(SEQUENCE)?;
+            if parts.first()?.oid() == Some(rfc6960::ID_PKIX_OCSP_NONCE) {
+                let value = parts.last()?.content_of(OCTET_STRING);
+                nonce = Some(value.filter(|value| value.len() <= NONCE_BYTES_MAX)?);
+            }
+        }
+        (!certificates.is_empty()).then_some(Self {
+            certificates,
+            nonce,
+        })
+    }
+}
+
+/// Returns an unsigned error response, with the HTTP status that Vault uses for it.
+fn failure(status: u8) -> Reply {
+    let http_status = if status == UNAUTHORIZED { 401 } else { 400 };
+    let body = sequence(&[&element(ENUMERATED, &[[status]])]);
+    Reply::raw_with_status(http_status, CONTENT_TYPE, body)
+}
+
+fn generalized_time(seconds: u64) -> Result<Vec<u8>, RequestError> {
+    let time = GeneralizedTime::from_unix_duration(Duration::from_secs(seconds));
+    time.and_then(|time| time.to_der()).map_err(|_| MALFORMED)
+}
+
+fn answer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let settings = CrlConfig::load(request)?;
+    if settings.ocsp_disable {
+        return Ok(failure(UNAUTHORIZED));
+    }
+    let text = match request.segments("request") {
+        [] => request.text(&REQUEST)?.unwrap_or_default(),
+        segments => segments.join("/"),
+    };
+    let der = json::base64(&text).unwrap_or_default();
+    let Some(query) = OcspRequest::parse(&der) else {
+        return Ok(failure(MALFORMED_REQUEST));
+    };
+    match responder(request, &query)? {
+        Some(issuer) => respond(request, &settings, &query, &issuer),
+        None => Ok(failure(UNAUTHORIZED)),
+    }
+}
+
+/// Returns the issuer that signs the response: that of the first certificate, or the default issuer
+/// if the mount does not have that one's key. Returns `None` if it may not sign OCSP responses.
+fn responder(request: &Request<'_>, query: &OcspRequest<'_>) -> Result<Option<Issuer>, RequestError> {
+    let config = Config::load(request)?;
+    let mut issuers = config.all_issuers(request)?;
+    issuers.retain(|issuer| !issuer.key_id.is_empty());
+    let is_named = |issuer: &Issuer| {
+        let first = query.certificates.first().zip(issuer.parse().ok());
+        first.is_some_and(|(id, certificate)| id.names(&certificate))
+    };
+    match issuers.iter().any(is_named) {
+        true => issuers.retain(is_named),
+        false => issuers.retain(|issuer| issuer.id == config.default_issuer),
+    }
+    Ok(issuers.into_iter().find(|issuer| issuer.signs_ocsp))
+}
+
+/// Returns the encoded CertStatus. A certificate that is not revoked is good even if it is not
+/// stored, because it may have been issued with `no_store`.
+fn status(
+    request: &Request<'_>,
+    id: &CertId<'_>,
+    issuer: &Certificate<'_>,
+) -> Result<Vec<u8>, RequestError> {
+    let (good, unknown) = (vec![primitive(0), 0], vec![primitive(2), 0]);
+    if !id.names(issuer) {
+        return Ok(unknown);
+    }
+    let Some(revocation) = Revocation::load(request, &id.serial)? else {
+        return Ok(good);
+    };
+    if !(Authority::of(issuer).names()).contains(&revocation.authority.as_str()) {
+        return Ok(unknown);
+    }
+    let revoked_at = generalized_time(revocation.revoked_at_ms / 1_000)?;
+    Ok(element(constructed(1), &[revoked_at]))
+}
+
+fn respond(
+    request: &Request<'_>,
+    settings: &CrlConfig,
+    query: &OcspRequest<'_>,
+    issuer: &Issuer,
+) -> Result<Reply, RequestError> {
+    let (certificate, key) = (issuer.parse()?, issuer.key(request)?);
+    let seconds = request.stable_now().as_seconds();
+    let now = generalized_time(seconds)?;
+    let next_update = match settings.ocsp_expiry.seconds {
+        0 => Vec::new(),
+        lifetime => element(constructed(0), &[generalized_time(seconds + lifetime)?]),
+    };
+    let mut responses = Vec::with_capacity(query.certificates.len());
+    for id in &query.certificates {
+        let status = status(request, id, &certificate)?;
+        responses.push(sequence(&[id.der, &status, &now, &next_update]));
+    }
+    let extensions = query.nonce.map(|nonce| {
+        let nonce = asn1::extension(&rfc6960::ID_PKIX_OCSP_NONCE, false, nonce);
+        element(constructed(1), &[sequence(&[&nonce])])
+    });
+    let key_hash = element(OCTET_STRING, &[key.public_key()?.id()]);
+    let data = sequence(&[
+        &element(constructed(2), &[key_hash]),
+        &now,
+        &element(SEQUENCE, &responses),
+        &extensions.unwrap_or_default(),
+    ]);
+    // Go's OCSP client cannot verify PSS signatures.
+    let algorithm = match issuer.revocation_algorithm(&key)? {
+        Algorithm::RsaPss(hash) => Algorithm::RsaPkcs1(hash),
+        algorithm => algorithm,
+    };
+    let basic = key.sign_structure(request, algorithm, &data)?;
+    let typed = sequence(&[
+        &asn1::oid(&rfc6960::ID_PKIX_OCSP_BASIC),
+        &element(OCTET_STRING, &[basic]),
+    ]);
+    let body = sequence(&[
+        &element(ENUMERATED, &[[SUCCESSFUL]]),
+        &element(constructed(0), &[typed]),
+    ]);
+    Ok(Reply::raw(CONTENT_TYPE, body))
+}

@@ -1,0 +1,332 @@
+//! Revokes certificates: on request, as issuers, and when their leases end.
+
+use serde_json::json;
+use tenure_core::{
+    lease::GrantedLease,
+    request_error::RequestError,
+    state::CredentialRecord,
+    types::{Path, Ttl, UnixMillis},
+};
+
+use super::{Authority, Revocation, config::CrlConfig, crl, entries, sha256};
+use crate::{
+    backend::{Endpoint, Reply, Verb},
+    fields::{Field, FieldKind},
+    hooks::{CredentialHooks, CredentialRevocation},
+    json::time,
+    request::Request,
+    secrets::pki::{
+        certificate::Certificate,
+        issuers, pem,
+        private_key::KeyPair,
+        public_key::PublicKey,
+        serial::Serial,
+        store::{Config, Issuer, MALFORMED, StoredCertificate},
+    },
+};
+
+const SERIAL_NUMBER: Field = Field::new(
+    "serial_number",
+    FieldKind::Text,
+    "The serial number of a stored certificate, in hexadecimal with colons or hyphens.",
+);
+// A file with a certificate often holds its private key too.
+const CERTIFICATE: Field = Field::new(
+    "certificate",
+    FieldKind::Text,
+    "The certificate in PEM, instead of `serial_number`. It need not be stored.",
+)
+.secret();
+const PRIVATE_KEY: Field = Field::new(
+    "private_key",
+    FieldKind::Text,
+    "The certificate's private key in PEM.",
+)
+.secret()
+.required();
+
+const NO_CRL_WARNING: &str = "no CRL lists this certificate, because the mount has no issuer \
+     that can sign its CRL";
+
+pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
+    Endpoint {
+        fields: &[SERIAL_NUMBER, CERTIFICATE],
+        ..Endpoint::new(Verb::Write, "revoke", revoke, "Revoke a certificate.")
+    },
+    Endpoint {
+        fields: &[SERIAL_NUMBER, CERTIFICATE, PRIVATE_KEY],
+        ..Endpoint::new(
+            Verb::Write,
+            "revoke-with-key",
+            revoke_with_key,
+            "Revoke a certificate, with its private key as proof of ownership.",
+        )
+    },
+    Endpoint::new(
+        Verb::Write,
+        "issuer/{issuer_ref}/revoke",
+        revoke_issuer,
+        "Revoke an issuer. It stops issuing, and its parent's CRL lists it.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "certs/revoked",
+        |request| request.list::<Revocation>(),
+        "List the serial numbers of the revoked certificates.",
+    ),
+];
+
+/// Revokes a certificate when its lease ends before the certificate does.
+pub(in crate::secrets::pki) const LEASE_HOOKS: CredentialHooks = CredentialHooks {
+    renew: None,
+    revoke: |_, _| Ok(CredentialRevocation::Local(revoke_leased)),
+    rotate: None,
+};
+
+/// The issuers of a mount.
+struct Issuers {
+    config: Config,
+    all: Vec<Issuer>,
+}
+
+impl Issuers {
+    fn load(request: &Request<'_>) -> Result<Self, RequestError> {
+        let config = Config::load(request)?;
+        let all = config.all_issuers(request)?;
+        Ok(Self { config, all })
+    }
+
+    /// Returns an issuer of a certificate, preferring the one with the given ID.
+    fn issuer_of(&self, certificate: &Certificate<'_>, id: &str) -> Option<&Issuer> {
+        let has_signed =
+            |issuer: &&Issuer| issuer.parse().is_ok_and(|one| certificate.is_issued_by(&one));
+        let named = self.all.iter().find(|issuer| issuer.id == id);
+        named.or_else(|| self.all.iter().find(has_signed))
+    }
+
+    /// Returns whether one of the issuers signs a CRL with the entries stored under this name.
+    fn has_crl(&self, name: &str) -> bool {
+        let certificates = self.all.iter().filter_map(|issuer| issuer.parse().ok());
+        certificates.map(|one| Authority::of(&one)).any(|authority| {
+            authority.names().contains(&name)
+                && crl::signing_issuer(&self.config, &self.all, &authority).is_some()
+        })
+    }
+}
+
+impl Revocation {
+    /// Describes the revocation of a certificate now.
+    fn new(
+        request: &Request<'_>,
+        certificate: &Certificate<'_>,
+        issuer: Option<&Issuer>,
+    ) -> Result<Self, RequestError> {
+        Ok(Self {
+            revoked_at_ms: request.context.now.get(),
+            not_after: certificate.not_after,
+            issuer_id: issuer.map(|one| one.id.clone()).unwrap_or_default(),
+            authority: match issuer {
+                Some(issuer) => Authority::of(&issuer.parse()?).id,
+                None => Authority::subject_id(certificate.issuer),
+            },
+            fingerprint: sha256(certificate.signed.body),
+        })
+    }
+
+    /// Stores the revocation and its CRL entry.
+    fn save(&self, request: &mut Request<'_>, serial: &Serial) -> Result<(), RequestError> {
+        request.put(&serial.to_string(), self)?;
+        entries::add(request, serial, self)
+    }
+}
+
+fn serial_in_use() -> RequestError {
+    let problem = "a different certificate with this serial number is stored";
+    RequestError::argument(CERTIFICATE.name, problem)
+}
+
+/// Returns the certificate that the request names, and whether it is stored.
+fn requested_certificate(
+    request: &Request<'_>,
+    issuers: &Issuers,
+) -> Result<(StoredCertificate, bool), RequestError> {
+    let non_empty = |field: &Field| {
+        let text = request.secret(field)?;
+        Ok::<_, RequestError>(text.filter(|text| !text.expose().is_empty()))
+    };
+    let text = match (non_empty(&SERIAL_NUMBER)?, non_empty(&CERTIFICATE)?) {
+        (Some(serial), None) => {
+            let invalid = |problem| RequestError::argument(SERIAL_NUMBER.name, problem);
+            let serial = Serial::parse(serial.expose());
+            let serial = serial.ok_or_else(|| invalid("must be hexadecimal bytes"))?;
+            let not_found = "certificate not found; if it was issued with no_store, send it in \
+                 `certificate` instead";
+            let stored = StoredCertificate::load(request, &serial)?;
+            return Ok((stored.ok_or_else(|| invalid(not_found))?, true));
+        }
+        (None, Some(text)) => text,
+        _ => {
+            let message = "exactly one of serial_number and certificate is required";
+            return Err(RequestError::invalid(message));
+        }
+    };
+    let invalid = |problem| RequestError::argument(CERTIFICATE.name, problem);
+    let blocks = pem::decode(text.expose()).unwrap_or_default();
+    let block = blocks.iter().find(|block| block.label == pem::CERTIFICATE);
+    let der = block.ok_or_else(|| invalid("must be a certificate in PEM"))?;
+    let der = der.der.to_vec();
+    let certificate = Certificate::parse(&der);
+    let certificate = certificate.ok_or_else(|| invalid("is not a valid X.509 certificate"))?;
+    if let Some(stored) = StoredCertificate::load(request, &certificate.serial)? {
+        let known = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
+        let is_same = known.signed.body == certificate.signed.body;
+        return is_same.then_some((stored, true)).ok_or_else(serial_in_use);
+    }
+    let issuer = issuers.issuer_of(&certificate, "");
+    let issuer = issuer.ok_or_else(|| invalid("was not signed by an issuer of this mount"))?;
+    let presented = StoredCertificate {
+        issuer_id: issuer.id.clone(),
+        not_after: certificate.not_after,
+        der: der.clone(),
+    };
+    Ok((presented, false))
+}
+
+fn revoke(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    revoke_requested(request, None)
+}
+
+fn revoke_with_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let text = request.secret(&PRIVATE_KEY)?;
+    let blocks = text.and_then(|text| pem::decode(text.expose()));
+    let mut blocks = blocks.iter().flatten();
+    let block = blocks.find(|block| block.label.ends_with("PRIVATE KEY"));
+    let key = block.and_then(|block| KeyPair::parse(&block.der));
+    let problem = "must be an unencrypted private key in PEM";
+    let key = key.ok_or_else(|| RequestError::argument(PRIVATE_KEY.name, problem))?;
+    revoke_requested(request, Some(key.public_key()?))
+}
+
+/// Revokes the certificate that the request names. If `owner` is set, the certificate must have
+/// that key.
+fn revoke_requested(
+    request: &mut Request<'_>,
+    owner: Option<PublicKey<'_>>,
+) -> Result<Reply, RequestError> {
+    let issuers = Issuers::load(request)?;
+    let (stored, is_stored) = requested_certificate(request, &issuers)?;
+    let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
+    let key = PublicKey::parse(certificate.public_key).map(|key| (key.kind, key.bytes));
+    if owner.is_some_and(|owner| key != Some((owner.kind, owner.bytes))) {
+        let problem = "does not match the certificate's public key";
+        return Err(RequestError::argument(PRIVATE_KEY.name, problem));
+    }
+    let mut own = issuers.all.iter().filter_map(|issuer| issuer.parse().ok());
+    if own.any(|issuer| issuer.signed.body == certificate.signed.body) {
+        let message = "the certificate is an issuer of this mount; use issuer/:issuer_ref/revoke";
+        return Err(RequestError::invalid(message));
+    }
+    let issuer = issuers.issuer_of(&certificate, &stored.issuer_id);
+    let new = Revocation::new(request, &certificate, issuer)?;
+    let is_expired = certificate.not_after < request.context.now.as_seconds();
+    let revocation = match Revocation::load(request, &certificate.serial)? {
+        Some(earlier) if earlier.fingerprint == new.fingerprint => earlier,
+        Some(_) => return Err(serial_in_use()),
+        None if is_expired && !CrlConfig::load(request)?.allow_expired => {
+            let warning = "the certificate was not revoked, because it has already expired; to \
+                 allow that, set allow_expired_cert_revocation in config/crl";
+            return Ok(Reply {
+                warnings: vec![warning.to_owned()],
+                ..Reply::default()
+            });
+        }
+        None => {
+            if !is_stored {
+                stored.save(request, &certificate.serial)?;
+            }
+            new.save(request, &certificate.serial)?;
+            new
+        }
+    };
+    let revoked_at = UnixMillis::new(revocation.revoked_at_ms);
+    let data = json!({
+        "state": "revoked",
+        "revocation_time": revoked_at.as_seconds(),
+        "revocation_time_rfc3339": time(revoked_at),
+    });
+    let mut reply = Reply::json(data.to_string());
+    if !issuers.has_crl(&revocation.authority) {
+        reply.warnings.push(NO_CRL_WARNING.to_owned());
+    }
+    Ok(reply)
+}
+
+fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let issuers = Issuers::load(request)?;
+    let mut issuer = (issuers.config).issuer(request, request.segment("issuer_ref"))?;
+    let mut warnings = Vec::new();
+    if issuer.revoked_at_ms == 0 {
+        let certificate = issuer.parse()?;
+        let (serial, is_root) = (&certificate.serial, certificate.is_issued_by(&certificate));
+        let new = Revocation::new(request, &certificate, issuers.issuer_of(&certificate, ""))?;
+        let earlier = Revocation::load(request, serial)?;
+        if earlier.is_none() {
+            request.put(&serial.to_string(), &new)?;
+        }
+        // The certificate may have been revoked before it was imported.
+        let earlier = earlier.filter(|earlier| earlier.fingerprint == new.fingerprint);
+        if !is_root && earlier.is_none() {
+            entries::add(request, serial, &new)?;
+        }
+        if is_root {
+            warnings.push("a root's CRL does not list the root; remove it from trust stores");
+        } else if issuers.has_crl(&new.authority) {
+            crl::invalidate(request, &new.authority)?;
+        } else {
+            warnings.push("the mount cannot sign the parent's CRL; also revoke the certificate there");
+        }
+        if issuer.id == issuers.config.default_issuer {
+            warnings.push("this is the default issuer; choose another in config/issuers");
+        }
+        issuer.revoked_at_ms = earlier.unwrap_or(new).revoked_at_ms;
+        issuer.issues_certificates = false;
+        request.put(&issuer.id, &issuer)?;
+    }
+    let data = issuers::describe(request, &issuers.config, &issuer)?;
+    Ok(Reply {
+        warnings: warnings.into_iter().map(str::to_owned).collect(),
+        ..Reply::json(data.to_string())
+    })
+}
+
+/// Leases a certificate that this request stores, until it expires. `endpoint` is the request's
+/// path below the mount.
+pub(in crate::secrets::pki) fn lease(
+    request: &mut Request<'_>,
+    endpoint: &str,
+    serial: &Serial,
+    not_after: u64,
+) -> Result<GrantedLease, RequestError> {
+    let path = Path::parse(&format!("{}/{endpoint}", request.mount.path.as_str()));
+    let path = path.map_err(|error| RequestError::argument("path", error))?;
+    let seconds = not_after.saturating_sub(request.context.now.as_seconds());
+    let ttl = Ttl::from_seconds(seconds.max(1));
+    let ttl = ttl.map_err(|error| RequestError::argument("generate_lease", error))?;
+    request.issue_local_lease(path, ttl, serial.as_bytes().to_vec())
+}
+
+fn revoke_leased(request: &mut Request<'_>, lease: &CredentialRecord) -> Result<(), RequestError> {
+    let serial = Serial::new(lease.data.expose());
+    // Tidy deletes only expired certificates.
+    let Some(stored) = StoredCertificate::load(request, &serial)? else {
+        return Ok(());
+    };
+    let has_ended = stored.not_after <= request.context.now.as_seconds();
+    if has_ended || Revocation::load(request, &serial)?.is_some() {
+        return Ok(());
+    }
+    let issuers = Issuers::load(request)?;
+    let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
+    let issuer = issuers.issuer_of(&certificate, &stored.issuer_id);
+    Revocation::new(request, &certificate, issuer)?.save(request, &serial)
+}
