@@ -30,17 +30,24 @@ impl Tools {
     fn expect(&self, line: &str, parts: &[&str]) -> Outcome<()> {
         let output = self.run(line)?;
         let has_all = parts.iter().all(|part| output.contains(part));
-        ensure(has_all, || format!("{line}: expected {parts:?} in {output}"))
+        ensure(has_all, || {
+            format!("{line}: expected {parts:?} in {output}")
+        })
     }
 
     fn download(&self, url: &str, file: &str, content_type: &str) -> Outcome<()> {
-        let line = format!("curl -sS --path-as-is -o {file} -w %{{http_code}}:%{{content_type}} {url}");
+        let line =
+            format!("curl -sS --path-as-is -o {file} -w %{{http_code}}:%{{content_type}} {url}");
         self.expect(&line, &[&format!("200:{content_type}")])
     }
 
     /// Returns whether the CRL at `pki` is valid and lists the certificate.
     fn is_on_crl(&self, pki: &str, certificate: &str) -> Outcome<bool> {
-        self.download(&format!("{pki}/crl/pem"), "crl.pem", "application/x-pem-file")?;
+        self.download(
+            &format!("{pki}/crl/pem"),
+            "crl.pem",
+            "application/x-pem-file",
+        )?;
         let verify = "openssl verify -crl_check -CAfile ca.pem -CRLfile crl.pem";
         match self.run(&format!("{verify} {certificate}"))? {
             output if output.contains("certificate revoked") => Ok(true),
@@ -83,7 +90,10 @@ fn check_ocsp(tools: &Tools, pki: &str) -> Outcome<()> {
         let plain = STANDARD.encode(fs::read(tools.0.join("request.der")).map_err(text)?);
         let is_awkward = plain.contains("//") && plain.contains("++");
         ensure(more.is_empty() || is_awkward, || plain.clone())?;
-        let escaped = plain.replace('/', "%2F").replace('+', "%2B").replace('=', "%3D");
+        let escaped = plain
+            .replace('/', "%2F")
+            .replace('+', "%2B")
+            .replace('=', "%3D");
         for request in [plain, escaped] {
             let url = format!("{pki}/ocsp/{request}");
             tools.download(&url, "response.der", "application/ocsp-response")?;
@@ -116,20 +126,33 @@ fn every_node_reports_a_revocation_without_a_token() {
 
         tools.issue(http, "good.pem").await?;
         let issued = tools.issue(http, "revoked.pem").await?;
-        ensure(!tools.is_on_crl(&second_url, "revoked.pem")?, || "listed too early".into())?;
+        ensure(!tools.is_on_crl(&second_url, "revoked.pem")?, || {
+            "listed too early".into()
+        })?;
         let serial = json!({ "serial_number": issued["data"]["serial_number"] });
         post(http, "pki/revoke", serial).await?;
         for pki in [&second_url, &first_url] {
-            ensure(tools.is_on_crl(pki, "revoked.pem")?, || format!("not listed at {pki}"))?;
+            ensure(tools.is_on_crl(pki, "revoked.pem")?, || {
+                format!("not listed at {pki}")
+            })?;
         }
         check_ocsp(&tools, &second_url)?;
 
         // A standby serves the same bytes over gRPC, and audits the requests that it served.
-        tools.download(&format!("{first_url}/crl"), "crl.der", "application/pkix-crl")?;
+        tools.download(
+            &format!("{first_url}/crl"),
+            "crl.der",
+            "application/pkix-crl",
+        )?;
         let read = cluster.node(second)?.client().read("pki/crl", b"").await;
-        let raw = read.map_err(text)?.raw.ok_or("the response has no raw body")?;
+        let raw = read
+            .map_err(text)?
+            .raw
+            .ok_or("the response has no raw body")?;
         let downloaded = fs::read(tools.0.join("crl.der")).map_err(text)?;
-        ensure(raw.body == downloaded, || "the nodes serve different CRLs".into())?;
+        ensure(raw.body == downloaded, || {
+            "the nodes serve different CRLs".into()
+        })?;
         let records = read_records(&audit_log_path(&cluster, second)?)?;
         for (path, operation) in [("pki/crl", "read"), ("pki/ocsp", "update")] {
             let is_audited = records.iter().any(|record| {
@@ -142,21 +165,38 @@ fn every_node_reports_a_revocation_without_a_token() {
         }
 
         let leased = tools.issue(http, "leased.pem").await?;
-        post(http, "sys/leases/revoke", json!({ "lease_id": leased["lease_id"] })).await?;
-        ensure(tools.is_on_crl(&second_url, "leased.pem")?, || "the lease left it valid".into())?;
+        post(
+            http,
+            "sys/leases/revoke",
+            json!({ "lease_id": leased["lease_id"] }),
+        )
+        .await?;
+        ensure(tools.is_on_crl(&second_url, "leased.pem")?, || {
+            "the lease left it valid".into()
+        })?;
 
         let token = post(http, "auth/token/create", json!({ "ttl": "1h" })).await?;
         http.with_token(token["auth"]["client_token"].as_str().unwrap_or_default());
         tools.issue(http, "owned.pem").await?;
         post(http, "auth/token/revoke-self", json!({})).await?;
-        wait_until("the token's certificate is revoked", WAIT_TIMEOUT, async || {
-            ensure(tools.is_on_crl(&second_url, "owned.pem")?, || "not listed".into())
-        })
+        wait_until(
+            "the token's certificate is revoked",
+            WAIT_TIMEOUT,
+            async || {
+                ensure(tools.is_on_crl(&second_url, "owned.pem")?, || {
+                    "not listed".into()
+                })
+            },
+        )
         .await?;
-        ensure(!tools.is_on_crl(&second_url, "good.pem")?, || "listed by mistake".into())?;
+        ensure(!tools.is_on_crl(&second_url, "good.pem")?, || {
+            "listed by mistake".into()
+        })?;
 
         // Unmounting waits for the remaining leases.
-        let unmounted = http.with_token(root.expose()).request("DELETE", "sys/mounts/pki", "");
+        let unmounted = http
+            .with_token(root.expose())
+            .request("DELETE", "sys/mounts/pki", "");
         unmounted.await?.must_be(204).map(drop)
     });
 }

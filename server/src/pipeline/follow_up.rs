@@ -120,9 +120,13 @@ impl Pipeline {
     async fn run_periodic(&self, mount: MountId, until: Instant, context: &Context) {
         let state = self.state.clone();
         let credentials = Arc::clone(&self.external_work.credentials);
-        let task = tokio::spawn(async move { periodic::run_now(&state, &credentials, mount).await });
+        let task =
+            tokio::spawn(async move { periodic::run_now(&state, &credentials, mount).await });
         let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
-        let latest = context.deadline.checked_sub(margin).unwrap_or(context.deadline);
+        let latest = context
+            .deadline
+            .checked_sub(margin)
+            .unwrap_or(context.deadline);
         // The transaction has committed, whatever the result of this task.
         let _ = timeout_at(until.min(latest), task).await;
     }

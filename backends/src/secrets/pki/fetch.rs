@@ -45,31 +45,131 @@ const fn public(path: &'static str, run: EndpointHandler, help: &'static str) ->
 }
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
-    public("ca", |request| default_ca(request, Der), "Fetch the default issuer's certificate in DER."),
-    public("ca/pem", |request| default_ca(request, Pem), "Fetch the default issuer's certificate in PEM."),
-    public("ca_chain", |request| default_chain(request, Pem), "Fetch the default issuer's chain in PEM."),
-    public("cert/ca", |request| default_ca(request, Json), "Read the default issuer's certificate."),
-    public("cert/ca/raw", |request| default_ca(request, Der), "The same as `ca`."),
-    public("cert/ca/raw/pem", |request| default_ca(request, Pem), "The same as `ca/pem`."),
-    public("cert/ca_chain", |request| default_chain(request, Json), "Read the default issuer's chain."),
-    public("cert/crl", |request| default_crl(request, Complete, Json), "Read the default issuer's CRL."),
-    public("cert/delta-crl", |request| default_crl(request, Delta, Json), "Read the default issuer's delta CRL."),
-    public("cert/{serial}", |request| stored(request, Json), "Read a stored certificate and its revocation time."),
-    public("cert/{serial}/raw", |request| stored(request, Der), "Fetch a stored certificate in DER."),
-    public("cert/{serial}/raw/pem", |request| stored(request, Pem), "Fetch a stored certificate in PEM."),
-    public("crl", |request| default_crl(request, Complete, Der), "Fetch the default issuer's CRL in DER."),
-    public("crl/pem", |request| default_crl(request, Complete, Pem), "Fetch the default issuer's CRL in PEM."),
-    public("crl/delta", |request| default_crl(request, Delta, Der), "Fetch the default issuer's delta CRL in DER."),
-    public("crl/delta/pem", |request| default_crl(request, Delta, Pem), "Fetch the default issuer's delta CRL in PEM."),
-    public("issuer/{issuer_ref}/json", |request| issuer(request, Json), "Read an issuer's certificate and chain."),
-    public("issuer/{issuer_ref}/der", |request| issuer(request, Der), "Fetch an issuer's certificate in DER."),
-    public("issuer/{issuer_ref}/pem", |request| issuer(request, Pem), "Fetch an issuer's certificate in PEM."),
-    public("issuer/{issuer_ref}/crl", |request| issuer_crl(request, Complete, Json), "Read an issuer's CRL."),
-    public("issuer/{issuer_ref}/crl/der", |request| issuer_crl(request, Complete, Der), "Fetch an issuer's CRL in DER."),
-    public("issuer/{issuer_ref}/crl/pem", |request| issuer_crl(request, Complete, Pem), "Fetch an issuer's CRL in PEM."),
-    public("issuer/{issuer_ref}/crl/delta", |request| issuer_crl(request, Delta, Json), "Read an issuer's delta CRL."),
-    public("issuer/{issuer_ref}/crl/delta/der", |request| issuer_crl(request, Delta, Der), "Fetch an issuer's delta CRL in DER."),
-    public("issuer/{issuer_ref}/crl/delta/pem", |request| issuer_crl(request, Delta, Pem), "Fetch an issuer's delta CRL in PEM."),
+    public(
+        "ca",
+        |request| default_ca(request, Der),
+        "Fetch the default issuer's certificate in DER.",
+    ),
+    public(
+        "ca/pem",
+        |request| default_ca(request, Pem),
+        "Fetch the default issuer's certificate in PEM.",
+    ),
+    public(
+        "ca_chain",
+        |request| default_chain(request, Pem),
+        "Fetch the default issuer's chain in PEM.",
+    ),
+    public(
+        "cert/ca",
+        |request| default_ca(request, Json),
+        "Read the default issuer's certificate.",
+    ),
+    public(
+        "cert/ca/raw",
+        |request| default_ca(request, Der),
+        "The same as `ca`.",
+    ),
+    public(
+        "cert/ca/raw/pem",
+        |request| default_ca(request, Pem),
+        "The same as `ca/pem`.",
+    ),
+    public(
+        "cert/ca_chain",
+        |request| default_chain(request, Json),
+        "Read the default issuer's chain.",
+    ),
+    public(
+        "cert/crl",
+        |request| default_crl(request, Complete, Json),
+        "Read the default issuer's CRL.",
+    ),
+    public(
+        "cert/delta-crl",
+        |request| default_crl(request, Delta, Json),
+        "Read the default issuer's delta CRL.",
+    ),
+    public(
+        "cert/{serial}",
+        |request| stored(request, Json),
+        "Read a stored certificate and its revocation time.",
+    ),
+    public(
+        "cert/{serial}/raw",
+        |request| stored(request, Der),
+        "Fetch a stored certificate in DER.",
+    ),
+    public(
+        "cert/{serial}/raw/pem",
+        |request| stored(request, Pem),
+        "Fetch a stored certificate in PEM.",
+    ),
+    public(
+        "crl",
+        |request| default_crl(request, Complete, Der),
+        "Fetch the default issuer's CRL in DER.",
+    ),
+    public(
+        "crl/pem",
+        |request| default_crl(request, Complete, Pem),
+        "Fetch the default issuer's CRL in PEM.",
+    ),
+    public(
+        "crl/delta",
+        |request| default_crl(request, Delta, Der),
+        "Fetch the default issuer's delta CRL in DER.",
+    ),
+    public(
+        "crl/delta/pem",
+        |request| default_crl(request, Delta, Pem),
+        "Fetch the default issuer's delta CRL in PEM.",
+    ),
+    public(
+        "issuer/{issuer_ref}/json",
+        |request| issuer(request, Json),
+        "Read an issuer's certificate and chain.",
+    ),
+    public(
+        "issuer/{issuer_ref}/der",
+        |request| issuer(request, Der),
+        "Fetch an issuer's certificate in DER.",
+    ),
+    public(
+        "issuer/{issuer_ref}/pem",
+        |request| issuer(request, Pem),
+        "Fetch an issuer's certificate in PEM.",
+    ),
+    public(
+        "issuer/{issuer_ref}/crl",
+        |request| issuer_crl(request, Complete, Json),
+        "Read an issuer's CRL.",
+    ),
+    public(
+        "issuer/{issuer_ref}/crl/der",
+        |request| issuer_crl(request, Complete, Der),
+        "Fetch an issuer's CRL in DER.",
+    ),
+    public(
+        "issuer/{issuer_ref}/crl/pem",
+        |request| issuer_crl(request, Complete, Pem),
+        "Fetch an issuer's CRL in PEM.",
+    ),
+    public(
+        "issuer/{issuer_ref}/crl/delta",
+        |request| issuer_crl(request, Delta, Json),
+        "Read an issuer's delta CRL.",
+    ),
+    public(
+        "issuer/{issuer_ref}/crl/delta/der",
+        |request| issuer_crl(request, Delta, Der),
+        "Fetch an issuer's delta CRL in DER.",
+    ),
+    public(
+        "issuer/{issuer_ref}/crl/delta/pem",
+        |request| issuer_crl(request, Delta, Pem),
+        "Fetch an issuer's delta CRL in PEM.",
+    ),
 ];
 
 /// Returns the response to a download of something that does not exist. As in Vault, it is empty.
@@ -102,10 +202,12 @@ fn default_issuer(
 }
 
 fn default_ca(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> {
-    Ok(match default_issuer(request, &Config::load(request)?, format)? {
-        Some(issuer) => certificate_reply(issuer.certificate, format),
-        None => no_content(CERTIFICATE_DER),
-    })
+    Ok(
+        match default_issuer(request, &Config::load(request)?, format)? {
+            Some(issuer) => certificate_reply(issuer.certificate, format),
+            None => no_content(CERTIFICATE_DER),
+        },
+    )
 }
 
 fn default_chain(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> {
@@ -113,7 +215,10 @@ fn default_chain(request: &Request<'_>, format: Format) -> Result<Reply, Request
         return Ok(no_content(CERTIFICATE_DER));
     };
     let chain = issuer.ca_chain(request)?;
-    let chain: Vec<_> = chain.iter().map(|der| pem::encode(CERTIFICATE, der)).collect();
+    let chain: Vec<_> = chain
+        .iter()
+        .map(|der| pem::encode(CERTIFICATE, der))
+        .collect();
     let chain = chain.join("\n");
     if format != Json {
         // Vault gives this PEM text the content type of DER.
@@ -168,7 +273,11 @@ fn issuer(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> 
     })
 }
 
-fn default_crl(request: &mut Request<'_>, kind: CrlKind, format: Format) -> Result<Reply, RequestError> {
+fn default_crl(
+    request: &mut Request<'_>,
+    kind: CrlKind,
+    format: Format,
+) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let Some(issuer) = default_issuer(request, &config, format)? else {
         return Ok(no_content(CRL_DER));
@@ -181,7 +290,11 @@ fn default_crl(request: &mut Request<'_>, kind: CrlKind, format: Format) -> Resu
     })
 }
 
-fn issuer_crl(request: &mut Request<'_>, kind: CrlKind, format: Format) -> Result<Reply, RequestError> {
+fn issuer_crl(
+    request: &mut Request<'_>,
+    kind: CrlKind,
+    format: Format,
+) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let issuer = config.issuer(request, request.segment("issuer_ref"))?;
     let der = crl::fetch(request, &config, &issuer, kind)?;

@@ -18,6 +18,7 @@ use super::{
     policies,
     private_key::KeyPair,
     public_key::{KeyKind, PublicKey},
+    revocation,
     role::Role,
     signer::{SIGNATURE_FIELDS, SignatureOptions, Signer, Template, new_serial},
     store::{Config, Issuer},
@@ -181,7 +182,7 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (subject, extensions) = leaf.contents(&names, key.public_key()?)?;
     let options = SignatureOptions::new(role.signature_bits, role.use_pss)?;
     let template = leaf.template(request, (&subject, &key.public), extensions);
-    leaf.finish(request, template, options, Some(&key))
+    leaf.finish(request, "issue", template, options, Some(&key))
 }
 
 fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -196,7 +197,7 @@ fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     leaf.warn_if_ca(&csr);
     let options = SignatureOptions::new(role.signature_bits, role.use_pss)?;
     let template = leaf.template(request, (&subject, csr.public_key), extensions);
-    leaf.finish(request, template, options, None)
+    leaf.finish(request, "sign", template, options, None)
 }
 
 fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -231,7 +232,7 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     leaf.warn_if_ca(&csr);
     let options = SignatureOptions::read(request)?;
     let template = leaf.template(request, (csr.subject, csr.public_key), extensions);
-    leaf.finish(request, template, options, None)
+    leaf.finish(request, "sign-verbatim", template, options, None)
 }
 
 /// Rejects a CSR's key unless it has the role's type and at least its size.
@@ -384,9 +385,11 @@ impl<'a> Leaf<'a> {
     }
 
     /// Signs the certificate, stores it unless the role has `no_store`, and returns the response.
+    /// `action` is the endpoint's name, which becomes part of a lease's ID.
     fn finish(
-        self,
+        mut self,
         request: &mut Request<'_>,
+        action: &str,
         mut template: Template<'_>,
         options: SignatureOptions,
         key: Option<&KeyPair>,
@@ -416,6 +419,16 @@ impl<'a> Leaf<'a> {
         if !chain.is_empty() {
             data["ca_chain"] = chain.into();
         }
-        Ok(output::reply(data, self.warnings))
+        let mut lease = None;
+        if self.role.generate_lease {
+            let not_after = self.validity.not_after;
+            let granted = revocation::lease(request, action, &template.serial, not_after)?;
+            self.warnings.extend(granted.warnings);
+            lease = Some(granted.info);
+        }
+        Ok(Reply {
+            lease,
+            ..output::reply(data, self.warnings)
+        })
     }
 }

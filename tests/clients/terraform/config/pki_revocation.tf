@@ -23,5 +23,5 @@ resource "vault_pki_secret_backend_config_auto_tidy" "tidy" {
   tidy_revoked_certs   = var.updated
   tidy_expired_issuers = var.updated
   safety_buffer        = "24h"
-  pause_duration       = var.updated ? "1m" : "10ms"
+  pause_duration       = var.updated ? "1m0s" : "10ms"
 }

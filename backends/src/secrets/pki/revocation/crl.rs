@@ -133,9 +133,9 @@ impl CrlSigner {
     pub fn encode(&self, header: &CrlHeader, entries: &[&[u8]]) -> Result<Vec<u8>, RequestError> {
         let integer = |number: u64| asn1::integer(&number.to_be_bytes());
         let key_id = sequence(&[&element(primitive(0), &[&self.key_id])]);
-        let delta_indicator = header.base_number.map(|base| {
-            asn1::extension(&rfc5280::ID_CE_DELTA_CRL_INDICATOR, true, &integer(base))
-        });
+        let delta_indicator = header
+            .base_number
+            .map(|base| asn1::extension(&rfc5280::ID_CE_DELTA_CRL_INDICATOR, true, &integer(base)));
         let extensions = sequence(&[
             &asn1::extension(&rfc5280::ID_CE_AUTHORITY_KEY_IDENTIFIER, false, &key_id),
             &asn1::extension(&rfc5280::ID_CE_CRL_NUMBER, false, &integer(header.number)),
@@ -291,14 +291,19 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the signed CRL if it is current, and otherwise signs a new one.
-    fn current(&mut self, request: &mut Request<'_>, kind: CrlKind) -> Result<Vec<u8>, RequestError> {
+    fn current(
+        &mut self,
+        request: &mut Request<'_>,
+        kind: CrlKind,
+    ) -> Result<Vec<u8>, RequestError> {
         if let Some(der) = self.stored(kind)? {
             return Ok(der);
         }
         // A CRL is not dated before an earlier CRL, or before a revocation that it lists.
         let backdate = BACKDATE_SECONDS_MAX.min(self.settings.expiry.seconds / 100);
         let revocations = self.entries.iter().map(|entry| entry.revoked_at);
-        let earlier = [&self.signatures.complete, &self.signatures.delta].map(|crl| crl.this_update);
+        let earlier =
+            [&self.signatures.complete, &self.signatures.delta].map(|crl| crl.this_update);
         let earliest = revocations.chain(earlier).max().unwrap_or_default();
         let this_update = earliest.clamp(self.now.saturating_sub(backdate), self.now);
         self.sign(request, kind, this_update)
@@ -335,7 +340,10 @@ pub(in crate::secrets::pki) fn fetch(
 }
 
 /// Makes the next fetch sign a new complete CRL, even with `auto_rebuild`.
-pub(super) fn invalidate(request: &mut Request<'_>, authority_id: &str) -> Result<(), RequestError> {
+pub(super) fn invalidate(
+    request: &mut Request<'_>,
+    authority_id: &str,
+) -> Result<(), RequestError> {
     let mut signatures: CrlSignatures = request.get(authority_id)?.unwrap_or_default();
     signatures.complete.digest.clear();
     request.put(authority_id, &signatures)
@@ -349,7 +357,9 @@ fn for_each_authority(
 ) -> Result<(), RequestError> {
     let config = Config::load(request)?;
     let issuers = config.all_issuers(request)?;
-    let authorities = issuers.iter().map(|one| one.parse().map(|one| Authority::of(&one)));
+    let authorities = issuers
+        .iter()
+        .map(|one| one.parse().map(|one| Authority::of(&one)));
     for authority in authorities.collect::<Result<BTreeSet<_>, _>>()? {
         if let Some(signer) = signing_issuer(&config, &issuers, &authority) {
             action(&mut Builder::new(request, settings, signer)?, request)?;
@@ -359,7 +369,10 @@ fn for_each_authority(
 }
 
 /// Signs a new complete CRL for every authority.
-pub(super) fn sign_all(request: &mut Request<'_>, settings: &CrlConfig) -> Result<(), RequestError> {
+pub(super) fn sign_all(
+    request: &mut Request<'_>,
+    settings: &CrlConfig,
+) -> Result<(), RequestError> {
     for_each_authority(request, settings, |builder, request| {
         let now = builder.now;
         builder.sign(request, CrlKind::Complete, now)

@@ -102,7 +102,12 @@ fn sign(
     extensions: Vec<u8>,
 ) -> Result<Reply, RequestError> {
     let lifetime = match request.duration(&NEXT_UPDATE)?.map(|ttl| ttl.as_seconds()) {
-        Some(0) => return Err(RequestError::argument(NEXT_UPDATE.name, "must be greater than zero")),
+        Some(0) => {
+            return Err(RequestError::argument(
+                NEXT_UPDATE.name,
+                "must be greater than zero",
+            ));
+        }
         lifetime => lifetime.unwrap_or(72 * 3_600),
     };
     let base_number = request.text(&BASE_NUMBER)?;

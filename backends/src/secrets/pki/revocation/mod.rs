@@ -99,7 +99,11 @@ fn sha256(bytes: &[u8]) -> Vec<u8> {
 /// Runs one step of the background work: packs new CRL entries, and then continues any tidy.
 pub(super) fn periodic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let next_page = if request.page.after == TIDY_PAGE {
-        if tidy_run::step(request)? { TIDY_PAGE } else { "" }
+        if tidy_run::step(request)? {
+            TIDY_PAGE
+        } else {
+            ""
+        }
     } else if entries::pack(request)? {
         PACK_PAGE
     } else {

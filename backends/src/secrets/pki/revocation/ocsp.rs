@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use aws_lc_rs::digest;
-use der::{Encode, asn1::GeneralizedTime, oid::db::{rfc5912, rfc6960}};
+use der::{
+    Encode,
+    asn1::GeneralizedTime,
+    oid::db::{rfc5912, rfc6960},
+};
 use tenure_core::request_error::RequestError;
 
 use super::{Authority, Revocation, config::CrlConfig};
@@ -13,7 +17,10 @@ use crate::{
     json,
     request::Request,
     secrets::pki::{
-        asn1::{self, Element, INTEGER, OCTET_STRING, SEQUENCE, constructed, element, primitive, sequence},
+        asn1::{
+            self, Element, INTEGER, OCTET_STRING, SEQUENCE, constructed, element, primitive,
+            sequence,
+        },
         certificate::Certificate,
         public_key::{Algorithm, PublicKey},
         serial::Serial,
@@ -160,7 +167,10 @@ fn answer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Returns the issuer that signs the response: that of the first certificate, or the default issuer
 /// if the mount does not have that one's key. Returns `None` if it may not sign OCSP responses.
-fn responder(request: &Request<'_>, query: &OcspRequest<'_>) -> Result<Option<Issuer>, RequestError> {
+fn responder(
+    request: &Request<'_>,
+    query: &OcspRequest<'_>,
+) -> Result<Option<Issuer>, RequestError> {
     let config = Config::load(request)?;
     let mut issuers = config.all_issuers(request)?;
     issuers.retain(|issuer| !issuer.key_id.is_empty());

@@ -98,8 +98,11 @@ impl Issuers {
 
     /// Returns an issuer of a certificate, preferring the one with the given ID.
     fn issuer_of(&self, certificate: &Certificate<'_>, id: &str) -> Option<&Issuer> {
-        let has_signed =
-            |issuer: &&Issuer| issuer.parse().is_ok_and(|one| certificate.is_issued_by(&one));
+        let has_signed = |issuer: &&Issuer| {
+            issuer
+                .parse()
+                .is_ok_and(|one| certificate.is_issued_by(&one))
+        };
         let named = self.all.iter().find(|issuer| issuer.id == id);
         named.or_else(|| self.all.iter().find(has_signed))
     }
@@ -107,10 +110,12 @@ impl Issuers {
     /// Returns whether one of the issuers signs a CRL with the entries stored under this name.
     fn has_crl(&self, name: &str) -> bool {
         let certificates = self.all.iter().filter_map(|issuer| issuer.parse().ok());
-        certificates.map(|one| Authority::of(&one)).any(|authority| {
-            authority.names().contains(&name)
-                && crl::signing_issuer(&self.config, &self.all, &authority).is_some()
-        })
+        certificates
+            .map(|one| Authority::of(&one))
+            .any(|authority| {
+                authority.names().contains(&name)
+                    && crl::signing_issuer(&self.config, &self.all, &authority).is_some()
+            })
     }
 }
 
@@ -267,7 +272,7 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut warnings = Vec::new();
     if issuer.revoked_at_ms == 0 {
         let certificate = issuer.parse()?;
-        let (serial, is_root) = (&certificate.serial, certificate.is_issued_by(&certificate));
+        let (serial, is_root) = (&certificate.serial, certificate.is_root());
         let new = Revocation::new(request, &certificate, issuers.issuer_of(&certificate, ""))?;
         let earlier = Revocation::load(request, serial)?;
         if earlier.is_none() {
@@ -283,7 +288,8 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         } else if issuers.has_crl(&new.authority) {
             crl::invalidate(request, &new.authority)?;
         } else {
-            warnings.push("the mount cannot sign the parent's CRL; also revoke the certificate there");
+            warnings
+                .push("the mount cannot sign the parent's CRL; also revoke the certificate there");
         }
         if issuer.id == issuers.config.default_issuer {
             warnings.push("this is the default issuer; choose another in config/issuers");
@@ -299,15 +305,21 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     })
 }
 
-/// Leases a certificate that this request stores, until it expires. `endpoint` is the request's
-/// path below the mount.
+/// Leases a certificate that this request stores, until it expires. The lease's ID starts with the
+/// request's path, in which `action` is the segment before the role.
 pub(in crate::secrets::pki) fn lease(
     request: &mut Request<'_>,
-    endpoint: &str,
+    action: &str,
     serial: &Serial,
     not_after: u64,
 ) -> Result<GrantedLease, RequestError> {
-    let path = Path::parse(&format!("{}/{endpoint}", request.mount.path.as_str()));
+    let mut segments = vec![request.mount.path.as_str()];
+    match request.segment("issuer_ref") {
+        "" => {}
+        issuer => segments.extend(["issuer", issuer]),
+    }
+    segments.extend([action, request.segment("role")]);
+    let path = Path::parse(segments.join("/").trim_end_matches('/'));
     let path = path.map_err(|error| RequestError::argument("path", error))?;
     let seconds = not_after.saturating_sub(request.context.now.as_seconds());
     let ttl = Ttl::from_seconds(seconds.max(1));

@@ -6,7 +6,10 @@ use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::{
     tidy_run::TidyRun,
-    tidy_settings::{AUTO_FIELDS, COUNT_SETTINGS, ENABLED, RUN_FIELDS, TidySettings, UNSUPPORTED},
+    tidy_settings::{
+        AUTO_FIELDS, ENABLED, MAINTAIN_COUNTS, PUBLISH_COUNTS, RUN_FIELDS, TidySettings,
+        UNSUPPORTED,
+    },
 };
 use crate::{
     backend::{Endpoint, Reply, Verb},
@@ -65,7 +68,9 @@ fn start(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut settings = TidySettings::default();
     settings.update(request, RUN_FIELDS)?;
     if TidyRun::load(request)?.is_some_and(|run| run.is_running()) {
-        return Ok(warning("no tidy was started, because one is already in progress"));
+        return Ok(warning(
+            "no tidy was started, because one is already in progress",
+        ));
     }
     let reply = match settings.has_operation() {
         true => warning("tidy has started; read tidy-status for its progress"),
@@ -99,8 +104,14 @@ fn status(run: Option<&TidyRun>) -> Reply {
             ("time_started", json!(format(shown.started_at_ms))),
             ("time_finished", json!(shown.finished_at_ms.map(format))),
             ("message", json!(shown.message())),
-            ("cert_store_deleted_count", json!(shown.deleted_certificates)),
-            ("revoked_cert_deleted_count", json!(shown.deleted_revocations)),
+            (
+                "cert_store_deleted_count",
+                json!(shown.deleted_certificates),
+            ),
+            (
+                "revoked_cert_deleted_count",
+                json!(shown.deleted_revocations),
+            ),
             ("missing_issuer_cert_count", json!(shown.missing_issuers)),
             // A step that fails is retried, so a tidy never ends with an error.
             ("error", Value::Null),
@@ -123,10 +134,7 @@ fn status(run: Option<&TidyRun>) -> Reply {
 }
 
 fn describe_automatic(settings: &TidySettings) -> Reply {
-    let mut data = settings.describe(AUTO_FIELDS);
-    let counts = COUNT_SETTINGS.iter();
-    data.extend(counts.map(|name| ((*name).to_owned(), Value::Bool(false))));
-    Reply::json(Value::from(data).to_string())
+    Reply::json(Value::from(settings.describe(AUTO_FIELDS)).to_string())
 }
 
 fn write_automatic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -136,5 +144,17 @@ fn write_automatic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(RequestError::argument(ENABLED.name, NO_OPERATION));
     }
     settings.save_automatic(request)?;
-    Ok(describe_automatic(&settings))
+    let without_effect = [MAINTAIN_COUNTS, PUBLISH_COUNTS].into_iter();
+    let warnings = without_effect
+        .filter(|field| settings.is_on(field))
+        .map(|field| {
+            format!(
+                "{} has no effect, because certificates are not counted",
+                field.name
+            )
+        });
+    Ok(Reply {
+        warnings: warnings.collect(),
+        ..describe_automatic(&settings)
+    })
 }

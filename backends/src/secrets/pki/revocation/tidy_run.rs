@@ -209,7 +209,10 @@ fn start_automatic(scope: &Scope<'_>, last_ms: u64) -> Result<Option<TidyRun>, R
 pub(super) fn step(request: &mut Request<'_>) -> Result<bool, RequestError> {
     let run = match TidyRun::load(request)? {
         Some(run) if run.is_running() => Some(run),
-        last => start_automatic(request, last.and_then(|run| run.finished_at_ms).unwrap_or(0))?,
+        last => start_automatic(
+            request,
+            last.and_then(|run| run.finished_at_ms).unwrap_or(0),
+        )?,
     };
     let Some(mut run) = run else {
         return Ok(false);

@@ -33,7 +33,10 @@ pub(super) const REVOKED_CERTS: Field = flag(
     "tidy_revoked_certs",
     "Delete expired revoked certificates, and remove them from CRLs.",
 );
-const REVOCATION_LIST: Field = flag("tidy_revocation_list", "An old name of `tidy_revoked_certs`.");
+const REVOCATION_LIST: Field = flag(
+    "tidy_revocation_list",
+    "An old name of `tidy_revoked_certs`.",
+);
 pub(super) const EXPIRED_ISSUERS: Field = flag(
     "tidy_expired_issuers",
     "Delete expired issuers other than the default issuer. Their keys remain.",
@@ -50,7 +53,10 @@ const LEGACY_BUNDLE: Field = flag(
     "tidy_move_legacy_ca_bundle",
     "Finds nothing, because there is no legacy CA bundle.",
 );
-const ACME: Field = flag("tidy_acme", "Finds nothing, because there are no ACME accounts.");
+const ACME: Field = flag(
+    "tidy_acme",
+    "Finds nothing, because there are no ACME accounts.",
+);
 pub(super) const SAFETY_BUFFER: Field = period(
     "safety_buffer",
     "How long a certificate is kept after it expires. Default: 72h.",
@@ -82,6 +88,14 @@ pub(super) const INTERVAL: Field = period(
     "interval_duration",
     "The time from the end of one tidy to the start of the next. Default: 12h.",
 );
+pub(super) const MAINTAIN_COUNTS: Field = flag(
+    "maintain_stored_certificate_counts",
+    "Stored without effect, because certificates are not counted.",
+);
+pub(super) const PUBLISH_COUNTS: Field = flag(
+    "publish_stored_certificate_count_metrics",
+    "Stored without effect, because certificates are not counted.",
+);
 
 /// The fields that select what is tidied.
 const OPERATIONS: [Field; 7] = [
@@ -93,10 +107,12 @@ const OPERATIONS: [Field; 7] = [
     LEGACY_BUNDLE,
     ACME,
 ];
-/// The fields of `config/auto-tidy`. All but the first two are those of `tidy`.
+/// The fields of `config/auto-tidy`. All but the first four are those of `tidy`.
 pub(super) const AUTO_FIELDS: &[Field] = &[
     ENABLED,
     INTERVAL,
+    MAINTAIN_COUNTS,
+    PUBLISH_COUNTS,
     CERT_STORE,
     REVOKED_CERTS,
     REVOCATION_LIST,
@@ -112,15 +128,9 @@ pub(super) const AUTO_FIELDS: &[Field] = &[
     PAUSE,
     PAGE_SIZE,
 ];
-pub(super) const RUN_FIELDS: &[Field] = AUTO_FIELDS.split_at(2).1;
+pub(super) const RUN_FIELDS: &[Field] = AUTO_FIELDS.split_at(4).1;
 
-/// The settings for certificate counts, which Tenure does not keep.
-pub(super) const COUNT_SETTINGS: &[&str] = &[
-    "maintain_stored_certificate_counts",
-    "publish_stored_certificate_count_metrics",
-];
 pub(super) const UNSUPPORTED: &[Unsupported] = &[
-    Unsupported::ignored(COUNT_SETTINGS).with_default("false"),
     Unsupported::ignored(&[
         "tidy_revocation_queue",
         "tidy_cross_cluster_revoked_certs",
@@ -201,7 +211,9 @@ impl TidySettings {
             (FieldKind::Text, ms) => go_duration(Ttl::from_seconds(ms / 1_000).ok()).into(),
             (_, value) => value.into(),
         };
-        fields.map(|one| (one.name.to_owned(), value(one))).collect()
+        fields
+            .map(|one| (one.name.to_owned(), value(one)))
+            .collect()
     }
 }
 

@@ -54,7 +54,10 @@ fn contradictory_settings_are_rejected() {
         (json!({"expiry": "0s"}), "expiry"),
         (json!({"ocsp_expiry": "-1h"}), "ocsp_expiry"),
         (json!({"enable_delta": true}), "enable_delta"),
-        (json!({"auto_rebuild": true, "expiry": "12h"}), "auto_rebuild_grace_period"),
+        (
+            json!({"auto_rebuild": true, "expiry": "12h"}),
+            "auto_rebuild_grace_period",
+        ),
         (json!({"unified_crl": true}), "unified_crl"),
     ] {
         let error = error_of(cluster.write("pki/config/crl", data));
@@ -72,8 +75,14 @@ fn auto_rebuild_keeps_the_complete_crl_and_the_delta_has_the_rest() {
     cluster.write("pki/config/crl", config).unwrap();
     let late = issue_and_revoke(cluster, "600h");
     cluster.run_periodic("pki");
-    let (base, delta) = (Crl::fetch(cluster, "a", "crl"), Crl::fetch(cluster, "a", "crl/delta"));
-    assert_eq!((base.serials, delta.serials), (sorted([&early]), sorted([&late])));
+    let (base, delta) = (
+        Crl::fetch(cluster, "a", "crl"),
+        Crl::fetch(cluster, "a", "crl/delta"),
+    );
+    assert_eq!(
+        (base.serials, delta.serials),
+        (sorted([&early]), sorted([&late]))
+    );
     assert!(delta.base_number == Some(base.number) && delta.number > base.number);
 
     cluster.read("pki/crl/rotate").unwrap();
@@ -92,7 +101,8 @@ fn each_key_has_its_own_crl_which_survives_deleting_the_issuer() {
     let cluster = &mut cluster();
     let root = add_root(cluster, "b", "700h");
     let of_a = issue_and_revoke(cluster, "1h");
-    let [of_b, later] = [(); 2].map(|()| serial_of(&issue_with(cluster, "issuer/b/issue/web", "1h")));
+    let [of_b, later] =
+        [(); 2].map(|()| serial_of(&issue_with(cluster, "issuer/b/issue/web", "1h")));
     revoke(cluster, &of_b);
     assert_eq!(listed(cluster, "a"), sorted([&of_a]));
     let before = Crl::fetch(cluster, "b", "crl");
@@ -102,7 +112,11 @@ fn each_key_has_its_own_crl_which_survives_deleting_the_issuer() {
     revoke(cluster, &later);
     let bundle = json!({"pem_bundle": root["certificate"]});
     let imported = cluster.write("pki/issuers/import/cert", bundle).unwrap();
-    let after = Crl::fetch(cluster, imported["imported_issuers"][0].as_str().unwrap(), "crl");
+    let after = Crl::fetch(
+        cluster,
+        imported["imported_issuers"][0].as_str().unwrap(),
+        "crl",
+    );
     assert_eq!(after.serials, sorted([&of_b, &later]));
     assert!(after.number > before.number);
 }
@@ -110,9 +124,14 @@ fn each_key_has_its_own_crl_which_survives_deleting_the_issuer() {
 #[test]
 fn entries_are_packed_into_few_rows() {
     let cluster = &mut cluster();
-    let mut serials: Vec<_> = (0..1_100).map(|_| issue_and_revoke(cluster, "1h")).collect();
+    let mut serials: Vec<_> = (0..1_100)
+        .map(|_| issue_and_revoke(cluster, "1h"))
+        .collect();
     serials.sort();
-    let (unpacked, der) = (cluster.rows::<BackendRows>().len(), download(cluster, "crl").body);
+    let (unpacked, der) = (
+        cluster.rows::<BackendRows>().len(),
+        download(cluster, "crl").body,
+    );
     assert_eq!(Crl::decode(&der).serials, serials);
     cluster.run_periodic("pki");
     // The fetch has added its signature, and packing has added two chunks.
@@ -125,26 +144,56 @@ fn every_format_has_the_same_content() {
     let cluster = &mut cluster();
     let serial = issue_and_revoke(cluster, "1h");
     let certificate = format!("cert/{}", serial.replace(':', "-").to_uppercase());
-    let (raw, raw_pem) = (format!("{certificate}/raw"), format!("{certificate}/raw/pem"));
+    let (raw, raw_pem) = (
+        format!("{certificate}/raw"),
+        format!("{certificate}/raw/pem"),
+    );
     for (der, pem, json, field) in [
         ("ca", "ca/pem", "cert/ca", "certificate"),
         ("ca", "ca_chain", "cert/ca_chain", "ca_chain"),
-        ("issuer/a/der", "issuer/a/pem", "issuer/a/json", "certificate"),
+        (
+            "issuer/a/der",
+            "issuer/a/pem",
+            "issuer/a/json",
+            "certificate",
+        ),
         ("crl", "crl/pem", "cert/crl", "certificate"),
-        ("crl/delta", "crl/delta/pem", "cert/delta-crl", "certificate"),
+        (
+            "crl/delta",
+            "crl/delta/pem",
+            "cert/delta-crl",
+            "certificate",
+        ),
         ("crl", "issuer/default/crl/pem", "issuer/a/crl", "crl"),
-        (raw.as_str(), raw_pem.as_str(), certificate.as_str(), "certificate"),
+        (
+            raw.as_str(),
+            raw_pem.as_str(),
+            certificate.as_str(),
+            "certificate",
+        ),
     ] {
         let der = download(cluster, der).body;
         let text = String::from_utf8(download(cluster, pem).body).unwrap();
         let data = reply_json(send(cluster, Verb::Read, json, &json!({})).unwrap());
-        assert!(der_of(&json!(text)) == der && der_of(&data[field]) == der, "{pem}");
+        assert!(
+            der_of(&json!(text)) == der && der_of(&data[field]) == der,
+            "{pem}"
+        );
     }
-    assert_eq!(download(cluster, "crl").content_type, "application/pkix-crl");
+    assert_eq!(
+        download(cluster, "crl").content_type,
+        "application/pkix-crl"
+    );
     assert_eq!(download(cluster, "cert/01/raw").http_status, 204);
-    assert_eq!(reason(send(cluster, Verb::Read, "cert/01", &json!({}))), "SECRET_NOT_FOUND");
+    assert_eq!(
+        reason(send(cluster, Verb::Read, "cert/01", &json!({}))),
+        "SECRET_NOT_FOUND"
+    );
     for path in ["crl/rotate", "config/crl", "issuer/a", "tidy-status"] {
-        assert!(send(cluster, Verb::Read, path, &json!({})).is_err(), "{path}");
+        assert!(
+            send(cluster, Verb::Read, path, &json!({})).is_err(),
+            "{path}"
+        );
     }
 }
 

@@ -55,9 +55,15 @@ fn each_issuer_answers_for_its_own_certificates() {
     assert_eq!(statuses(post(cluster, &both), &a), ["good", "revoked"]);
     let get = send(cluster, Verb::Read, "ocsp", &json!({"request": both}));
     assert_eq!(statuses(get, &a), ["good", "revoked"]);
-    assert_eq!(statuses(post(cluster, &request(&b, &[revoked.as_str()])), &b), ["unknown"]);
+    assert_eq!(
+        statuses(post(cluster, &request(&b, &[revoked.as_str()])), &b),
+        ["unknown"]
+    );
     cluster.delete("pki/issuer/b").unwrap();
-    assert_eq!(statuses(post(cluster, &request(&b, &["01"])), &a), ["unknown"]);
+    assert_eq!(
+        statuses(post(cluster, &request(&b, &["01"])), &a),
+        ["unknown"]
+    );
 }
 
 #[test]
@@ -67,12 +73,18 @@ fn failures_are_ocsp_responses() {
     let valid = request(&ca, &["01"]);
     let failure = |cluster: &mut TestCluster, request: &str| {
         let raw = post(cluster, request).unwrap().raw.unwrap();
-        (raw.http_status, OcspResponse::from_der(&raw.body).unwrap().response_status)
+        (
+            raw.http_status,
+            OcspResponse::from_der(&raw.body).unwrap().response_status,
+        )
     };
     let der = STANDARD.decode(&valid).unwrap();
     let truncated = (0..der.len()).map(|length| STANDARD.encode(&der[..length]));
     for request in truncated.chain(["!".to_owned(), request(&ca, &[])]) {
-        assert_eq!(failure(cluster, &request), (400, OcspResponseStatus::MalformedRequest));
+        assert_eq!(
+            failure(cluster, &request),
+            (400, OcspResponseStatus::MalformedRequest)
+        );
     }
     let unauthorized = (401, OcspResponseStatus::Unauthorized);
     (cluster.write("pki/config/crl", json!({"ocsp_disable": true}))).unwrap();

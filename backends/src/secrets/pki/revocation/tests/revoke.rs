@@ -17,10 +17,19 @@ fn revoking_again_keeps_the_first_time() {
     let first = revoke(cluster, &serial);
     assert_eq!(first["revocation_time"], cluster.now.as_seconds());
     cluster.advance_seconds(10);
-    assert_eq!(revoke(cluster, &serial.to_uppercase().replace(':', "-")), first);
+    assert_eq!(
+        revoke(cluster, &serial.to_uppercase().replace(':', "-")),
+        first
+    );
     let read = cluster.read(&format!("pki/cert/{serial}")).unwrap();
-    assert_eq!(read["revocation_time_rfc3339"], first["revocation_time_rfc3339"]);
-    assert_eq!(cluster.list("pki/certs/revoked").unwrap(), sorted([&serial]));
+    assert_eq!(
+        read["revocation_time_rfc3339"],
+        first["revocation_time_rfc3339"]
+    );
+    assert_eq!(
+        cluster.list("pki/certs/revoked").unwrap(),
+        sorted([&serial])
+    );
     assert_eq!(listed(cluster, "a"), sorted([&serial]));
 }
 
@@ -36,7 +45,10 @@ fn presented_certificate_must_be_from_this_mount() {
     let before = cluster.store.records().clone();
     for (data, problem) in [
         (json!({}), "exactly one"),
-        (json!({"serial_number": serial, "certificate": certificate}), "exactly one"),
+        (
+            json!({"serial_number": serial, "certificate": certificate}),
+            "exactly one",
+        ),
         (json!({"serial_number": serial}), "not found"),
         (json!({"serial_number": "xy"}), "hexadecimal"),
         (json!({"certificate": "app.pem"}), "in PEM"),
@@ -63,7 +75,10 @@ fn revoke_with_key_needs_the_certificates_key() {
     for key in [&other["private_key"], &own["certificate"], &json!("")] {
         assert!(error_of(revoke_with(key)).starts_with("private_key: "));
     }
-    assert_eq!(revoke_with(&own["private_key"]).unwrap()["state"], "revoked");
+    assert_eq!(
+        revoke_with(&own["private_key"]).unwrap()["state"],
+        "revoked"
+    );
     assert_eq!(listed(cluster, "a"), [serial_of(&own)]);
 }
 
@@ -85,9 +100,13 @@ fn revoked_issuer_stops_issuing_and_is_on_its_parents_crl() {
     let subject = json!({"common_name": "Sub", "key_type": "ec"});
     let csr = cluster.write("pki/intermediate/generate/internal", subject);
     let request = json!({"csr": csr.unwrap()["csr"], "common_name": "Sub", "ttl": "100h"});
-    let signed = cluster.write("pki/root/sign-intermediate", request).unwrap();
+    let signed = cluster
+        .write("pki/root/sign-intermediate", request)
+        .unwrap();
     let request = json!({"certificate": signed["certificate"]});
-    let imported = cluster.write("pki/intermediate/set-signed", request).unwrap();
+    let imported = cluster
+        .write("pki/intermediate/set-signed", request)
+        .unwrap();
     let id = imported["imported_issuers"][0].as_str().unwrap();
     (cluster.write("pki/config/crl", json!({"auto_rebuild": true}))).unwrap();
 
@@ -98,7 +117,11 @@ fn revoked_issuer_stops_issuing_and_is_on_its_parents_crl() {
     }
     assert!(listed(cluster, id).is_empty());
     let request = json!({"common_name": "app.test", "ttl": "1h"});
-    assert!(cluster.write(&format!("pki/issuer/{id}/issue/web"), request).is_err());
+    assert!(
+        cluster
+            .write(&format!("pki/issuer/{id}/issue/web"), request)
+            .is_err()
+    );
 }
 
 /// Ends every lease, and processes the revocation queue in one transaction.
@@ -113,7 +136,8 @@ fn end_leases(cluster: &mut TestCluster) {
     }
     let queue = cluster.rows::<CredentialQueue>();
     let revoked = cluster.commit(|context, random| {
-        let CredentialRevocation::Local(hook) = credential_revocation(context, &credentials[0].value)?
+        let CredentialRevocation::Local(hook) =
+            credential_revocation(context, &credentials[0].value)?
         else {
             panic!("a certificate must be revoked locally");
         };
@@ -121,7 +145,9 @@ fn end_leases(cluster: &mut TestCluster) {
         revoke_local_credentials(context, &batch, random).map(|txn| Plan { txn, response: () })
     });
     revoked.unwrap();
-    assert!(cluster.rows::<Credentials>().is_empty() && cluster.rows::<CredentialQueue>().is_empty());
+    assert!(
+        cluster.rows::<Credentials>().is_empty() && cluster.rows::<CredentialQueue>().is_empty()
+    );
 }
 
 #[test]
