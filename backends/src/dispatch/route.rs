@@ -286,7 +286,8 @@ impl<'a> Target<'a> {
         let body = Body::read(self.checked_data()?)?;
         let resolved = self.resolved.as_ref().map_err(RequestError::clone)?;
         let sent_fields = body.fields().iter().map(|(name, value)| (&**name, *value));
-        let ignored = resolved.endpoint.ignored_fields(sent_fields)?;
+        let mut ignored = resolved.endpoint.ignored_fields(sent_fields)?;
+        ignored.retain(|name| !resolved.is_repeated_from_path(&body, name));
         body.check(resolved.endpoint.fields)?;
         let mut request = Request {
             scope: resolved.scope(context, caller),
@@ -384,6 +385,16 @@ impl<'a> ResolvedEndpoint<'a> {
             mount: route.mount,
             endpoint,
             captures,
+        })
+    }
+
+    /// Returns whether a field only repeats a variable of the path. hvac sends a role's name twice.
+    fn is_repeated_from_path(&self, body: &Body<'_>, name: &str) -> bool {
+        let value = body.fields().get(name).copied();
+        let value = value.and_then(crate::json::string);
+        let mut captures = self.captures.iter();
+        captures.any(|capture| {
+            capture.name == name && value.as_deref() == Some(capture.segments.join("/").as_str())
         })
     }
 

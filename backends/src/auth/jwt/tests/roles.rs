@@ -203,6 +203,15 @@ fn an_update_keeps_omitted_fields_and_an_invalid_one_changes_nothing() {
 }
 
 #[test]
+fn a_name_in_the_body_causes_a_warning_only_if_it_differs_from_the_path() {
+    let mut cluster = new_cluster();
+    for (data, warnings) in [(r#"{"name": "ci"}"#, 0), (r#"{"name": "other"}"#, 1)] {
+        let reply = cluster.request(ROLE, TestRequest::Write(data.as_bytes()));
+        assert_eq!(reply.unwrap().warnings.len(), warnings, "{data}");
+    }
+}
+
+#[test]
 fn renewal_outlasts_the_jwt_but_not_the_role() {
     let key = Key::generate("P-256");
     let mut cluster = cluster_with(&key, json!({"token_ttl": "1h", "token_policies": "ci"}));
