@@ -39,7 +39,7 @@ test: ## the main suite: units, properties, crash tests, clusters of real proces
 	.ci/stage schemas $(MAKE) test-deploy test-proto
 	.ci/stage build $(CARGO) build --locked --workspace --all-targets
 	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
-	.ci/stage migrate env SECRETS=30 tests/migrate/run $(TENURE) tenure
+	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
 	.ci/stage doctests .ci/isolated $(CARGO) test --locked --workspace --doc

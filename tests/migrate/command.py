@@ -54,7 +54,7 @@ class Migrate:
             [*self.command, *flags], env=self.environment, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
         )
         printed = done.stdout + done.stderr
-        assert done.returncode == status, f"{flags}: exit status {done.returncode}\n{printed[-20000:]}"
+        assert done.returncode == status, f"{flags}: exit status {done.returncode}\n{done.stderr[-500:]}{done.stdout[-3000:]}"
         assert not any(secret in printed for secret in self.secrets), "a secret was printed"
         return done
 

@@ -70,7 +70,7 @@ def write_identity(server: DevServer) -> None:
     """Writes the application's role, and policies that reach it through an alias and a group."""
     server.call("POST", "sys/auth/approle", {"type": "approle"})
     server.call("POST", "sys/auth/people", {"type": "userpass"})
-    lockout = {"user_lockout_config": {"lockout_threshold": "7"}, "max_lease_ttl": "9h"}
+    lockout = {"user_lockout_config": {"lockout_threshold": "7"}, "default_lease_ttl": "1h", "max_lease_ttl": "9h"}
     server.call("POST", "sys/auth/people/tune", lockout)
     server.call("POST", "auth/people/users/alice", {"password": MARKER, "policies": "shop"})
     role = {"token_policies": "shop", "token_ttl": "20m", "secret_id_bound_cidrs": "127.0.0.1/32"}
@@ -208,6 +208,30 @@ def write_roles(server: DevServer, source: str) -> list[str]:
     if source != "tenure":
         server.call("POST", "sys/mounts/ssh", {"type": "ssh"})
     return [*objects, "auth/approle/role/shop", "auth/people/users/alice", "auth/token/roles/ci"]
+
+
+def change_roles(server: DevServer, paths: list[str]) -> list[str]:
+    """Changes one object of each type, by setting or clearing a field. Returns their paths."""
+    changes: dict[str, dict[str, Any]] = {
+        "auth/kubernetes/role/web": {"audience": "other"},
+        "auth/jwt/role/ci": {"role_type": "jwt", "token_policies": [], "claim_mappings": {}},
+        "auth/cert/certs/web": {"allowed_common_names": ["api.example.com"]},
+        "auth/github/config": {"token_ttl": 60},
+        "auth/github/map/teams/web": {"value": "shop"},
+        "auth/aws/role/web": {"token_policies": []},
+        "auth/people/users/alice": {"token_bound_cidrs": ["10.0.0.0/8"]},
+        "auth/token/roles/ci": {"token_period": 60},
+        "aws/roles/web": {"max_sts_ttl": 7200},
+        "aws/roles/user": {"user_path": "/shop/"},
+        "database/roles/app": {"max_ttl": 120},
+        "pki/roles/web": {"allowed_domains": ["example.org"]},
+    }
+    changes = {path: body for path, body in changes.items() if path in paths}
+    changes["database/config/main"] = {"allowed_roles": ["app", "fixed"], "verify_connection": False}
+    changes["identity/entity/name/shop"] = {"disabled": True}
+    for path, body in changes.items():
+        server.call("POST", path, body)
+    return list(changes)
 
 
 def write_database(server: DevServer, postgres: others.Postgres | None) -> None:

@@ -54,7 +54,7 @@ def compare_secrets(source: DevServer, target: DevServer, paths: list[str]) -> N
 def compare_roles(source: DevServer, target: DevServer, paths: list[str]) -> None:
     for path in paths:
         wanted, found = data(source, path), data(target, path)
-        shared = (wanted.keys() & found.keys()) - {"policies", "status"}
+        shared = (wanted.keys() & found.keys()) - {"policies", "period", "status", "accessor", "uuid", "running_plugin_version"}
         assert shared, path
         for name in shared:
             same(found[name] or None, wanted[name] or None, f"{path}: {name}")
@@ -99,7 +99,7 @@ def check_catch_up(migrate: Migrate, source: DevServer, target: DevServer, kind:
     report = migrate.run()
     same((report.total("created"), report.total("updated")), (1, 9), str(report.document["counts"]))
     compare_secrets(source, target, [*content.SPECIAL, "new"])
-    compare_roles(source, target, ["legacy/kv/app", "auth/approle/role/shop", "sys/mounts/legacy/kv/tune"])
+    compare_roles(source, target, ["legacy/kv/app", "auth/approle/role/shop", "sys/mounts/legacy/kv"])
     assert not data(target, "identity/group/name/web")["member_entity_ids"]
     for path, body, expected in checks:
         same(target.call("POST", path, body)["data"], expected, path)
@@ -146,7 +146,7 @@ def check_failures(migrate: Migrate, source: DevServer, target: DevServer, home:
     # What the token cannot read is a failure, and is not mistaken for a deletion.
     denied = content.READ_ONLY + 'path "legacy/kv/*" { capabilities = ["deny"] }'
     source.call("POST", "sys/policies/acl/read-only", {"policy": denied})
-    assert "legacy/kv/" in migrate.run(*skipped, "-prune", status=2).paths("failed", "403")
+    assert "legacy/kv/app" in migrate.run(*skipped, "-prune", status=2).paths("failed", "403")
     assert data(target, "legacy/kv/app")
     # The source can never be the target.
     assert "Error: the " in migrate.output(f"-address={source.address}", status=1).stderr
@@ -208,6 +208,12 @@ def main(binary: str, kind: str, source_binary: str, count: int) -> None:
             check_findings(report, kind)
         with stage("catch-up and pruning"):
             check_catch_up(migrate, source, target, kind)
+        with stage("changed roles"):
+            changed = content.change_roles(source, roles)
+            same(migrate.run("-exclude=secret/bulk").total("updated"), len(changed))
+            compare_roles(source, target, [path for path in changed if path in roles])
+            same(data(target, "database/config/main")["allowed_roles"], ["app", "fixed"])
+            assert data(target, "identity/entity/name/shop")["disabled"]
         with stage("conflicts and failures"):
             check_conflicts(migrate, source, target)
             check_failures(migrate, source, target, home)

@@ -191,7 +191,9 @@ impl Contents<'_> {
                 let mut record = Record::at(&path, migration.source.fields(&path).await?);
                 fields::approle(migration, &mut record)?;
                 // The role is created with its ID, so that an interruption leaves no other one.
-                record.on_create = migration.source.fields(&id_path).await?;
+                record
+                    .on_create
+                    .extend(migration.source.fields(&id_path).await?);
                 Ok(record.copy(migration).await?.0)
             };
             let role_id = async {

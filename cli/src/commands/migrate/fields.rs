@@ -101,6 +101,9 @@ pub(super) fn token_role(migration: &Migration, record: &mut Record) -> Result<b
 
 pub(super) fn approle(migration: &Migration, record: &mut Record) -> Result<bool> {
     record.fields.remove("bound_cidr_list");
+    record
+        .on_create
+        .extend(record.fields.remove_entry("local_secret_ids"));
     if is_set(&record.fields, "bind_secret_id") {
         migration.not_copied(
             &record.name,

@@ -132,15 +132,17 @@ impl Record {
         fields.map(|(name, _)| name.as_str()).collect()
     }
 
+    fn is_default(&self, name: &str, fields: &Fields) -> bool {
+        let values = self.defaults.as_ref().zip(fields.get(name));
+        values.is_some_and(|(defaults, found)| is_equivalent(&defaults[name], found))
+    }
+
     fn compare(&self, current: Option<&Fields>) -> Comparison {
         let Some(current) = current else {
             return Comparison::Missing;
         };
         let differences = self.differences(current);
-        let is_default = |name: &&str| {
-            let values = self.defaults.as_ref().zip(current.get(*name));
-            values.is_some_and(|(defaults, found)| is_equivalent(&defaults[*name], found))
-        };
+        let is_default = |name: &&str| self.is_default(name, current);
         match (differences.is_empty(), differences.iter().all(is_default)) {
             (true, _) => Comparison::Equal,
             (_, true) => Comparison::Incomplete,
@@ -154,9 +156,10 @@ impl Record {
         migration: &Migration,
         current: Option<&Fields>,
     ) -> Result<()> {
-        let names = current
+        let mut names = current
             .map(|current| self.unreturned(current))
             .unwrap_or_default();
+        names.retain(|name| !self.is_default(name, &self.fields));
         match migration.state.get(&self.name) {
             Some(mut entry) if !names.is_empty() => {
                 let names = names.join(", ");

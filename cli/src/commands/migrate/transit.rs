@@ -1,6 +1,6 @@
 //! Copies exportable transit keys, by exporting their versions and restoring them as a backup.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::UNIX_EPOCH};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
@@ -252,14 +252,16 @@ impl Key {
         let key_type = text(&self.info, "type");
         let is_pem = key_type.starts_with("ecdsa") || key_type.starts_with("rsa");
         let created = self.info.get("keys").unwrap_or(&Value::Null);
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let versions = self.versions.iter().map(|(number, material)| {
-            // A symmetric version is described by a Unix time, and others by an object.
+            // A symmetric version is described by a Unix time, and others by an object. Vault does
+            // not describe the versions of an hmac key.
             let created = &created[number.to_string()];
             let entry = json!({
                 (if is_pem { "pem_key" } else { "key" }): material.key,
                 "hmac_key": material.hmac_key,
                 "time": created["creation_time"],
-                "creation_time": created.as_u64(),
+                "creation_time": created.as_u64().unwrap_or(now),
                 "convergent_version": 3,
             });
             (number.to_string(), entry)
