@@ -173,7 +173,7 @@ pub const GROUP_BYTES_MAX: usize = 64 << 10;
 pub const GROUP_MEMBERS_MAX: usize = 20_000;
 /// Maximum number of members that one request adds to and removes from a group, if it adds any. The
 /// changes must fit in one transaction.
-pub const GROUP_MEMBER_CHANGES_MAX: usize = 15_000;
+pub const GROUP_MEMBER_CHANGES_MAX: usize = 14_000;
 /// Number of members from which the index of a group's members is deleted as one range.
 pub const GROUP_RANGE_DELETE_ROWS_MIN: usize = 256;
 /// Maximum number of groups of which an entity or a group is a direct member.
