@@ -79,8 +79,8 @@ impl Fleet {
     pub async fn start(cluster: &ServerCluster, count: usize, ttl: Duration) -> Outcome<Self> {
         raise_file_limit()?;
         let root = cluster.client()?;
-        let written = root.write_policy("fleet", POLICY).await;
-        written.map_err(|error| error.to_string())?;
+        let write_policy = async || root.write_policy("fleet", POLICY).await;
+        wait_until("the policy is written", WAIT_TIMEOUT, write_policy).await?;
         let mut fleet = Self {
             shared: Arc::new(Shared {
                 urls: cluster.nodes.iter().map(ServerNode::url).collect(),
@@ -98,14 +98,20 @@ impl Fleet {
             for number in wave {
                 let (shared, root) = (Arc::clone(&fleet.shared), root.clone());
                 fleet.clients.spawn(async move {
-                    let failure = match Client::create(&shared, number, &root, ttl).await {
-                        Ok(client) => client.run().await,
-                        Err(failure) => failure,
+                    // An election can leave the outcome of the setup unknown. Start again with a
+                    // new token, so that the client has exactly one lease.
+                    let deadline = Instant::now() + WAIT_TIMEOUT;
+                    let failure = loop {
+                        match Client::create(&shared, number, &root, ttl).await {
+                            Ok(client) => break client.run().await,
+                            Err(failure) if Instant::now() >= deadline => break failure,
+                            Err(_) => sleep(Duration::from_millis(BACKOFF_MS.1)).await,
+                        }
                     };
                     shared.update(number, |status| status.failure = Some(failure));
                 });
             }
-            fleet.wait_connected(None, WAIT_TIMEOUT).await?;
+            fleet.wait_connected(None, 2 * WAIT_TIMEOUT).await?;
         }
         Ok(fleet)
     }

@@ -7,7 +7,7 @@ use crate::{
     token::TokenTarget,
 };
 
-const OPERATOR: &str = r#"path "*" { capabilities = ["create", "read", "update"] }"#;
+const OPERATOR: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }"#;
 
 fn wakes(event: &Event, topics: &[EventTopic<'_>]) -> bool {
     let mut is_shared = false;
