@@ -109,7 +109,7 @@ impl Workload {
                 return;
             }
             let (called, new) = (self.now(), ((number as u64) << 32) | step);
-            if step % 4 == 0 {
+            if step.is_multiple_of(4) {
                 if let Some((200, body)) = client.request("GET", path, "").await {
                     let value = body["data"]["data"]["value"].as_u64();
                     let version = body["data"]["metadata"]["version"].as_u64();
@@ -180,18 +180,15 @@ async fn kill_during_a_batch(cluster: &mut ServerCluster, workload: &Workload) -
 fn contended_writes_are_linearizable_when_the_leader_dies() {
     run("contention::failover", async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
+        let mut attempts = 0;
         for round in 0..scale() {
+            // An election can interrupt the setup, so each attempt uses new mounts.
+            let (mount, login) = wait_until("the mounts exist", WAIT_TIMEOUT, async || {
+                attempts += 1;
+                set_up(&cluster, format!("mount{attempts}")).await
+            })
+            .await?;
             let active = cluster.wait_active().await?;
-            let mut root = Http::connect(&cluster, active, cluster.root().expose()).await?;
-            if round == 0 {
-                mount_kv(&mut root).await?;
-            }
-            let mount = format!("login{round}");
-            let login = enable_approle(&mut root, &mount, SECRET_ID_USES).await?;
-            let quota = json!({"path": format!("auth/{mount}/"), "max_leases": SECRET_ID_USES});
-            let quota_path = format!("sys/quotas/lease-count/{mount}");
-            call(&mut root, "POST", &quota_path, quota).await?;
-
             let mut clients = Vec::new();
             for number in 0..WRITERS + LOGIN_CLIENTS {
                 clients.push(Connections::new(&cluster, active, number).await?);
@@ -202,7 +199,7 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
                 is_stopped: AtomicBool::new(false),
             };
             let (secret_path, login_path) =
-                (format!("hot/data/{round}"), format!("auth/{mount}/login"));
+                (format!("{mount}/data/key"), format!("auth/{mount}/login"));
             let login_body = login.to_string();
             let clients = clients.into_iter().enumerate();
             let clients = join_all(clients.map(async |(number, client)| match number {
@@ -245,6 +242,17 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
         }
         Ok(())
     });
+}
+
+/// Enables kv and AppRole under one name, with a quota. Returns the name and the body of a login.
+async fn set_up(cluster: &ServerCluster, mount: String) -> Outcome<(String, Value)> {
+    let root = &mut Http::connect(cluster, 0, cluster.root().expose()).await?;
+    mount_kv(root, &mount).await?;
+    let login = enable_approle(root, &mount, SECRET_ID_USES).await?;
+    let quota = json!({"path": format!("auth/{mount}/"), "max_leases": SECRET_ID_USES});
+    let quota_path = format!("sys/quotas/lease-count/{mount}");
+    call(root, "POST", &quota_path, quota).await?;
+    Ok((mount, login))
 }
 
 async fn check_logins(

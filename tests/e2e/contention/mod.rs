@@ -29,9 +29,9 @@ async fn call(http: &mut Http, method: &str, path: &str, body: Value) -> Outcome
     Ok(response.json())
 }
 
-async fn mount_kv(root: &mut Http) -> Outcome<()> {
+async fn mount_kv(root: &mut Http, name: &str) -> Outcome<()> {
     let mount = json!({"type": "kv", "options": {"version": "2"}});
-    call(root, "POST", "sys/mounts/hot", mount).await.map(drop)
+    call(root, "POST", &format!("sys/mounts/{name}"), mount).await.map(drop)
 }
 
 /// Enables AppRole at `mount` with one role, and returns the body of a login.
@@ -118,7 +118,7 @@ fn conflicting_requests_share_commits_and_stay_exact() {
         let cluster = start(scenario, options).await?;
         let root_token = cluster.root().expose().to_owned();
         let root = &mut Http::connect(&cluster, 0, &root_token).await?;
-        mount_kv(root).await?;
+        mount_kv(root, "hot").await?;
         let counted = enable_approle(root, "counted", LIMIT).await?;
         let limited = enable_approle(root, "limited", 0).await?;
         let quota = json!({"path": "auth/limited/", "max_leases": LIMIT});

@@ -21,7 +21,7 @@ fn operations(writes: &[(u8, Option<u8>)]) -> Vec<txn::Op> {
         Some(value) => txn::Op::Put {
             key: key(number),
             value: Bytes::from(vec![value; usize::from(value)]),
-            create_revision: (value % 2 == 0).then_some(1),
+            create_revision: value.is_multiple_of(2).then_some(1),
         },
         None => txn::Op::Delete(key(number)),
     };
