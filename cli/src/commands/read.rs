@@ -36,13 +36,15 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
     }
     let id = client.last_request_id();
     let deleted = read.deleted;
-    let report = match (read.auth.take(), read.lease_id.is_empty()) {
-        (Some(mut auth), _) => {
-            auth.warnings.extend(read.warnings);
-            auth_report(auth, id)
-        }
-        (None, true) => data_report(&read.data, read.lease_duration, read.warnings, id)?,
-        (None, false) => leased_report(read, id)?,
+    if let Some(mut auth) = read.auth.take() {
+        auth.warnings.extend(read.warnings);
+        let report = auth_report(auth, id);
+        (args.common.output).show(&report, context.env, context.console)?;
+        return Ok(code::OK);
+    }
+    let report = match read.lease_id.is_empty() {
+        true => data_report(&read.data, read.lease_duration, read.warnings, id)?,
+        false => leased_report(read, id)?,
     };
     args.common
         .output

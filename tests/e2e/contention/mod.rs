@@ -31,7 +31,9 @@ async fn call(http: &mut Http, method: &str, path: &str, body: Value) -> Outcome
 
 async fn mount_kv(root: &mut Http, name: &str) -> Outcome<()> {
     let mount = json!({"type": "kv", "options": {"version": "2"}});
-    call(root, "POST", &format!("sys/mounts/{name}"), mount).await.map(drop)
+    call(root, "POST", &format!("sys/mounts/{name}"), mount)
+        .await
+        .map(drop)
 }
 
 /// Enables AppRole at `mount` with one role, and returns the body of a login.
