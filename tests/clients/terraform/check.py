@@ -52,7 +52,7 @@ NOT_IMPORTED = {
     "vault_generic_endpoint": {"data_json", "disable_delete", "ignore_absent_fields"},
     "vault_identity_entity": {"external_policies"},
     "vault_identity_group": {"external_policies", "external_member_entity_ids", "external_member_group_ids"},
-    "vault_jwt_auth_backend": {"oidc_client_secret", "disable_remount"},
+    "vault_jwt_auth_backend": {"oidc_client_secret", "description", "disable_remount"},
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions", "disable_read"},
     "vault_token": {"ttl", "explicit_max_ttl"},
