@@ -34,6 +34,7 @@ NOT_IMPORTABLE = PKI_ACTIONS | {
     "vault_approle_auth_backend_role_secret_id",
     "vault_audit_request_header",
     "vault_aws_auth_backend_login",
+    "vault_cert_auth_backend_role",
     "vault_identity_entity_policies",
     "vault_identity_group_member_entity_ids",
     "vault_identity_group_member_group_ids",
