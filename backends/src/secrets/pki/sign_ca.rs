@@ -217,7 +217,11 @@ fn sign_self_issued(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         },
         extensions,
     };
-    let signed = signer.sign(request, &mut template, SignatureOptions::new(0, false)?)?;
+    let signed = signer.sign(
+        request,
+        &mut template,
+        SignatureOptions::from_identifier(original.signed.algorithm),
+    )?;
     let output = Output::default();
     let data = json!({
         "certificate": output.certificate(&signed),

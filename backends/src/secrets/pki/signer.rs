@@ -53,6 +53,16 @@ impl SignatureOptions {
         Ok(Self { hash, use_pss })
     }
 
+    /// Returns the options of an existing signature, given its encoded algorithm identifier.
+    pub fn from_identifier(identifier: &[u8]) -> Self {
+        let (hash, use_pss) = match Algorithm::parse(identifier) {
+            Some(Algorithm::RsaPkcs1(hash)) => (hash, false),
+            Some(Algorithm::RsaPss(hash)) => (hash, true),
+            _ => (Hash::Sha256, false),
+        };
+        Self { hash, use_pss }
+    }
+
     /// Reads [`SIGNATURE_FIELDS`].
     pub fn read(request: &Request<'_>) -> Result<Self, RequestError> {
         let bits = request.number(&SIGNATURE_BITS)?.unwrap_or(0);

@@ -34,7 +34,6 @@ pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
 
 /// Returns whether an ASCII name is a host name. Its first label may contain one wildcard.
 pub(super) fn is_host(name: &str) -> bool {
-    let name = name.strip_suffix('.').unwrap_or(name);
     let is_label = |(index, label): (usize, &str)| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '*' && index == 0;
         (1..=LABEL_BYTES_MAX).contains(&label.len())

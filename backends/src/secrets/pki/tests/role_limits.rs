@@ -344,7 +344,7 @@ fn names_follow_the_role() {
         (
             "allow_any_name",
             "anything.test * 10.0.0.1",
-            "-a.test a..test a@b@c \u{212a}.test",
+            "-a.test a.test. a..test a@b@c \u{212a}.test",
         ),
     ] {
         pki.role(json!({"allowed_domains": "shop.test,bücher.test,pr-*.ci.test", flags: true}));
