@@ -42,7 +42,7 @@ fn key_types_support_their_advertised_operations() {
         );
     }
     let key_names = cluster.list("t/keys").unwrap();
-    assert_eq!(key_names.len(), 9);
+    assert_eq!(key_names.len(), 10);
 }
 
 #[test]
