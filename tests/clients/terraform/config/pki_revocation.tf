@@ -1,6 +1,8 @@
+# When it imports a CRL configuration, the provider strips any final letters of "config/crl" from
+# the mount path.
 resource "vault_mount" "pki_revocation" {
   type        = "pki"
-  path        = "pki-revocation"
+  path        = "pki-revoked"
   description = local.text
 }
 
