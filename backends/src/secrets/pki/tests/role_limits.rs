@@ -487,7 +487,7 @@ fn only_the_path_overrides_the_issuer_of_a_role() {
         pki.post("issue/r", json!({"issuer_ref": "other"}))["issuing_ca"],
         root
     );
-    let request = json!({"csr": csr(&name(&[]), &[]), "issuer_ref": "other"});
+    let request = json!({"csr": csr(&name(&[]), &[]), "issuer_ref": "other", "ttl": "1h"});
     assert_eq!(
         pki.post("sign-verbatim/r", request.clone())["issuing_ca"],
         root
