@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Default maximum number of client connections, with which one node can hold a fleet of 10,000
-/// clients. An idle one costs about 20 KiB, so about 240 MiB in total. Above the limit, a new
+/// clients. An idle one costs about 24 KiB, so about 290 MiB in total. Above the limit, a new
 /// connection preempts the lowest-priority one, or is closed before its handshake.
 pub const CONNECTIONS_MAX: usize = 12_288;
 /// Highest configurable `max_connections`.
