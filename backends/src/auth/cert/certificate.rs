@@ -64,9 +64,8 @@ impl Certificate {
 
     /// Parses the certificates in PEM text. Returns `None` if one is malformed.
     pub fn parse_pem(text: &str) -> Option<Vec<Self>> {
-        let blocks = pem::parse_many(text).ok()?;
-        let blocks = blocks.iter().filter(|block| block.tag() == "CERTIFICATE");
-        blocks
+        pem_blocks(text, "CERTIFICATE")?
+            .iter()
             .map(|block| Self::parse(block.contents()).ok())
             .collect()
     }
@@ -164,6 +163,14 @@ impl Certificate {
         };
         verify() == Some(true)
     }
+}
+
+/// Returns the PEM blocks with this tag, or `None` if any block is malformed or cut off.
+pub(super) fn pem_blocks(text: &str, tag: &str) -> Option<Vec<pem::Pem>> {
+    let mut blocks = pem::parse_many(text).ok()?;
+    let is_complete = blocks.len() == text.matches("-----BEGIN ").count();
+    blocks.retain(|block| block.tag() == tag);
+    is_complete.then_some(blocks)
 }
 
 /// Splits a DER sequence into its encoded elements.

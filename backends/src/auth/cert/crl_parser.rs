@@ -6,7 +6,7 @@ use prost::Message;
 use x509_cert::time::Time;
 use zeroize::Zeroizing;
 
-use super::certificate::{sequence, without_leading_zeros};
+use super::certificate::{pem_blocks, sequence, without_leading_zeros};
 use crate::{external_call::Computation, limits::CERT_SERIAL_BYTES_MAX};
 
 /// Parses a DER or PEM file into an encoded [`ParsedCrl`], or into nothing if it is malformed. A
@@ -36,8 +36,7 @@ fn parse_file(file: &[u8]) -> Option<ParsedCrl> {
     if AnyRef::from_der(file).is_ok() {
         add_crl(file, &mut all)?;
     } else {
-        let mut blocks = pem::parse_many(file).ok()?;
-        blocks.retain(|block| block.tag() == "X509 CRL");
+        let blocks = pem_blocks(&String::from_utf8_lossy(file), "X509 CRL")?;
         if blocks.is_empty() {
             return None;
         }

@@ -346,6 +346,7 @@ fn a_role_is_validated_and_keeps_omitted_fields() {
         ("certificate", "@ca.pem".to_owned()),
         ("certificate", ca.pem() + &ca.key.serialize_pem()),
         ("certificate", server.pem()),
+        ("certificate", ca.pem() + &ca.pem()[..100]),
         ("required_extensions", "2.1.1".to_owned()),
         ("allowed_metadata_extensions", "region".to_owned()),
         ("ocsp_servers_override", "ldap://ocsp.test".to_owned()),

@@ -79,10 +79,11 @@ fn a_crl_stops_logins_and_renewals_for_the_whole_chain() {
             assert_fails(cluster.renew(&token), "revoked");
         }
     }
-    assert_fails(
-        cluster.write(CRL, json!({"crl": root.pem()})),
-        "failed to parse CRL",
-    );
+    let complete = crl(&prod, 1, [200]).pem().unwrap();
+    for file in [root.pem(), format!("{complete}{}", &complete[..100])] {
+        let written = cluster.write(CRL, json!({"crl": file}));
+        assert_fails(written, "failed to parse CRL");
+    }
     assert_fails(cluster.write(CRL, json!({})), "exactly one");
     assert_eq!(cluster.read(CRL).unwrap()["serials"], json!({"5000": {}}));
     upload(&mut cluster, &prod, []);
