@@ -164,7 +164,13 @@ impl OcspSettings {
             _ if !self.enabled => Status::Good,
             Some(issuer) if issuer.der == leaf.der => Status::Good,
             Some(issuer) => self.query(request, leaf, issuer)?,
-            None => Status::Unknown("the certificate's issuer is not known"),
+            // This never fails open, or a revoked client could log in by omitting its issuer.
+            None => {
+                return Ok(Status::Unknown(
+                    "the certificate's issuer is not known; add it to the role's \
+                     ocsp_ca_certificates",
+                ));
+            }
         };
         Ok(match status {
             Status::Unknown(_) if self.fail_open => Status::Good,

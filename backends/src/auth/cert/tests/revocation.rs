@@ -312,9 +312,12 @@ fn ocsp_settings_decide_between_responders() {
         );
     }
     // A role that trusts only the client's certificate finds the issuer in the presented chain.
-    set_role(&mut cluster, &orders, ocsp_role(json!({})));
     set_responders(&mut cluster, [good; 2]);
-    assert_fails(log_in(&mut cluster, &[&orders]), "issuer is not known");
+    for fail_open in [true, false] {
+        let role = ocsp_role(json!({"ocsp_fail_open": fail_open}));
+        set_role(&mut cluster, &orders, role);
+        assert_fails(log_in(&mut cluster, &[&orders]), "issuer is not known");
+    }
     let token = log_in(&mut cluster, &[&orders, &ca]).unwrap().id;
     for unbound in [false, true] {
         cluster
