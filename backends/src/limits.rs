@@ -131,15 +131,15 @@ pub const CERT_TRUSTED_MAX: usize = 500;
 pub const CERT_METADATA_EXTENSIONS_MAX: usize = 50;
 /// Maximum size of a serial number on a CRL. RFC 5280 allows 20 bytes.
 pub const CERT_SERIAL_BYTES_MAX: usize = 64;
-/// Maximum size of a request that uploads a CRL. It equals the default `max_request_size`.
-pub const CERT_CRL_UPLOAD_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of a request that uploads a CRL. It equals the highest `max_request_size`.
+pub const CERT_CRL_UPLOAD_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of a downloaded CRL.
 pub const CERT_CRL_FILE_BYTES_MAX: usize = 16 << 20;
-/// Maximum encoded size of a CRL's serial numbers, which are written in one transaction. It holds
-/// 85,000 serial numbers of 20 bytes.
-pub const CERT_CRL_SERIAL_BYTES_MAX: usize = 1_900_000;
-/// Average number of serial numbers in one record of a CRL.
-pub const CERT_CRL_BUCKET_SERIALS: usize = 500;
+/// Maximum total size of a CRL's serial numbers, each padded to the length of the longest. They are
+/// written in one transaction. It holds 101,000 serial numbers of 20 bytes.
+pub const CERT_CRL_SERIAL_BYTES_MAX: usize = 2_020_000;
+/// Average size of the serial numbers in one record of a CRL.
+pub const CERT_CRL_BUCKET_BYTES: usize = 10_000;
 /// Time limit for downloading a CRL.
 pub const CERT_CRL_DOWNLOAD_MS_MAX: u64 = 60_000;
 /// Interval at which a CRL is downloaded again, even before its `nextUpdate` time.

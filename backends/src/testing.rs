@@ -94,7 +94,8 @@ pub fn plan(
     )
 }
 
-fn plan_with(
+/// Like [`plan`], with the results of external calls.
+pub fn plan_with(
     context: Context<'_>,
     caller: &CallerToken,
     (path, request): (&str, TestRequest<'_>),

@@ -145,7 +145,7 @@ impl Certificate {
         self.fields.subject == other.fields.issuer && self.has_signed(&other.der)
     }
 
-    /// Returns whether this certificate's key signed a certificate or a basic OCSP response.
+    /// Returns whether this certificate's key signed a certificate, a CRL or a basic OCSP response.
     pub fn has_signed(&self, document: &[u8]) -> bool {
         let verify = || {
             let [content, algorithm, signature, ..] = sequence(document).ok()?[..] else {

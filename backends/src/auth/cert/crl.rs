@@ -3,6 +3,9 @@
 //!
 //! The serial numbers are spread over buckets by their hash, so a login reads one small record per
 //! CRL and certificate.
+//!
+//! **Invariant:** a refresh over plain HTTP removes a serial number only if a trusted CA signed the
+//! new CRL, so nobody on the network can undo a revocation.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message;
@@ -12,16 +15,16 @@ use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
 use super::{
-    certificate::decimal,
-    crl_parser::{PARSE_CRL, ParsedCrl},
-    role::name,
+    certificate::{decimal, without_leading_zeros},
+    crl_parser::{CrlFile, PARSE_CRL, ParsedCrl},
+    role::{Role, name},
 };
 use crate::{
     backend::Reply,
     external_call::Download,
     fields::{Field, FieldKind},
     limits::{
-        CERT_CRL_BUCKET_SERIALS, CERT_CRL_DOWNLOAD_MS_MAX, CERT_CRL_FILE_BYTES_MAX,
+        CERT_CRL_BUCKET_BYTES, CERT_CRL_DOWNLOAD_MS_MAX, CERT_CRL_FILE_BYTES_MAX,
         CERT_CRL_REFRESH_MS, CERT_CRL_SERIAL_BYTES_MAX,
     },
     records::Record,
@@ -37,6 +40,9 @@ const URL: Field = Field::new(
 );
 
 pub(super) const FIELDS: &[Field] = &[CRL, URL];
+
+const SERIALS_KEPT: &str = "the download lacks serial numbers, which stay revoked; over plain HTTP, \
+     only a newer CRL from the same CA can remove them, and a role must list that CA";
 
 /// A stored CRL, without its serial numbers.
 #[derive(prost::Message)]
@@ -58,6 +64,9 @@ struct Crl {
     /// Why the last refresh failed. Empty if it succeeded.
     #[prost(string, tag = "7")]
     refresh_problem: String,
+    /// See [`ParsedCrl::scope`].
+    #[prost(bytes = "vec", tag = "8")]
+    scope: Vec<u8>,
 }
 
 impl Record for Crl {
@@ -67,8 +76,33 @@ impl Record for Crl {
 /// Some of a CRL's serial numbers. Its group is the CRL's name, and its name is its index.
 #[derive(prost::Message)]
 struct Bucket {
-    #[prost(bytes = "vec", repeated, tag = "1")]
-    serials: Vec<Vec<u8>>,
+    /// The serial numbers one after another, each padded with leading zeros to `width` bytes.
+    #[prost(bytes = "vec", tag = "1")]
+    padded: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    width: u64,
+}
+
+impl Bucket {
+    fn new(serials: &[Vec<u8>]) -> Self {
+        let (width, mut padded) = (width(serials), Vec::new());
+        for serial in serials {
+            padded.resize(padded.len() + width - serial.len(), 0);
+            padded.extend_from_slice(serial);
+        }
+        let width = width as u64;
+        Self { padded, width }
+    }
+
+    fn serials(&self) -> impl Iterator<Item = &[u8]> {
+        let width = usize::try_from(self.width).unwrap_or(usize::MAX).max(1);
+        self.padded.chunks(width).map(without_leading_zeros)
+    }
+}
+
+/// Returns the length of the longest serial number. Zero takes one byte.
+fn width(serials: &[Vec<u8>]) -> usize {
+    serials.iter().map(Vec::len).fold(1, usize::max)
 }
 
 impl Record for Bucket {
@@ -81,6 +115,16 @@ impl Crl {
         let is_old = now.get() >= self.stored_at_ms.saturating_add(CERT_CRL_REFRESH_MS);
         !self.url.is_empty() && (is_outdated || is_old)
     }
+
+    /// Returns whether a download is known to be this CRL's successor.
+    fn may_be_replaced_by(&self, new: &ParsedCrl) -> bool {
+        is_https(&self.url)
+            || (new.is_verified && new.scope == self.scope && new.this_update > self.this_update_s)
+    }
+}
+
+fn is_https(url: &str) -> bool {
+    HttpUrl::parse(url).is_ok_and(|url| url.is_tls())
 }
 
 fn bucket_index(serial: &[u8], bucket_count: u32) -> u32 {
@@ -105,7 +149,7 @@ impl Crls {
     pub fn contains(&self, request: &Request<'_>, serial: &[u8]) -> Result<bool, RequestError> {
         for (name, crl) in &self.0 {
             let bucket = bucket(request, name, bucket_index(serial, crl.bucket_count))?;
-            if bucket.serials.iter().any(|revoked| revoked == serial) {
+            if bucket.serials().any(|revoked| revoked == serial) {
                 return Ok(true);
             }
         }
@@ -126,12 +170,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (crl, mut serials) = (find(request, &name)?, Map::new());
     for index in 0..crl.bucket_count {
         let bucket = bucket(request, &name, index)?;
-        serials.extend(
-            bucket
-                .serials
-                .iter()
-                .map(|serial| (decimal(serial), json!({}))),
-        );
+        serials.extend(bucket.serials().map(|serial| (decimal(serial), json!({}))));
     }
     let valid_until = match crl.next_update_s {
         Some(at) => go_time::format(UnixMillis::new(at * 1000), "2006-01-02T15:04:05Z07:00"),
@@ -158,7 +197,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let file = request.text(&CRL)?.unwrap_or_default();
     let url = request.text(&URL)?.unwrap_or_default();
     let (field, parsed) = match (file.is_empty(), url.is_empty()) {
-        (false, true) => (CRL, parse(request, file.as_bytes())?),
+        (false, true) => (CRL, parse(request, file.as_bytes(), Vec::new())?),
         (true, false) => {
             HttpUrl::parse(&url).map_err(|problem| RequestError::argument(URL.name, problem))?;
             (URL, download(request, &url)?)
@@ -169,10 +208,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             ));
         }
     };
+    let parsed = parsed.and_then(check_size);
     let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
     let name = name(request);
     let old = request.get::<Crl>(&name)?.unwrap_or_default();
-    store(request, &name, Crl { url, ..old }, parsed)?;
+    let refresh_problem = String::new();
+    store(request, &name, Crl { url, refresh_problem, ..old }, parsed)?;
     Ok(Reply::default())
 }
 
@@ -184,16 +225,26 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let Some((name, mut crl)) = due else {
         return Ok(Reply::default());
     };
-    // An outdated copy, from a cache or an attacker, must not undo revocations.
-    let parsed = download(request, &crl.url)?.and_then(|parsed| {
-        match parsed.this_update < crl.this_update_s {
-            true => Err("the downloaded CRL is older than the stored one".to_owned()),
-            false => Ok(parsed),
+    let old_problem = std::mem::take(&mut crl.refresh_problem);
+    let parsed = match download(request, &crl.url)? {
+        // An outdated copy, from a cache or an attacker, must not undo revocations.
+        Ok(parsed) if parsed.this_update < crl.this_update_s => {
+            Err("the downloaded CRL is older than the stored one".to_owned())
         }
-    });
-    match parsed {
+        Ok(parsed) if crl.may_be_replaced_by(&parsed) => Ok(parsed),
+        Ok(parsed) => {
+            let downloaded_count = parsed.serials.len();
+            let merged = merge(request, &name, &crl, parsed)?;
+            if merged.serials.len() > downloaded_count {
+                crl.refresh_problem = SERIALS_KEPT.to_owned();
+            }
+            Ok(merged)
+        }
+        Err(problem) => Err(problem),
+    };
+    match parsed.and_then(check_size) {
         Ok(parsed) => store(request, &name, crl, parsed)?,
-        Err(problem) if problem == crl.refresh_problem => {}
+        Err(problem) if problem == old_problem => {}
         Err(problem) => {
             crl.refresh_problem = problem;
             request.put(&name, &crl)?;
@@ -202,6 +253,26 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     Ok(Reply {
         next_page: name,
         ..Reply::default()
+    })
+}
+
+/// Returns the stored CRL with the serial numbers of `new` added.
+fn merge(
+    request: &Request<'_>,
+    name: &str,
+    stored: &Crl,
+    mut new: ParsedCrl,
+) -> Result<ParsedCrl, RequestError> {
+    for index in 0..stored.bucket_count {
+        let bucket = bucket(request, name, index)?;
+        new.serials.extend(bucket.serials().map(<[u8]>::to_vec));
+    }
+    new.serials.sort_unstable();
+    new.serials.dedup();
+    Ok(ParsedCrl {
+        this_update: stored.this_update_s,
+        scope: stored.scope.clone(),
+        ..new
     })
 }
 
@@ -216,52 +287,69 @@ fn download(request: &Request<'_>, url: &str) -> Result<Result<ParsedCrl, String
         time_limit_ms: CERT_CRL_DOWNLOAD_MS_MAX,
     });
     match downloaded? {
-        Ok(file) => parse(request, file),
+        Ok(file) if is_https(url) => parse(request, file, Vec::new()),
+        Ok(file) => {
+            let roles = request.all_records::<Role>()?.into_iter();
+            parse(request, file, roles.map(|(_, role)| role.certificate).collect())
+        }
         Err(problem) => Ok(Err(format!("failed to download the CRL: {problem}"))),
     }
 }
 
 /// Parses a CRL. The inner error says why it is unusable.
-fn parse(request: &Request<'_>, file: &[u8]) -> Result<Result<ParsedCrl, String>, RequestError> {
-    let encoded = request.compute(PARSE_CRL, Zeroizing::new(file.to_vec()))?;
+fn parse(
+    request: &Request<'_>,
+    content: &[u8],
+    trusted: Vec<String>,
+) -> Result<Result<ParsedCrl, String>, RequestError> {
+    let content = content.to_vec();
+    let input = CrlFile { content, trusted }.encode_to_vec();
+    let encoded = request.compute(PARSE_CRL, Zeroizing::new(input))?;
     Ok(match ParsedCrl::decode(encoded) {
-        _ if encoded.len() > CERT_CRL_SERIAL_BYTES_MAX => Err(format!(
-            "the CRL's serial numbers take more than {CERT_CRL_SERIAL_BYTES_MAX} bytes; use OCSP, \
-             or remove expired certificates from the CRL"
-        )),
         Ok(parsed) if !encoded.is_empty() => Ok(parsed),
         _ => Err("failed to parse CRL: it must be an X.509 CRL in PEM or DER form".to_owned()),
     })
 }
 
-/// Replaces the contents of `old`.
+fn check_size(parsed: ParsedCrl) -> Result<ParsedCrl, String> {
+    let count_max = CERT_CRL_SERIAL_BYTES_MAX / width(&parsed.serials);
+    match parsed.serials.len() <= count_max {
+        true => Ok(parsed),
+        false => Err(format!(
+            "the CRL has more than {count_max} serial numbers; use OCSP, or remove expired \
+             certificates from the CRL"
+        )),
+    }
+}
+
+/// Replaces the contents of `old`, but keeps its `url` and `refresh_problem`.
 fn store(
     request: &mut Request<'_>,
     name: &str,
     old: Crl,
     parsed: ParsedCrl,
 ) -> Result<(), RequestError> {
-    let all = Bucket {
-        serials: parsed.serials,
-    };
-    let bucket_count = all.serials.len().div_ceil(CERT_CRL_BUCKET_SERIALS);
+    let (all, now) = (Bucket::new(&parsed.serials), request.context.now);
+    let bucket_count = all.padded.len().div_ceil(CERT_CRL_BUCKET_BYTES);
     let crl = Crl {
         bucket_count: u32::try_from(bucket_count).unwrap_or(u32::MAX),
         serials_hash: digest(&SHA256, &all.encode_to_vec()).as_ref().to_vec(),
         url: old.url,
-        this_update_s: parsed.this_update,
+        // A date in the future would make every later CRL look older.
+        this_update_s: parsed.this_update.min(now.as_seconds()),
         next_update_s: parsed.next_update,
-        stored_at_ms: request.context.now.get(),
-        refresh_problem: String::new(),
+        stored_at_ms: now.get(),
+        refresh_problem: old.refresh_problem,
+        scope: parsed.scope,
     };
     if (crl.bucket_count, &crl.serials_hash) != (old.bucket_count, &old.serials_hash) {
-        let mut buckets: Vec<_> = (0..bucket_count).map(|_| Bucket::default()).collect();
-        for serial in all.serials {
+        let mut buckets = vec![Vec::new(); bucket_count];
+        for serial in parsed.serials {
             let index = bucket_index(&serial, crl.bucket_count);
-            buckets[index as usize].serials.push(serial);
+            buckets[index as usize].push(serial);
         }
-        for (index, bucket) in buckets.iter().enumerate() {
-            request.put((name, &index.to_string()), bucket)?;
+        for (index, serials) in buckets.iter().enumerate() {
+            request.put((name, &index.to_string()), &Bucket::new(serials))?;
         }
         for index in crl.bucket_count..old.bucket_count {
             request.delete::<Bucket>((name, &index.to_string()));

@@ -73,7 +73,7 @@ pub(super) const FIELDS: [Field; 20] = [
 pub(super) struct Role {
     /// The trusted certificates in PEM, as they were written.
     #[prost(string, tag = "1")]
-    certificate: String,
+    pub certificate: String,
     #[prost(string, tag = "2")]
     pub display_name: String,
     #[prost(message, required, tag = "3")]

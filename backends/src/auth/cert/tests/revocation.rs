@@ -1,13 +1,15 @@
 //! Tests of CRLs and OCSP, against a mock server.
 
-use std::time::Duration;
+use std::{sync::mpsc, time::Duration};
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use der::{
     Decode, Encode,
     asn1::{BitString, GeneralizedTime, Null},
     oid::ObjectIdentifier,
 };
-use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SigningKey};
+use rcgen::{CertificateRevocationListParams, CrlDistributionPoint, CrlIssuingDistributionPoint, KeyIdMethod, RevokedCertParams, SerialNumber, SigningKey};
+use tenure_core::token::identify;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_ocsp::{
     BasicOcspResponse, CertStatus, OcspGeneralizedTime, OcspRequest, OcspResponse, ResponderId,
@@ -35,21 +37,32 @@ fn crl(
     day: u8,
     serials: impl IntoIterator<Item = u64>,
 ) -> rcgen::CertificateRevocationList {
-    let revoked = serials.into_iter().map(|serial| RevokedCertParams {
-        serial_number: serial.into(),
+    let params = crl_params(day, serials.into_iter().map(SerialNumber::from));
+    params.signed_by(&ca.as_issuer()).unwrap()
+}
+
+fn crl_params(day: u8, serials: impl Iterator<Item = SerialNumber>) -> CertificateRevocationListParams {
+    let revoked = serials.map(|serial_number| RevokedCertParams {
+        serial_number,
         revocation_time: date_time_ymd(2023, 11, 1),
         reason_code: None,
         invalidity_date: None,
     });
-    let params = CertificateRevocationListParams {
+    CertificateRevocationListParams {
         this_update: date_time_ymd(2023, 11, day),
         next_update: date_time_ymd(2023, 12, 1),
         crl_number: 1_u64.into(),
         issuing_distribution_point: None,
         revoked_certs: revoked.collect(),
         key_identifier_method: KeyIdMethod::Sha256,
-    };
-    params.signed_by(&ca.as_issuer()).unwrap()
+    }
+}
+
+/// Serves a file at every URL, and lets the mount refresh its CRLs.
+fn serve(cluster: &mut TestCluster, file: Result<Vec<u8>, String>) {
+    cluster.downloads = Box::new(move |_| file.clone());
+    cluster.advance_seconds(300);
+    cluster.run_periodic("auth/cert");
 }
 
 fn upload(cluster: &mut TestCluster, ca: &Identity, serials: impl IntoIterator<Item = u64>) {
@@ -64,7 +77,7 @@ fn a_crl_stops_logins_and_renewals_for_the_whole_chain() {
     let orders = with_serial("orders", &prod, 200, false);
     set_role(&mut cluster, &root, json!({}));
     let token = log_in(&mut cluster, &[&orders, &prod]).unwrap().id;
-    for serials in [1..1_200, 5_000..5_001] {
+    for serials in [0..1_200, 5_000..5_001] {
         upload(&mut cluster, &prod, serials.clone());
         let listed = cluster.read(CRL).unwrap();
         assert_eq!(
@@ -104,11 +117,6 @@ fn a_downloaded_crl_is_refreshed_and_survives_failures() {
         cluster.write(CRL, source.clone()),
         "url: failed to download",
     );
-    let serve = |cluster: &mut TestCluster, file: Result<Vec<u8>, String>| {
-        cluster.downloads = Box::new(move |_| file.clone());
-        cluster.advance_seconds(300);
-        cluster.run_periodic("auth/cert");
-    };
     let empty = crl(&ca, 1, []).der().to_vec();
     serve(&mut cluster, Ok(empty.clone()));
     for path in ["auth/cert/crls/first", CRL] {
@@ -130,6 +138,67 @@ fn a_downloaded_crl_is_refreshed_and_survives_failures() {
         assert_fails(log_in(&mut cluster, &[&orders]), "revoked");
         let warnings = cluster.read_with(CRL, json!({})).unwrap().warnings;
         assert!(warnings[0].contains(problem), "{warnings:?}");
+    }
+}
+
+#[test]
+fn over_plain_http_only_the_ca_can_undo_a_revocation() {
+    let (mut cluster, ca) = (new_cluster(), Identity::ca("ca", None));
+    let (namesake, other) = (Identity::ca("ca", None), Identity::ca("other", None));
+    let role = json!({"certificate": ca.pem() + &other.pem()});
+    cluster.write("auth/cert/certs/app", role).unwrap();
+    serve(&mut cluster, Ok(crl(&ca, 1, [7]).der().to_vec()));
+    let secure = "auth/cert/crls/secure";
+    for (path, url) in [(CRL, "http://crl.test"), (secure, "https://crl.test")] {
+        cluster.write(path, json!({"url": url})).unwrap();
+    }
+    let mut partition = crl_params(2, std::iter::empty());
+    partition.issuing_distribution_point = Some(CrlIssuingDistributionPoint {
+        distribution_point: CrlDistributionPoint {
+            uris: vec!["http://crl.test/2".to_owned()],
+        },
+        scope: None,
+    });
+    for file in [
+        crl(&ca, 1, [8]),
+        crl(&other, 2, []),
+        partition.signed_by(&ca.as_issuer()).unwrap(),
+        crl(&namesake, 30, []),
+    ] {
+        serve(&mut cluster, Ok(file.der().to_vec()));
+        let read = cluster.read_with(CRL, json!({})).unwrap();
+        assert!(read.warnings[0].contains("stay revoked"));
+        assert_eq!(reply_json(read)["serials"], json!({"7": {}, "8": {}}));
+    }
+    assert_eq!(cluster.read(secure).unwrap()["serials"], json!({}));
+    serve(&mut cluster, Ok(crl(&ca, 2, [9]).der().to_vec()));
+    let read = cluster.read_with(CRL, json!({})).unwrap();
+    assert!(read.warnings.is_empty(), "{:?}", read.warnings);
+    assert_eq!(reply_json(read)["serials"], json!({"9": {}}));
+}
+
+#[test]
+fn a_crl_holds_100_000_serial_numbers_of_20_bytes() {
+    let (mut cluster, ca) = (new_cluster(), Identity::ca("ca", None));
+    set_role(&mut cluster, &ca, json!({}));
+    let serial = |index: u32| SerialNumber::from([&[0x40; 16][..], &index.to_be_bytes()[..]].concat());
+    let file = crl_params(1, (0..100_000).map(serial)).signed_by(&ca.as_issuer());
+    serve(&mut cluster, Ok(file.unwrap().der().to_vec()));
+    let source = json!({"url": "https://crl.test"}).to_string();
+    let root = cluster.root.clone();
+    let written = cluster.execute(|context, random, calls| {
+        let (caller, request) = (identify(context, &root)?, TestRequest::Write(source.as_bytes()));
+        let planned = plan_with(context, &caller, (CRL, request), random, calls)?;
+        // The replicated store allows 2 MiB.
+        assert!(planned.txn.size_bytes() < (2 << 20) - (32 << 10));
+        Ok(planned)
+    });
+    written.unwrap();
+    for (index, is_accepted) in [(0, false), (99_999, false), (100_000, true)] {
+        let client = Identity::new("orders", Some(&ca), |params| {
+            params.serial_number = Some(serial(index));
+        });
+        assert_eq!(log_in(&mut cluster, &[&client]).is_ok(), is_accepted);
     }
 }
 
@@ -328,4 +397,40 @@ fn ocsp_settings_decide_between_responders() {
             assert_eq!(cluster.renew(&token).err().unwrap().reason, reason);
         }
     }
+}
+
+#[test]
+fn the_pki_engine_serves_as_a_responder() {
+    let mut cluster = new_cluster();
+    cluster.mount("pki", &crate::secrets::pki::BACKEND);
+    let root = json!({"common_name": "ca", "key_type": "ec", "ttl": "24h"});
+    let root = cluster.write("pki/root/generate/internal", root).unwrap();
+    let urls = json!({"ocsp_servers": "http://pki.test/v1/pki/ocsp"});
+    cluster.write("pki/config/urls", urls).unwrap();
+    let role = json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"});
+    cluster.write("pki/roles/app", role).unwrap();
+    let issued = cluster.write("pki/issue/app", json!({"common_name": "orders"})).unwrap();
+    let role = json!({"certificate": root["certificate"], "ocsp_enabled": true});
+    cluster.write("auth/cert/certs/app", role).unwrap();
+    let leaf = pem::parse(issued["certificate"].as_str().unwrap()).unwrap();
+    cluster.client_certificates = vec![leaf.into_contents().into()];
+
+    // The mock cannot call the cluster, so a first login only records the query.
+    let (sender, queries) = mpsc::channel();
+    cluster.downloads = Box::new(move |download| {
+        sender.send(download.post.clone().unwrap().1).unwrap();
+        Err("refused".to_owned())
+    });
+    assert_fails(cluster.log_in("auth/cert/login", json!({})), "unreachable");
+    let query = json!({"request": STANDARD.encode(queries.try_recv().unwrap())}).to_string();
+    let log_in = |cluster: &mut TestCluster| {
+        let reply = cluster.request("pki/ocsp", TestRequest::Write(query.as_bytes()));
+        let response = reply.unwrap().raw.unwrap().body.to_vec();
+        cluster.downloads = Box::new(move |_| Ok(response.clone()));
+        cluster.log_in("auth/cert/login", json!({}))
+    };
+    log_in(&mut cluster).unwrap();
+    let serial = json!({"serial_number": issued["serial_number"]});
+    cluster.write("pki/revoke", serial).unwrap();
+    assert_fails(log_in(&mut cluster), "is revoked");
 }
