@@ -15,6 +15,8 @@ use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::config_tests::parse_config;
+use super::language::json::parse_response;
+use super::response::{Validity, to_secret, to_written_secret};
 use super::{TemplateError, Upstream, run};
 use crate::session::Session;
 
@@ -173,4 +175,15 @@ async fn a_failed_rendering_writes_no_file() {
         assert!(error.contains(problem), "{error}");
         assert_eq!(machine.dir.path().read_dir().unwrap().count(), 0);
     }
+}
+
+#[test]
+fn an_issued_certificate_expires_but_a_stored_one_is_polled() {
+    let hour = std::time::Duration::from_secs(3_600);
+    let expiration = (SystemTime::UNIX_EPOCH.elapsed().unwrap() + 2 * hour).as_secs();
+    let data = json!({"certificate": "a", "issuing_ca": "b", "expiration": expiration});
+    let response = parse_response(json!({"data": data}).to_string().as_bytes()).unwrap();
+    let issued = to_written_secret(&response).validity;
+    assert!(matches!(issued, Validity::Leased(ttl) if (hour..=2 * hour).contains(&ttl)));
+    assert!(matches!(to_secret(&response).validity, Validity::Static(None)));
 }

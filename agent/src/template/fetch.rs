@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::language::{Query, Value, clean_path, json, to_text};
 use super::mount::{Engine, MountedPath};
-use super::response::{Fetched, Validity, list, lookup, to_secret};
+use super::response::{Fetched, Validity, list, lookup, to_secret, to_written_secret};
 use super::watcher::WatchTarget;
 use super::{LOG, certificate};
 use crate::limits::TEMPLATE_BYTES_MAX;
@@ -134,7 +134,7 @@ impl<U: Upstream> Fetcher<U> {
         let reply = self
             .send(Method::PUT, &mount.secret_path(), body.to_string().into())
             .await?;
-        Ok(to_secret(&reply.into_body()?))
+        Ok(to_written_secret(&reply.into_body()?))
     }
 
     async fn issue(&self, path: &str, data: &BTreeMap<String, String>) -> Result<Fetched, String> {

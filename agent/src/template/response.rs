@@ -137,13 +137,6 @@ pub(super) fn to_secret(response: &Value) -> Fetched {
         && let Some(ttl) = ttl(&["data", "secret_id_ttl"])
     {
         Validity::Leased(ttl)
-    } else if has(&["data", "certificate"])
-        && has(&["data", "issuing_ca"])
-        && let Some(expiration) = seconds(&["data", "expiration"])
-        && let Some(ttl) =
-            expiration.checked_sub(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
-    {
-        Validity::Leased(ttl)
     } else if has(&["data", "last_vault_rotation"])
         && let Some(ttl) = seconds(&["data", "ttl"])
     {
@@ -155,6 +148,22 @@ pub(super) fn to_secret(response: &Value) -> Fetched {
         value: to_struct("*dependency.Secret", SECRET, response),
         validity,
     }
+}
+
+/// Like [`to_secret`], for the response to a write. A certificate without a lease is valid until it
+/// expires. This must not apply to reads, because a kv secret can hold the same fields.
+pub(super) fn to_written_secret(response: &Value) -> Fetched {
+    let field = |name: &str| lookup(response, &["data", name]);
+    let mut fetched = to_secret(response);
+    if matches!(fetched.validity, Validity::Static(_))
+        && field("certificate").as_str().is_some()
+        && let Some(Ok(expiration)) = field("expiration").as_str().map(str::parse)
+        && let Ok(now) = SystemTime::UNIX_EPOCH.elapsed()
+        && let Some(ttl) = Duration::from_secs(expiration).checked_sub(now)
+    {
+        fetched.validity = Validity::Leased(ttl);
+    }
+    fetched
 }
 
 /// Returns the lease ID of a secret, or its accessor if it is a token.
