@@ -74,7 +74,12 @@ impl Machine {
     async fn render(&self, template: &str) -> Result<usize, TemplateError> {
         let config = format!(
             r#"template_config {{ exit_on_retry_failure = true }}
-            template {{ contents = {template:?} destination = "@/out" command = "echo >> @/runs" }}"#
+            template {{
+              contents     = {template:?}
+              destination  = "@/out"
+              command      = "echo >> @/runs"
+              sandbox_path = "@"
+            }}"#
         );
         let config = parse_config(&config.replace('@', self.dir.path().to_str().unwrap())).unwrap();
         let session = Session {
@@ -166,6 +171,8 @@ async fn a_failed_rendering_writes_no_file() {
     for (arguments, problem) in [
         (r#""@/b" "" "" "rw""#, "octal"),
         (r#""@/b" "" "" "0600" "apend""#, "flags"),
+        (r#""@/../b" "" "" "0600""#, "sandbox_path"),
+        (r#""@/new/../../b" "" "" "0600""#, "sandbox_path"),
         (r#""@/out" "" "" "0600""#, "destination"),
     ] {
         let template = format!(

@@ -1,7 +1,7 @@
 //! `writeToFile`. It only records what to write. The renderer writes the files once a rendering is
 //! complete and has succeeded.
 
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf, absolute};
 
 use super::call::{Args, Function, FunctionResult, check_length, function, text};
 use super::pass::RenderPass;
@@ -32,6 +32,22 @@ pub struct ExtraFile {
     pub appends: bool,
 }
 
+/// Returns whether writing `path`, and creating its missing directories, touches nothing outside of
+/// `dir`.
+fn stays_within(path: &Path, dir: &Path) -> bool {
+    let Ok(path) = absolute(path) else {
+        return false;
+    };
+    let Some(existing) = path.ancestors().skip(1).find(|parent| parent.exists()) else {
+        return false;
+    };
+    let mut missing = path.components().skip(existing.components().count());
+    is_within(existing, dir)
+        && missing.all(|part| part != Component::ParentDir)
+        // The file may be a symbolic link, which `append` follows.
+        && (!path.exists() || is_within(&path, dir))
+}
+
 fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     let path = PathBuf::from(&*args.text(0)?);
     let options = &pass.program.options;
@@ -41,7 +57,7 @@ fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     if options
         .sandbox
         .as_ref()
-        .is_some_and(|dir| !is_within(&path, dir))
+        .is_some_and(|dir| !stays_within(&path, dir))
     {
         return Err(format!("{} is outside of sandbox_path", path.display()));
     }
