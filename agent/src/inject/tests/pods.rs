@@ -265,6 +265,21 @@ fn jobs_and_pods_that_ask_get_a_native_sidecar() {
     check("Always", &on(native), &["migrate", init, agent]);
 }
 
+#[test]
+fn the_role_of_a_cert_login_is_its_name() {
+    let request = TestReview::with(&[
+        ("auth-type", "cert".into()),
+        ("role", "orders".into()),
+        ("client-cert", "/tls/orders.crt".into()),
+        ("client-key", "/tls/orders.key".into()),
+    ]);
+    let config = request.send().config("containers", "vault-agent");
+    assert_eq!(
+        config["auto_auth"]["method"]["config"],
+        json!({"name": "orders"})
+    );
+}
+
 /// A custom ConfigMap, with an AWS login through the pod's IAM role.
 #[test]
 fn a_pod_with_its_own_configuration() {
