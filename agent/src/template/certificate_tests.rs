@@ -192,5 +192,8 @@ fn an_issued_certificate_expires_but_a_stored_one_is_polled() {
     let response = parse_response(json!({"data": data}).to_string().as_bytes()).unwrap();
     let issued = to_written_secret(&response).validity;
     assert!(matches!(issued, Validity::Leased(ttl) if (hour..=2 * hour).contains(&ttl)));
-    assert!(matches!(to_secret(&response).validity, Validity::Static(None)));
+    assert!(matches!(
+        to_secret(&response).validity,
+        Validity::Static(None)
+    ));
 }

@@ -213,7 +213,16 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
     let old = request.get::<Crl>(&name)?.unwrap_or_default();
     let refresh_problem = String::new();
-    store(request, &name, Crl { url, refresh_problem, ..old }, parsed)?;
+    store(
+        request,
+        &name,
+        Crl {
+            url,
+            refresh_problem,
+            ..old
+        },
+        parsed,
+    )?;
     Ok(Reply::default())
 }
 
@@ -290,7 +299,11 @@ fn download(request: &Request<'_>, url: &str) -> Result<Result<ParsedCrl, String
         Ok(file) if is_https(url) => parse(request, file, Vec::new()),
         Ok(file) => {
             let roles = request.all_records::<Role>()?.into_iter();
-            parse(request, file, roles.map(|(_, role)| role.certificate).collect())
+            parse(
+                request,
+                file,
+                roles.map(|(_, role)| role.certificate).collect(),
+            )
         }
         Err(problem) => Ok(Err(format!("failed to download the CRL: {problem}"))),
     }

@@ -8,8 +8,11 @@ use der::{
     asn1::{BitString, GeneralizedTime, Null},
     oid::ObjectIdentifier,
 };
-use rcgen::{CertificateRevocationListParams, CrlDistributionPoint, CrlIssuingDistributionPoint, KeyIdMethod, RevokedCertParams, SerialNumber, SigningKey};
-use tenure_core::token::identify;
+use rcgen::{
+    CertificateRevocationListParams, CrlDistributionPoint, CrlIssuingDistributionPoint,
+    KeyIdMethod, RevokedCertParams, SerialNumber, SigningKey,
+};
+use tenure_core::token::{Plan, identify};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_ocsp::{
     BasicOcspResponse, CertStatus, OcspGeneralizedTime, OcspRequest, OcspResponse, ResponderId,
@@ -17,6 +20,7 @@ use x509_ocsp::{
 };
 
 use super::*;
+use crate::{Target, Verb};
 
 const CRL: &str = "auth/cert/crls/prod";
 /// The time at which a test cluster starts.
@@ -41,7 +45,10 @@ fn crl(
     params.signed_by(&ca.as_issuer()).unwrap()
 }
 
-fn crl_params(day: u8, serials: impl Iterator<Item = SerialNumber>) -> CertificateRevocationListParams {
+fn crl_params(
+    day: u8,
+    serials: impl Iterator<Item = SerialNumber>,
+) -> CertificateRevocationListParams {
     let revoked = serials.map(|serial_number| RevokedCertParams {
         serial_number,
         revocation_time: date_time_ymd(2023, 11, 1),
@@ -181,13 +188,17 @@ fn over_plain_http_only_the_ca_can_undo_a_revocation() {
 fn a_crl_holds_100_000_serial_numbers_of_20_bytes() {
     let (mut cluster, ca) = (new_cluster(), Identity::ca("ca", None));
     set_role(&mut cluster, &ca, json!({}));
-    let serial = |index: u32| SerialNumber::from([&[0x40; 16][..], &index.to_be_bytes()[..]].concat());
+    let serial =
+        |index: u32| SerialNumber::from([&[0x40; 16][..], &index.to_be_bytes()[..]].concat());
     let file = crl_params(1, (0..100_000).map(serial)).signed_by(&ca.as_issuer());
     serve(&mut cluster, Ok(file.unwrap().der().to_vec()));
     let source = json!({"url": "https://crl.test"}).to_string();
     let root = cluster.root.clone();
     let written = cluster.execute(|context, random, calls| {
-        let (caller, request) = (identify(context, &root)?, TestRequest::Write(source.as_bytes()));
+        let (caller, request) = (
+            identify(context, &root)?,
+            TestRequest::Write(source.as_bytes()),
+        );
         let planned = plan_with(context, &caller, (CRL, request), random, calls)?;
         // The replicated store allows 2 MiB.
         assert!(planned.txn.size_bytes() < (2 << 20) - (32 << 10));
@@ -409,7 +420,9 @@ fn the_pki_engine_serves_as_a_responder() {
     cluster.write("pki/config/urls", urls).unwrap();
     let role = json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"});
     cluster.write("pki/roles/app", role).unwrap();
-    let issued = cluster.write("pki/issue/app", json!({"common_name": "orders"})).unwrap();
+    let issued = cluster
+        .write("pki/issue/app", json!({"common_name": "orders"}))
+        .unwrap();
     let role = json!({"certificate": root["certificate"], "ocsp_enabled": true});
     cluster.write("auth/cert/certs/app", role).unwrap();
     let leaf = pem::parse(issued["certificate"].as_str().unwrap()).unwrap();
@@ -424,8 +437,18 @@ fn the_pki_engine_serves_as_a_responder() {
     assert_fails(cluster.log_in("auth/cert/login", json!({})), "unreachable");
     let query = json!({"request": STANDARD.encode(queries.try_recv().unwrap())}).to_string();
     let log_in = |cluster: &mut TestCluster| {
-        let reply = cluster.request("pki/ocsp", TestRequest::Write(query.as_bytes()));
-        let response = reply.unwrap().raw.unwrap().body.to_vec();
+        let reply = cluster.execute(|context, random, calls| {
+            let target =
+                Target::find_unauthenticated(context, "pki/ocsp", Verb::Write, query.as_bytes());
+            let planned = target
+                .unwrap()
+                .run_unauthenticated(context, random, calls)?;
+            Ok(Plan {
+                txn: planned.txn,
+                response: planned.reply,
+            })
+        });
+        let response = reply.unwrap().raw.unwrap().body;
         cluster.downloads = Box::new(move |_| Ok(response.clone()));
         cluster.log_in("auth/cert/login", json!({}))
     };
