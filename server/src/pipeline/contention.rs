@@ -40,6 +40,11 @@ impl Pipeline {
     ) {
         // A use-limited token's calls conflict on its row, whatever their path.
         let is_token_row = key.starts_with(&[TAG, Tokens::ID]) && context.token().is_ok();
+        // Other reads, such as a fetch that signs a new CRL, write only occasionally. A hint would
+        // make all reads with this token queue, and be planned before a quorum confirms the state.
+        if access != Access::Write && !is_token_row && context.wrap.is_none() {
+            return;
+        }
         let path = (access == Access::Write && !is_token_row).then(|| call.path());
         let calls = similar_calls(call, context, path);
         self.state.contention.set_hint(calls, key.clone());
