@@ -129,9 +129,9 @@ fn leader_with_a_one_way_partition_serves_nothing() {
 }
 
 /// Two clients renew one token through a leader that was just isolated. The first renewal's log
-/// entry waits for a quorum. The second renewal conflicts with that entry, so the server cannot
-/// retry it until the entry is applied. Both calls must fail as soon as the leader detects the lost
-/// quorum, instead of waiting for their deadline.
+/// entry waits for a quorum. The second renewal is planned on that entry, so it can commit only
+/// with or after it. Both calls must fail as soon as the leader detects the lost quorum, instead of
+/// waiting for their deadline.
 #[test]
 fn conflict_on_an_isolated_leader_fails_promptly() {
     run_on_network(

@@ -195,8 +195,8 @@ impl<'a> Submitter<'a> {
         }
     }
 
-    /// Waits until a revision is applied. If it never is, the next attempt finds that the deadline
-    /// has passed or that this node is no longer active.
+    /// Waits until a revision is applied, or until this node cannot commit. The caller plans again
+    /// in either case, until its deadline passes or the sequencer stops.
     async fn wait_until_applied(&self, revision: Revision) {
         if let Some(turn) = &self.turn {
             turn.extend(COMMIT_WAIT_MAX);
