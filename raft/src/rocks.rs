@@ -6,7 +6,7 @@ use rocksdb::{
 };
 
 const MIB: usize = 1 << 20;
-/// Size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
+/// Default size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
 /// databases; each snapshot install or restore creates a new one).
 pub const STATE_CACHE_BYTES: usize = 128 * MIB;
 /// Size of the log's block cache. It is small because most reads hit the entry cache.

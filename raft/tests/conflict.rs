@@ -35,6 +35,7 @@ async fn active_node(dir: &std::path::Path) -> Node {
         timing: Timing::default(),
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
         trailing_entries: TRAILING_ENTRIES,
+        cache_bytes: tenure_raft::rocks::STATE_CACHE_BYTES,
         clock: Arc::new(SystemClock),
         tls: PeerTlsOptions::default(),
     };

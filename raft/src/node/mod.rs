@@ -92,6 +92,8 @@ pub struct NodeConfig {
     pub snapshot_log_bytes: u64,
     /// Log entries retained behind a snapshot, for nodes that were briefly down.
     pub trailing_entries: u64,
+    /// Size of the cache of state that was read from disk.
+    pub cache_bytes: usize,
     /// The machine's clocks.
     pub clock: Arc<dyn WallClock>,
     /// TLS settings of the peer port.

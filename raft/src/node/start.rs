@@ -98,10 +98,11 @@ impl Node {
             let shared = &self.shared;
             let dir = shared.config.data_dir.clone();
             let observer = Arc::clone(&shared.observer);
-            let cluster_id = identity.cluster_id;
+            let (cluster_id, cache_bytes) = (identity.cluster_id, shared.config.cache_bytes);
             let opened = tokio::task::spawn_blocking(move || {
                 let log = LogStore::open(&dir)?;
                 let state = State::open(&dir, cluster_id, observer)?;
+                state.set_cache_size(cache_bytes);
                 Ok::<_, StartError>((log, state))
             });
             let (log, state) = opened

@@ -178,6 +178,12 @@ impl State {
         }
     }
 
+    /// Changes the size of the block cache from its default.
+    pub fn set_cache_size(&self, bytes: usize) {
+        // Clones refer to the same cache.
+        self.inner.cache.clone().set_capacity(bytes);
+    }
+
     /// Subscribes to changes of [`Self::applied`].
     pub fn watch_applied(&self) -> watch::Receiver<AppliedInfo> {
         self.inner.applied.subscribe()

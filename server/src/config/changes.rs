@@ -89,6 +89,7 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
         timing,
         snapshot_threshold_bytes,
         trailing_logs,
+        cache_size_bytes,
     } = new;
     let raft_key = |key: &str| format!("storage \"raft\": {key}");
     // A temporary directory has a new path on every load.
@@ -100,6 +101,8 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
     let differs = old.join_token_required != *join_token_required;
     changed.record(raft_key("join_token_required"), differs);
     changed.record(raft_key("performance"), old.timing != *timing);
+    let cache_size = old.cache_size_bytes != *cache_size_bytes;
+    changed.record(raft_key("cache_size_bytes"), cache_size);
     let threshold = old.snapshot_threshold_bytes != *snapshot_threshold_bytes;
     changed.record(raft_key("snapshot_threshold_bytes"), threshold);
     changed.record(

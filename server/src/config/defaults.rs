@@ -37,6 +37,10 @@ pub const HEARTBEATS_PER_ELECTION_MIN: u64 = 3;
 pub const SNAPSHOT_THRESHOLD_BYTES_RANGE: std::ops::RangeInclusive<u64> = (1 << 20)..=(64 << 30);
 /// The allowed range of `trailing_logs`. Entries are stored on disk, and each is at most a few MiB.
 pub const TRAILING_LOGS_RANGE: std::ops::RangeInclusive<u64> = 100..=1_000_000;
+/// The default `cache_size_bytes`.
+pub const CACHE_SIZE_BYTES: u64 = tenure_raft::rocks::STATE_CACHE_BYTES as u64;
+/// The allowed range of `cache_size_bytes`.
+pub const CACHE_SIZE_BYTES_RANGE: std::ops::RangeInclusive<u64> = (8 << 20)..=(1 << 40);
 /// Maximum number of `retry_join` stanzas.
 pub const RETRY_JOIN_MAX: usize = 64;
 /// Maximum number of listeners.

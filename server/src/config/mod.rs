@@ -101,6 +101,7 @@ impl Config {
                 timing: RaftTiming::default(),
                 snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
                 trailing_logs: TRAILING_ENTRIES,
+                cache_size_bytes: defaults::CACHE_SIZE_BYTES,
             },
             api_addr: ApiUrl::new(false, host(listen)?),
             cluster_addr: host(cluster_listen)?,

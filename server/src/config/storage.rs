@@ -35,6 +35,8 @@ pub struct StorageConfig {
     pub snapshot_threshold_bytes: u64,
     /// `trailing_logs`: log entries retained after a snapshot.
     pub trailing_logs: u64,
+    /// `cache_size_bytes`: memory for caching stored data.
+    pub cache_size_bytes: u64,
 }
 
 /// Raft heartbeat and election timing. It must be the same on all nodes.
@@ -83,6 +85,7 @@ pub(super) struct StorageDraft {
     timing: RaftTiming,
     snapshot_threshold_bytes: u64,
     trailing_logs: u64,
+    cache_size_bytes: u64,
 }
 
 impl StorageDraft {
@@ -96,6 +99,7 @@ impl StorageDraft {
             timing: RaftTiming::default(),
             snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
             trailing_logs: TRAILING_ENTRIES,
+            cache_size_bytes: defaults::CACHE_SIZE_BYTES,
         }
     }
 
@@ -138,6 +142,7 @@ impl StorageDraft {
             timing: self.timing,
             snapshot_threshold_bytes: self.snapshot_threshold_bytes,
             trailing_logs: self.trailing_logs,
+            cache_size_bytes: self.cache_size_bytes,
         })
     }
 }
@@ -168,6 +173,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
     let node_id = section.parse("node_id", |v| NodeName::parse(&as_string(v)?))?;
     let bytes = section.number("snapshot_threshold_bytes")?;
     let trailing = section.number("trailing_logs")?;
+    let cache_size = section.number("cache_size_bytes")?;
     let join_token_required = section.flag("join_token_required")?;
     let mut timing = RaftTiming::default();
     if let Some(stanza) = section.stanza("performance")? {
@@ -190,6 +196,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
         timing,
         snapshot_threshold_bytes: bytes.unwrap_or(SNAPSHOT_LOG_BYTES),
         trailing_logs: trailing.unwrap_or(TRAILING_ENTRIES),
+        cache_size_bytes: cache_size.unwrap_or(defaults::CACHE_SIZE_BYTES),
     })
 }
 

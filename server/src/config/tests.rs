@@ -49,6 +49,7 @@ storage "raft" {
   }
   snapshot_threshold_bytes = 33554432
   trailing_logs = 20000
+  cache_size_bytes = 16777216
   retry_join {
     leader_peer_addr = "tenure-1.tenure:8201"
     join_token_file  = "/run/join"
@@ -95,6 +96,7 @@ fn full_configuration_is_parsed() {
     assert_eq!(storage.timing.election_max_ms, 1000);
     assert_eq!(storage.snapshot_threshold_bytes, 32 << 20);
     assert_eq!(storage.trailing_logs, 20_000);
+    assert_eq!(storage.cache_size_bytes, 16 << 20);
     assert_eq!(
         storage.retry_join[0].peer_addr.to_string(),
         "tenure-1.tenure:8201"
@@ -121,7 +123,7 @@ fn full_configuration_is_parsed() {
         "127.0.0.1:9102"
     );
     assert_eq!(config.warnings.len(), 2, "{:?}", config.warnings);
-    assert!(config.warnings[0].contains("tenure.hcl:39:1: disable_mlock: ignored"));
+    assert!(config.warnings[0].contains("tenure.hcl:40:1: disable_mlock: ignored"));
 }
 
 #[test]
@@ -404,6 +406,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
         (storage("retry_join = 5"), "must be a stanza"),
         (storage("snapshot_threshold_bytes = 1"), "is not between"),
         (storage("trailing_logs = 99"), "is not between"),
+        (storage("cache_size_bytes = 128"), "is not between"),
     ];
     for (text, expected) in table {
         match load(&text) {

@@ -52,6 +52,7 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
         },
         snapshot_log_bytes: config.storage.snapshot_threshold_bytes,
         trailing_entries: config.storage.trailing_logs,
+        cache_bytes: usize::try_from(config.storage.cache_size_bytes).unwrap_or(usize::MAX),
         clock: Arc::new(SystemClock),
         tls: PeerTlsOptions::default(),
     }

@@ -224,6 +224,7 @@ mod tests {
             timing: Timing::default(),
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             trailing_entries: TRAILING_ENTRIES,
+            cache_bytes: tenure_raft::rocks::STATE_CACHE_BYTES,
             clock: Arc::new(SystemClock),
             tls: PeerTlsOptions::default(),
         };

@@ -171,6 +171,7 @@ async fn run(arguments: Arguments) -> ExitCode {
         timing: arguments.timing,
         snapshot_log_bytes: arguments.snapshot_log_bytes,
         trailing_entries: arguments.trailing_entries,
+        cache_bytes: tenure_raft::rocks::STATE_CACHE_BYTES,
         clock: Arc::clone(&clock) as Arc<dyn WallClock>,
         tls: PeerTlsOptions::default(),
     };

@@ -72,6 +72,15 @@ pub const RAFT: KeyTable = KeyTable {
             "Number of log entries to retain after a snapshot. Fewer are retained once the \
              log exceeds 128 MiB.",
         ),
+        key(
+            "cache_size_bytes",
+            ValueType::Number(
+                *defaults::CACHE_SIZE_BYTES_RANGE.start(),
+                *defaults::CACHE_SIZE_BYTES_RANGE.end(),
+            ),
+            || defaults::CACHE_SIZE_BYTES.to_string(),
+            "Memory for caching stored data, which stays encrypted in the cache.",
+        ),
     ],
     unsupported: UNSUPPORTED_STORAGE_KEYS,
 };
