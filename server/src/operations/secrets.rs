@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, UnauthenticatedScope},
+    pipeline::{Access, Call, Planned, Scope, UnauthenticatedScope, wrap::wrapping_unsupported},
     random::SystemRandom,
 };
 
@@ -298,6 +298,10 @@ pub(super) fn log_in(
     path: &str,
 ) -> Result<Planned<v1::WriteResponse>, Error> {
     let (run, auth) = run_unauthenticated(scope, target, path)?;
+    // Only a login can be wrapped. Otherwise anyone could create any number of wrapping tokens.
+    if auth.is_none() && scope.context.wrap_ttl.is_some() {
+        return Err(wrapping_unsupported());
+    }
     Ok(Planned {
         txn: run.txn,
         response: v1::WriteResponse {

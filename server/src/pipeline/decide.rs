@@ -103,15 +103,15 @@ impl Pipeline {
                 };
                 context.audit.set_unauthenticated(operation);
             }
-            // An unauthenticated call that changes nothing cannot be wrapped. Otherwise anyone could
-            // create any number of wrapping tokens, for example by reading a CA certificate.
-            let may_only_read = matches!(call.kind().access, Access::Read | Access::Routed);
-            let planned = planned.and_then(|planned| {
-                match may_only_read && context.wrap.is_some() && planned.txn.is_empty() {
+            // An unauthenticated read cannot be wrapped unless it writes, as an OIDC callback does.
+            // Otherwise anyone could create any number of wrapping tokens, for example by reading a
+            // CA certificate.
+            let is_wrapped_read = call.kind().access == Access::Read && context.wrap.is_some();
+            let planned =
+                planned.and_then(|planned| match is_wrapped_read && planned.txn.is_empty() {
                     true => Err(wrapping_unsupported()),
                     false => Ok(planned),
-                }
-            });
+                });
             let planned =
                 planned.and_then(|planned| self.wrap(call, context, token_context, planned));
             let planned = planned.and_then(update_lease_quotas);
