@@ -14,10 +14,11 @@ use serde_json::{Value, json};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
+use crate::audit::{audit_log_path, options_with_file_device};
 use crate::http_client::{Http, HttpResponse};
 use crate::https_stub::{HttpsStub, header};
 use crate::paths::Shell;
-use crate::{ALL_NODES, ensure, other_nodes_of, run, single_node, stable_cluster, text};
+use crate::{ALL_NODES, ensure, other_nodes_of, run, single_node, text};
 
 const CLIENT_SECRET: &str = "client-secret-7c1d";
 const REDIRECT_URI: &str = "http://127.0.0.1/oidc/callback";
@@ -208,7 +209,8 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
 #[test]
 fn oidc_login_works_across_nodes_and_only_once() {
     run("jwt::oidc_login_works_across_nodes", async |scenario| {
-        let mut cluster = stable_cluster(scenario).await?;
+        let options = options_with_file_device(3)?.with_stable_leader();
+        let mut cluster = crate::start(scenario, options).await?;
         let provider = FakeProvider::start(&cluster, scenario).await?;
         let [first, second] = other_nodes_of(cluster.wait_active().await?);
         let mut starter = Http::connect(&cluster, first, "").await?;
@@ -220,11 +222,18 @@ fn oidc_login_works_across_nodes_and_only_once() {
             Ok(approve(&response.must_be(200)?.text("/data/auth_url")?))
         };
 
-        // A standby must not redeem the code before it forwards the callback.
+        // A standby must not redeem the code or audit the callback before it forwards it.
         let path = format!("{callback}?{}", start().await?);
         let response = standby.request("GET", &path, "").await?.must_be(200)?;
         let requests = provider.state().token_requests;
         ensure(requests == 1, || format!("{requests} token requests"))?;
+        let mut log = String::new();
+        for index in ALL_NODES {
+            let file = audit_log_path(&cluster, index)?;
+            log += &std::fs::read_to_string(file).unwrap_or_default();
+        }
+        let is_audited_once = log.contains(callback) && !log.contains("request was forwarded");
+        ensure(is_audited_once, || log)?;
         let token = response.text("/auth/client_token")?;
         let mut ann = Http::connect(&cluster, first, &token).await?;
         let renewed = ann.request("POST", "auth/token/renew-self", "").await?;

@@ -47,7 +47,8 @@ pub enum ExternalCall {
     /// A request that must not be repeated, such as one that redeems a code. It may use plain HTTP.
     /// Runs only on the active node, because a standby's result is lost when it forwards the call.
     HttpOnce(HttpsRequest),
-    /// Reads a JSON document through the node's cache.
+    /// Reads a JSON document through the node's cache. Runs only on the active node, so that a
+    /// standby forwards a login before it has audited any part of it.
     Document(DocumentRequest),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),
@@ -66,7 +67,7 @@ impl ExternalCall {
     pub fn is_for_active_node(&self) -> bool {
         matches!(
             self,
-            Self::Database(_) | Self::Aws(_) | Self::HttpOnce(_) | Self::WriteIntent(_)
+            Self::Database(_) | Self::Aws(_) | Self::HttpOnce(_) | Self::Document(_) | Self::WriteIntent(_)
         )
     }
 

@@ -113,7 +113,6 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: oidc::AUTH_URL_FIELDS,
         caller: EndpointAuth::Unauthenticated,
-        runs_on_standby: true,
         ..Endpoint::new(
             Verb::Write,
             "oidc/auth_url",
