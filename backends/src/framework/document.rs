@@ -21,8 +21,9 @@ pub struct DocumentRequest {
     pub ca_certs: String,
     /// Where to cache the document. `None` always fetches it, so it is only for authorized callers.
     pub cache: Option<CacheScope>,
-    /// Whether the cached copy seems outdated. It is still returned if the document was fetched too
-    /// often recently.
+    /// Whether to fetch the document again, because the cached copy seems outdated or the cached
+    /// result is an error. The cached result is still returned if the document was fetched too often
+    /// recently.
     pub refresh: bool,
 }
 

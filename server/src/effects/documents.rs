@@ -88,7 +88,8 @@ impl DocumentCache {
     /// Returns a document, fetching it if necessary.
     ///
     /// # Errors
-    /// The document could not be fetched by the deadline, and no usable copy is cached.
+    /// No usable copy is cached, and the document could not be fetched by the deadline. After a
+    /// failure, only a refresh fetches it again.
     pub async fn get(&self, request: &DocumentRequest, deadline: Instant) -> DocumentResult {
         self.get_with(request, deadline, || fetch(request.to_https()))
             .await
@@ -112,6 +113,13 @@ impl DocumentCache {
         let entry = self.entry(scope, &request.url);
         let fetches_before = {
             let status = lock(&entry.status);
+            // The caller may have other documents to try before it waits for a failing server.
+            if let Some(problem) = &status.problem
+                && !request.refresh
+                && status.copy_within(USABLE).is_none()
+            {
+                return Err(problem.clone());
+            }
             // During an outage, only one caller at a time waits for the server.
             let is_retrying = status.problem.is_some() && entry.fetching.try_lock().is_err();
             let copy = status.copy_within(if is_retrying { USABLE } else { FRESH });
@@ -122,10 +130,10 @@ impl DocumentCache {
         };
         // If the server is slow, leave the caller time to continue with an older copy.
         let now = Instant::now();
-        let patience = now + deadline.saturating_duration_since(now) / 2;
+        let halfway = now + deadline.saturating_duration_since(now) / 2;
         let has_copy = lock(&entry.status).copy_within(USABLE).is_some();
         let update = Arc::clone(&entry).update(fetches_before, fetch);
-        let _ = timeout_at(if has_copy { patience } else { deadline }, update).await;
+        let _ = timeout_at(if has_copy { halfway } else { deadline }, update).await;
 
         let status = lock(&entry.status);
         let is_new = status.fetches != fetches_before && status.problem.is_none();

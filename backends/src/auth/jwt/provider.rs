@@ -125,7 +125,11 @@ impl<'r, 'a> Provider<'r, 'a> {
     pub fn checked_discovery(&self) -> Result<Checked<Discovery>, RequestError> {
         let base = &self.config.discovery_url;
         let url = format!("{}{DISCOVERY_PATH}", base.trim_end_matches('/'));
-        let fetched = self.fetch(url, &self.config.discovery_ca_pem, false)?;
+        let ca_certs = &self.config.discovery_ca_pem;
+        let mut fetched = self.fetch(url.clone(), ca_certs, false)?;
+        if fetched.is_err() && self.cache.is_some() {
+            fetched = self.fetch(url, ca_certs, true)?;
+        }
         Ok(fetched.and_then(|(document, _)| Discovery::parse(&document, base)))
     }
 
@@ -158,35 +162,42 @@ impl<'r, 'a> Provider<'r, 'a> {
             let keys = config.public_keys.iter();
             token.verify(keys.filter_map(|pem| PublicKey::from_pem(pem)).flatten())
         } else if config.discovery_url.is_empty() {
-            self.verify_with_key_sets(&token, config.key_set_urls())?
+            self.verify_with_key_sets(&token, &config.key_set_urls())?
         } else {
             let source = KeySetUrl {
                 url: self.discovery()?.jwks_uri,
                 ca_pem: config.discovery_ca_pem.clone(),
             };
-            self.verify_with_key_sets(&token, vec![source])?
+            self.verify_with_key_sets(&token, &[source])?
         };
         claims.ok_or_else(|| invalid_token("no known key verifies the token's signature"))
     }
 
-    /// Tries the cached key sets, and then fresh copies in case a key was rotated. A set that is
-    /// unavailable matters only if no other set has the key.
+    /// Tries the cached key sets, then fresh copies in case a key was rotated, and last the sets that
+    /// were unavailable. Those thus matter only if no other set has the key.
     fn verify_with_key_sets(
         &self,
         token: &UnverifiedToken<'_>,
-        mut sources: Vec<KeySetUrl>,
+        sources: &[KeySetUrl],
     ) -> Result<Option<Claims>, RequestError> {
+        let (mut cached, mut unavailable) = (Vec::new(), Vec::new());
+        for source in sources {
+            match self.key_set(source, false)? {
+                Ok(set) => match token.verify_with_jwks(&set.keys) {
+                    Some(claims) => return Ok(Some(claims)),
+                    None if set.is_cached => cached.push(source),
+                    None => {}
+                },
+                Err(_) => unavailable.push(source),
+            }
+        }
         let mut failure = None;
-        for refresh in [false, true] {
-            for source in std::mem::take(&mut sources) {
-                match self.key_set(&source, refresh)? {
-                    Ok(set) => match token.verify_with_jwks(&set.keys) {
-                        Some(claims) => return Ok(Some(claims)),
-                        None if set.is_cached => sources.push(source),
-                        None => {}
-                    },
-                    Err(problem) => failure = Some(problem),
-                }
+        for source in cached.into_iter().chain(unavailable) {
+            let set = self.key_set(source, true)?;
+            match set.map(|set| token.verify_with_jwks(&set.keys)) {
+                Ok(Some(claims)) => return Ok(Some(claims)),
+                Ok(None) => {}
+                Err(problem) => failure = Some(problem),
             }
         }
         failure.map_or(Ok(None), |problem| Err(external_unreachable(&problem)))

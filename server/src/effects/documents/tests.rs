@@ -96,7 +96,21 @@ async fn an_old_copy_covers_an_outage_for_a_limited_time() {
     sleep(2 * SECOND).await;
     assert_eq!(fixture.get().await, "down");
     fixture.is_down.store(false, Relaxed);
-    assert_eq!(fixture.get().await, "4");
+    assert_eq!(fixture.refresh().await, "3");
+    assert_eq!(fixture.get().await, "3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_refresh_waits_for_a_server_that_has_failed() {
+    let fixture = Fixture::default();
+    fixture.is_down.store(true, Relaxed);
+    fixture.delay_ms.store(9_000, Relaxed);
+    assert_eq!(fixture.get().await, "down");
+    let start = Instant::now();
+    assert_eq!(fixture.get().await, "down");
+    assert_eq!(start.elapsed(), Duration::ZERO);
+    fixture.is_down.store(false, Relaxed);
+    assert_eq!(fixture.refresh().await, "2");
 }
 
 #[tokio::test(start_paused = true)]

@@ -124,6 +124,21 @@ fn an_unavailable_key_set_matters_only_if_no_other_has_the_key() {
 }
 
 #[test]
+fn a_login_refreshes_the_documents_that_were_unavailable() {
+    let (key, mut cluster) = (Key::generate("P-256"), new_cluster());
+    let (jwk, requests) = (key.jwk("a"), RefCell::new(0_u32));
+    // Every other request fails, beginning with the first.
+    cluster.https_mock = Box::new(move |_| {
+        let document = json!({"issuer": ISSUER, "jwks_uri": JWKS_URL, "keys": [jwk]});
+        let earlier = requests.replace_with(|count| *count + 1);
+        (earlier % 2 == 1).then_some((200, document))
+    });
+    let config = json!({"oidc_discovery_url": ISSUER, "skip_jwks_validation": true});
+    cluster.write(CONFIG, config).unwrap();
+    assert_outcome(log_in(&mut cluster, &key.sign(&claims(json!({})))), "OK");
+}
+
+#[test]
 fn discovery_requires_the_issuer_and_https() {
     const DISCOVERY: &str = "https://issuer.test/.well-known/openid-configuration";
     let (key, mut cluster) = (Key::generate("P-256"), new_cluster());
