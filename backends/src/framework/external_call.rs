@@ -67,7 +67,11 @@ impl ExternalCall {
     pub fn is_for_active_node(&self) -> bool {
         matches!(
             self,
-            Self::Database(_) | Self::Aws(_) | Self::HttpOnce(_) | Self::Document(_) | Self::WriteIntent(_)
+            Self::Database(_)
+                | Self::Aws(_)
+                | Self::HttpOnce(_)
+                | Self::Document(_)
+                | Self::WriteIntent(_)
         )
     }
 

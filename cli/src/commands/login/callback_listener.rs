@@ -24,7 +24,7 @@ pub(super) const PATH: &str = "/oidc/callback";
 /// Maximum size of a posted form.
 const FORM_BYTES_MAX: usize = 1 << 20;
 /// How long the browser may take to receive the final page.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a connection could not be accepted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
