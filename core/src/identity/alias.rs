@@ -10,6 +10,7 @@ use super::{
     table::{check_name, save},
 };
 use crate::{
+    cluster_version::{self, ClusterVersion},
     mount::{MountKind, is_token_accessor, token_mount},
     random::Random,
     state::{AliasRecord, EntityRecord, LoginRecord, MountRecord, ReadError, Txn},
@@ -256,7 +257,13 @@ pub fn auth_mount(context: Context<'_>, accessor: &str) -> Result<Option<MountRe
 
 /// Checks that an alias can refer to the mount with this accessor.
 pub(super) fn check_mount(context: Context<'_>, accessor: &str) -> Result<(), TokenError> {
-    let problem = "invalid mount accessor: no auth method has this accessor";
-    let mount = auth_mount(context, accessor)?;
-    (mount.map(drop)).ok_or_else(|| TokenError::argument("mount_accessor", problem))
+    if auth_mount(context, accessor)?.is_none() {
+        let problem = "invalid mount accessor: no auth method has this accessor";
+        return Err(TokenError::argument("mount_accessor", problem));
+    }
+    if is_token_accessor(accessor) {
+        // An older release would compute another index key, because it does not ignore case here.
+        cluster_version::require(context.view, ClusterVersion::V4, "an alias at auth/token")?;
+    }
+    Ok(())
 }

@@ -94,4 +94,13 @@ fn entity_aliases_need_cluster_version_4() {
     assert_eq!(reason(cluster.write_role(&root, allowing(&["a"]))), too_low);
     let created = cluster.create_with_ci_role(&root, with_alias("a"));
     assert_eq!(reason(created), too_low);
+    let mount = cluster.read(|context| token_mount(context.view)).unwrap();
+    let alias = AliasChange {
+        mount: Some(mount.accessor),
+        name: Some("Deploy".into()),
+        ..AliasChange::default()
+    };
+    let written =
+        cluster.commit(|context, random| identity::write_alias(context, None, alias, random));
+    assert_eq!(reason(written), too_low);
 }
