@@ -193,7 +193,6 @@ fn plan_write(
     })
 }
 
-/// A missing policy is in the read set too, because once created it may deny what the others grant.
 #[test]
 fn large_policy_is_compiled_once_and_follows_its_changes() {
     let (mut cluster, root) = TestCluster::with_root(7);
@@ -236,6 +235,7 @@ fn large_policy_is_compiled_once_and_follows_its_changes() {
     assert_eq!(b.capabilities("s/1/x"), ["list", "update"]);
 }
 
+/// A missing policy is in the read set too, because once created it may deny what the others grant.
 #[test]
 fn creating_a_policy_conflicts_with_older_plans() {
     let (mut cluster, root) = TestCluster::with_root(6);

@@ -97,10 +97,10 @@ pub fn find(operation: Operation, path: &str) -> RouteMatch {
         Operation::List | Operation::Scan => path.strip_suffix('/').unwrap_or(path),
         _ => path,
     };
-    // The most specific pattern wins, even if it does not support the operation. One call serves
-    // the help of every path.
+    // The most specific pattern wins, even if it does not support the operation.
     let found = match operation {
-        Operation::Help => tree().find("/v1/help"),
+        // One call serves the help of every path. Its pattern, taken as a path, matches itself.
+        Operation::Help => tree().find(LOGICAL),
         _ => tree().find(path),
     };
     let Some((captured, entries)) =
