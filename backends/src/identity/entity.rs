@@ -56,6 +56,9 @@ pub(super) fn look_up(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id: Option<EntityId> = fields::id_to_write(request)?;
+    fields::check_id_matches_path(request, id, |name| {
+        Ok(find(request, name)?.map(|entity| entity.id))
+    })?;
     let change = EntityChange {
         name: fields::name_to_write(request)?,
         disabled: request.boolean(&DISABLED)?,

@@ -175,6 +175,22 @@ pub(super) fn id_to_write<I: Id>(request: &Request<'_>) -> Result<Option<I>, Req
     }
 }
 
+/// Checks that a write with both a name in its path and an `id` means one record. Otherwise, a policy
+/// that allows the path of one name would allow writing every entity or group. `id_of_name` looks up
+/// the record that the path names.
+pub(super) fn check_id_matches_path<I: PartialEq>(
+    scope: &Scope<'_>,
+    id: Option<I>,
+    id_of_name: impl FnOnce(&Criterion) -> Result<Option<I>, RequestError>,
+) -> Result<(), RequestError> {
+    let name = name_in_path(scope);
+    if id.is_none() || name.is_empty() || id_of_name(&Criterion::Name(name))? == id {
+        return Ok(());
+    }
+    let problem = "must be omitted, or belong to the name in the path";
+    Err(RequestError::argument(ID.name, problem))
+}
+
 /// Returns the name in the path, or else the one in the field `name`.
 pub(super) fn name_to_write(request: &Request<'_>) -> Result<Option<String>, RequestError> {
     match name_in_path(request) {
@@ -265,6 +281,6 @@ pub(super) fn meta(request: &Request<'_>, field: &Field) -> Result<Option<Meta>,
 }
 
 /// Returns the name in the path, which may contain slashes, or an empty string.
-pub(super) fn name_in_path(scope: &Scope<'_>) -> String {
+fn name_in_path(scope: &Scope<'_>) -> String {
     scope.segments("name").join("/")
 }

@@ -12,7 +12,7 @@ use tenure_core::{
 
 use super::{
     NAMESPACE_ID, alias,
-    fields::{self, Criterion, GROUP_TYPE, ID, MEMBER_ENTITIES, MEMBER_GROUPS, METADATA},
+    fields::{self, Criterion, GROUP_TYPE, MEMBER_ENTITIES, MEMBER_GROUPS, METADATA},
     ids_or_null, list_by, list_with_details, meta_json,
 };
 use crate::{
@@ -51,14 +51,9 @@ pub(super) fn look_up(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id: Option<GroupId> = fields::id_to_write(request)?;
-    // A policy that allows the path of one name must not give access to every group.
-    if id.is_some() && !fields::name_in_path(request).is_empty() {
-        let named = find(request, &Criterion::from_path(request))?;
-        if named.map(|group| group.id) != id {
-            let problem = "must be omitted, or be the ID of the group that the path names";
-            return Err(RequestError::argument(ID.name, problem));
-        }
-    }
+    fields::check_id_matches_path(request, id, |name| {
+        Ok(find(request, name)?.map(|group| group.id))
+    })?;
     let change = GroupChange {
         name: fields::name_to_write(request)?,
         external: fields::non_empty_text(request, &GROUP_TYPE)?.map(|kind| kind == "external"),

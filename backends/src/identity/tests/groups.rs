@@ -122,6 +122,7 @@ fn invalid_requests_name_the_field_and_change_nothing() {
         ("group", json!({"id": a, "name": "X"}), "name"),
         ("group", json!({"name": "a\nb"}), "name"),
         ("group/name/other", json!({"id": a}), "id"),
+        ("entity/name/other", json!({"id": ann}), "id"),
         ("group/name/a", json!({"type": "external"}), "type"),
         (
             "group/name/a",
