@@ -2,6 +2,7 @@
 
 use der::oid::db::rfc5280;
 use tenure_core::request_error::RequestError;
+use zeroize::Zeroizing;
 
 use super::{
     asn1,
@@ -17,12 +18,14 @@ use crate::{
     request::Request,
 };
 
+// Secret, because a PEM bundle has the private key next to the CSR.
 pub(super) const CSR: Field = Field::new(
     "csr",
     FieldKind::Text,
     "The certificate signing request, in PEM.",
 )
-.required();
+.required()
+.secret();
 pub(super) const LABEL: &str = "CERTIFICATE REQUEST";
 
 fn invalid(problem: impl std::fmt::Display) -> RequestError {
@@ -31,7 +34,8 @@ fn invalid(problem: impl std::fmt::Display) -> RequestError {
 
 /// Returns the DER encoding of the first CSR in the request.
 pub(super) fn read(request: &Request<'_>) -> Result<Vec<u8>, RequestError> {
-    let blocks = pem::decode(&request.text(&CSR)?.unwrap_or_default()).unwrap_or_default();
+    let text = Zeroizing::new(request.text(&CSR)?.unwrap_or_default());
+    let blocks = pem::decode(&text).unwrap_or_default();
     // Java and Windows write "NEW CERTIFICATE REQUEST".
     let block = blocks.iter().find(|block| block.label.ends_with(LABEL));
     let block = block.ok_or_else(|| invalid("must be a PEM block of type CERTIFICATE REQUEST"))?;

@@ -49,12 +49,14 @@ const INTERMEDIATE_FIELDS: &[Field] = joined!(
         &[SKID, ENFORCE_NOT_AFTER]
     ]
 );
+// Secret, because a PEM bundle has the private key next to the certificate.
 const CERTIFICATE: Field = Field::new(
     "certificate",
     FieldKind::Text,
     "The self-issued CA certificate, in PEM.",
 )
-.required();
+.required()
+.secret();
 const MATCH_ALGORITHMS: Field = Field::new(
     "require_matching_certificate_algorithms",
     FieldKind::Bool,

@@ -261,3 +261,14 @@ fn object_identifiers_have_any_size() {
         assert_eq!(encoded(invalid), None, "{invalid}");
     }
 }
+
+#[test]
+fn fields_that_accept_a_bundle_with_a_private_key_are_hashed_in_the_audit_log() {
+    let names = ["csr", "certificate", "pem_bundle", "private_key"];
+    for endpoint in BACKEND.endpoints {
+        for field in endpoint.fields {
+            let is_exposed = field.public && names.contains(&field.name);
+            assert!(!is_exposed, "{} at {}", field.name, endpoint.path);
+        }
+    }
+}
