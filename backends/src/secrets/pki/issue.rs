@@ -214,6 +214,9 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let (config, issuer) = load_issuer(request, &role)?;
     let mut leaf = Leaf::new(request, &role, Signer::new(request, &config, &issuer)?)?;
+    if !name.is_empty() {
+        leaf.warn("sign-verbatim ignores the role's names, keys and usages; sign enforces them");
+    }
     let der = csr::read(request)?;
     let (csr, key) = csr::verify(&der)?;
     if let Some((names, _)) = AltNames::decode(&csr.extensions) {

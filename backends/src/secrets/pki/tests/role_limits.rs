@@ -498,3 +498,17 @@ fn only_the_path_overrides_the_issuer_of_a_role() {
         other
     );
 }
+
+#[test]
+fn sign_verbatim_warns_that_it_ignores_the_names_of_a_role() {
+    let (mut pki, _) = Pki::with_root();
+    pki.role(json!({"allowed_domains": "shop.test"}));
+    let data = json!({"csr": csr(&name(&[("2.5.4.3", "bank.test")]), &[]), "ttl": "1h"});
+    pki.rejects("sign/r", data.clone(), "not allowed by this role");
+    let data = data.to_string();
+    for (path, warns) in [("pki/sign-verbatim/r", true), ("pki/sign-verbatim", false)] {
+        let request = TestRequest::Write(data.as_bytes());
+        let warnings = pki.0.request(path, request).unwrap().warnings.concat();
+        assert_eq!(warnings.contains("ignores the role's names"), warns, "{path}");
+    }
+}
