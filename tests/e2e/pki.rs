@@ -26,6 +26,11 @@ fn standby_issues_unstored_certificates_itself() {
                 .must_be(status)?;
         }
 
+        // A standby decides from its local state whether to forward. A read makes it catch up.
+        http.request("GET", "pki/roles/unstored", "")
+            .await?
+            .must_be(200)?;
+
         // With this header, a standby redirects what it cannot serve itself.
         let headers = format!(
             "x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n",

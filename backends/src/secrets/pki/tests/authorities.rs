@@ -319,3 +319,17 @@ fn root_is_rotated_replaced_and_deleted() {
     }
     assert_eq!(reason(pki.0.list("pki/keys")), "SECRET_NOT_FOUND");
 }
+
+#[test]
+fn cross_signing_keeps_the_signature_algorithm() {
+    let mut pki = Pki::empty();
+    pki.post("root/generate/internal", json!({"common_name": "Old"}));
+    // Both roots use one key, because generating an RSA key is slow.
+    let data = json!({"common_name": "New", "use_pss": true, "signature_bits": 384});
+    let new = pki.post("root/generate/existing", data)["certificate"].take();
+    let signed = pki.post("root/sign-self-issued", json!({"certificate": new}));
+    let signed = decode(&signed["certificate"]);
+    assert_eq!(signed.issuer.to_string(), "CN=Old");
+    assert_eq!(signed.signature.oid, der::oid::db::rfc5912::ID_RSASSA_PSS);
+    assert_eq!(signed.signature, decode(&new).signature);
+}
