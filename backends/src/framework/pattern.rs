@@ -45,10 +45,14 @@ pub(crate) fn match_pattern<'p>(
     relative_path: &[&'p str],
 ) -> Option<(Vec<SegmentMatch>, Vec<Capture<'p>>)> {
     // Reject most patterns by their first segment, without splitting them.
+    let is_first_segment = |first: &str| {
+        let rest = pattern.strip_prefix(first);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
     if !pattern.starts_with('{')
         && relative_path
             .first()
-            .is_some_and(|first| !pattern.starts_with(first))
+            .is_some_and(|first| !is_first_segment(first))
     {
         return None;
     }

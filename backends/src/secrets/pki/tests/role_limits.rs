@@ -509,6 +509,10 @@ fn sign_verbatim_warns_that_it_ignores_the_names_of_a_role() {
     for (path, warns) in [("pki/sign-verbatim/r", true), ("pki/sign-verbatim", false)] {
         let request = TestRequest::Write(data.as_bytes());
         let warnings = pki.0.request(path, request).unwrap().warnings.concat();
-        assert_eq!(warnings.contains("ignores the role's names"), warns, "{path}");
+        assert_eq!(
+            warnings.contains("ignores the role's names"),
+            warns,
+            "{path}"
+        );
     }
 }
