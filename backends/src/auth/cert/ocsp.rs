@@ -39,7 +39,8 @@ pub(super) const CA_CERTIFICATES: Field = Field::new(
     FieldKind::Text,
     "PEM-encoded certificates that may sign OCSP responses or issue their signers, in addition to \
      the client certificate's issuer.",
-);
+)
+.secret();
 pub(super) const SERVERS: Field = Field::new(
     "ocsp_servers_override",
     FieldKind::StringList,

@@ -23,12 +23,14 @@ const NAME: Field = Field::new(
     FieldKind::Text,
     "Role name, which some clients repeat here. The name in the path takes precedence.",
 );
+/// Secret, so that a private key that is sent by mistake stays out of the audit log.
 const CERTIFICATE: Field = Field::new(
     "certificate",
     FieldKind::Text,
     "PEM-encoded CA certificates to trust, or the one client certificate to accept. Required for \
      a new role.",
-);
+)
+.secret();
 const DISPLAY_NAME: Field = Field::new(
     "display_name",
     FieldKind::Text,
@@ -126,7 +128,7 @@ pub(super) fn parse_certificates(
     text: &str,
 ) -> Result<Vec<Certificate>, RequestError> {
     let problem = match Certificate::parse_pem(text) {
-        // The field is returned by reads, and is not treated as a secret.
+        // Reads return the field.
         _ if text.contains("PRIVATE KEY-----") => "must not contain a private key".to_owned(),
         Some(all) if all.len() > CERT_TRUSTED_MAX => {
             format!("must contain at most {CERT_TRUSTED_MAX} certificates")
