@@ -297,6 +297,7 @@ impl TestCluster {
                             None => ExternalResult::Unreachable,
                         }
                     }
+                    ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
                     ExternalCall::Download(request) => {
                         ExternalResult::Downloaded((self.downloads)(request))
                     }

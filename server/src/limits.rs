@@ -256,6 +256,9 @@ pub const COMPUTATIONS_WAITING_MAX: usize = 64;
 /// The same limit for computations that run in short parts, such as signatures. At 1 ms each, the
 /// last one waits one second.
 pub const SHORT_COMPUTATIONS_WAITING_MAX: usize = 1_024;
+/// The same limit for requests whose plan is slow, such as fetches of a large CRL. At 20 ms each,
+/// the last one waits five seconds.
+pub const SLOW_PLANS_WAITING_MAX: usize = 256;
 /// Interval at which the active node runs the backends' periodic tasks.
 pub const PERIODIC_WORK_MS: u64 = 60_000;
 /// Number of rows that a periodic task processes per transaction.

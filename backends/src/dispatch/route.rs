@@ -245,6 +245,7 @@ impl<'a> Target<'a> {
     ) -> Result<Planned, RequestError> {
         match self.is_unauthenticated() {
             true => {
+                calls.is_unauthenticated.set(true);
                 let planned = self.plan(context, None, page, random, calls);
                 planned.map_err(|error| self.login_error(error))
             }

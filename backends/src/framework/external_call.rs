@@ -3,7 +3,10 @@
 //! response without committing them. It stops at the first call without a result. The pipeline
 //! executes that call while it holds no snapshot of the state, then runs the handler again.
 
-use std::{cell::RefCell, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+};
 
 pub use tenure_core::outbound::HttpsRequest;
 use tenure_core::{
@@ -40,6 +43,9 @@ pub enum ExternalCall {
         /// The inputs.
         inputs: Vec<Zeroizing<Vec<u8>>>,
     },
+    /// Announces that the handler itself is slow. The request's later plans wait for a worker, and
+    /// do not block other requests.
+    SlowPlan,
     /// An HTTPS request to an external system. It is retried, so it must be harmless to repeat.
     Https(HttpsRequest),
     /// Downloads a public document.
@@ -140,6 +146,8 @@ pub enum ExternalResult {
     Computed(Output),
     /// The output for each chunk of a computation.
     ComputedParts(Vec<Output>),
+    /// The handler may do its slow work.
+    SlowPlanAllowed,
     /// The status and body of an HTTPS response.
     Https(u16, Zeroizing<Vec<u8>>),
     /// The downloaded document, or why the download failed.
@@ -173,6 +181,10 @@ pub struct ExternalCalls {
     pending: RefCell<Option<ExternalCall>>,
     /// The values that stay the same across plans, by name.
     pub(crate) remembered: RefCell<Vec<(&'static str, Zeroizing<Vec<u8>>)>>,
+    /// See [`Self::confirm_revision`].
+    pub(crate) confirmed_revision: Option<u64>,
+    /// Whether the request's endpoint needs no token.
+    pub(crate) is_unauthenticated: Cell<bool>,
     /// The login attempt, if the request is a login with guessable credentials.
     pub(crate) login_attempt: RefCell<Option<LoginAttempt>>,
     /// The external work to run after the last plan's transaction commits.
@@ -292,6 +304,23 @@ impl ExternalCalls {
     /// Returns whether the request is a login with guessable credentials.
     pub fn is_login_attempt(&self) -> bool {
         self.login_attempt.borrow().is_some()
+    }
+
+    /// Returns whether the request's endpoint needs no token.
+    pub fn is_unauthenticated(&self) -> bool {
+        self.is_unauthenticated.get()
+    }
+
+    /// Returns whether an earlier plan stopped at [`ExternalCall::SlowPlan`].
+    pub fn has_slow_plan(&self) -> bool {
+        let mut completed = self.completed.iter();
+        completed.any(|(call, _)| matches!(call, ExternalCall::SlowPlan))
+    }
+
+    /// Records that the state at `revision` has every write that was acknowledged before the
+    /// request began. Only the first such revision is kept.
+    pub fn confirm_revision(&mut self, revision: u64) {
+        self.confirmed_revision.get_or_insert(revision);
     }
 
     /// Stores the result of an external call.

@@ -235,6 +235,18 @@ impl Request<'_> {
         records.collect()
     }
 
+    /// Returns whether there are at least `count` records, which must fit in one page. Decrypts
+    /// nothing. See [`Self::peek_page`].
+    pub(crate) fn has_at_least<R: Record>(
+        &self,
+        group: Option<&str>,
+        count: usize,
+    ) -> Result<bool, RequestError> {
+        let range = range_of::<BackendRows>(&self.key_prefix::<R>(group).0);
+        let keys = self.context.view.peek_keys::<BackendRows>(range, count)?;
+        Ok(keys.len() >= count)
+    }
+
     /// Calls `visit` for the records of every page. See [`Self::peek_page`].
     pub(crate) fn peek_all<R: Record>(
         &self,

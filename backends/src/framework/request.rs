@@ -151,6 +151,20 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Call this before reading or encoding so much state that other requests would be delayed.
+    ///
+    /// # Errors
+    /// Fails until the request is planned on a worker (see [`Self::call_external`]).
+    pub fn begin_slow_plan(&self) -> Result<(), RequestError> {
+        self.call_external(ExternalCall::SlowPlan).map(drop)
+    }
+
+    /// Returns a revision that includes every write acknowledged before the request began, if one
+    /// is known. It stays the same when the request is planned again on a newer state.
+    pub fn confirmed_revision(&self) -> Option<u64> {
+        self.calls.confirmed_revision
+    }
+
     /// Returns the value that `create` returned when this request first asked for `name`. Use it
     /// for a time or a random value in the input of a computation, which must be the same each time
     /// the request is planned.

@@ -34,6 +34,7 @@ pub async fn execute(
             }
             ExternalResult::ComputedParts(outputs)
         }
+        ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
         ExternalCall::Https(request) => https::send(request, deadline).await,
         ExternalCall::Download(request) => download::execute(request, deadline).await,
         ExternalCall::HttpOnce(request) => https::send_once(request, deadline).await,

@@ -4,6 +4,7 @@
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
+use tenure_backends::external_call::ExternalCall;
 use tenure_core::{
     audit::CreatedRecords,
     policy::Operation,
@@ -78,6 +79,7 @@ impl Pipeline {
         let is_read = || matches!(call.operation(), Some(Operation::Read | Operation::List));
         let txn = match decision {
             _ if !self.audit.is_enabled() => return Ok(()),
+            Decision::CallExternal(ExternalCall::SlowPlan) => return Ok(()),
             Decision::CallExternal(_) => None,
             Decision::Commit(_, txn, _) => Some(txn),
             Decision::Respond(Ok(_))

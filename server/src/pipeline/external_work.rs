@@ -1,6 +1,6 @@
 //! Executes the work that a call needs outside the state: calls to external systems, and CPU-heavy
-//! computations. Computations run in two bounded pools, one for slow and one for short work, shared
-//! fairly between client addresses. No snapshot of the state is kept open meanwhile.
+//! computations. Slow computations, short computations and slow plans each have a bounded pool,
+//! shared fairly between client addresses. No snapshot of the state is kept open while waiting.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use tenure_backends::{
 };
 use tenure_edge::listen::Applied;
 use tokio::{
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -27,7 +27,7 @@ use crate::{
         credentials::CredentialManager,
     },
     error::Error,
-    limits::{COMPUTATIONS_WAITING_MAX, SHORT_COMPUTATIONS_WAITING_MAX},
+    limits::{COMPUTATIONS_WAITING_MAX, SHORT_COMPUTATIONS_WAITING_MAX, SLOW_PLANS_WAITING_MAX},
     state::State,
 };
 
@@ -36,6 +36,8 @@ pub struct ExternalWork {
     slow: Pool,
     /// A separate pool, so that a millisecond key operation does not wait behind password hashing.
     short: Pool,
+    /// For plans that are slow themselves, such as those that encode a large CRL.
+    plans: Pool,
     started: Instant,
     /// The failed logins that this node has counted.
     pub(super) failed_logins: Arc<FailedLogins>,
@@ -58,6 +60,20 @@ impl Pool {
             waiting: FairLimiter::new(SlotLimits::with_total(waiting_max)),
         }
     }
+
+    /// Waits for a free worker.
+    async fn worker(
+        &self,
+        slot: &PoolSlot,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let worker = timeout_at(deadline, Arc::clone(&self.workers).acquire_owned());
+        let worker = tokio::select! {
+            worker = worker => worker.map_err(|_| Error::deadline(Applied::No))?,
+            () = slot.waiter.evicted.cancelled() => return Err(overloaded()),
+        };
+        worker.map_err(|_| Error::stopping())
+    }
 }
 
 impl ExternalWork {
@@ -66,6 +82,7 @@ impl ExternalWork {
         Self {
             slow: Pool::new(COMPUTATIONS_WAITING_MAX),
             short: Pool::new(SHORT_COMPUTATIONS_WAITING_MAX),
+            plans: Pool::new(SLOW_PLANS_WAITING_MAX),
             started: Instant::now(),
             failed_logins: Arc::default(),
             credentials,
@@ -89,12 +106,7 @@ impl ExternalWork {
         results: &mut ExternalCalls,
         context: &Context,
     ) -> Result<(), Error> {
-        // Authorized callers may use the reserved slots, so that unauthenticated logins cannot
-        // delay them.
-        let slot_class = match results.is_login_attempt() {
-            true => SlotClass::Common,
-            false => SlotClass::Unrestricted,
-        };
+        let slot_class = slot_class(results);
         let result = match &call {
             ExternalCall::Compute {
                 computation: work,
@@ -128,22 +140,10 @@ impl ExternalWork {
         slot_class: SlotClass,
         context: &Context,
     ) -> Result<Vec<Output>, Error> {
-        let client = ClientNetwork::from_address(context.address());
-        // A client that sends many calls at once evicts its own calls, not those of others.
-        let waiter = Arc::new(Waiter::new(self.started));
-        let preemptible = Arc::clone(&waiter) as Arc<dyn Preemptible>;
-        let slot = pool
-            .waiting
-            .acquire_preemptible(client, slot_class, preemptible);
-        let slot = Arc::new(slot.map_err(|_| overloaded())?);
+        let slot = Arc::new(self.enter(pool, slot_class, context)?);
         let mut outputs = Vec::with_capacity(inputs.len());
         for input in inputs {
-            let worker = timeout_at(context.deadline, Arc::clone(&pool.workers).acquire_owned());
-            let worker = tokio::select! {
-                worker = worker => worker.map_err(|_| Error::deadline(Applied::No))?,
-                () = waiter.evicted.cancelled() => return Err(overloaded()),
-            };
-            let worker = worker.map_err(|_| Error::stopping())?;
+            let worker = pool.worker(&slot, context.deadline).await?;
             // The computation continues if the caller disconnects, so it must keep the slot and the
             // worker.
             let guards = (Arc::clone(&slot), worker);
@@ -151,6 +151,52 @@ impl ExternalWork {
         }
         Ok(outputs)
     }
+
+    /// Waits until a slow plan may run. The worker is released when the result is dropped.
+    pub(super) async fn plan_worker(
+        &self,
+        slot_class: SlotClass,
+        context: &Context,
+    ) -> Result<(PoolSlot, OwnedSemaphorePermit), Error> {
+        let slot = self.enter(&self.plans, slot_class, context)?;
+        let worker = self.plans.worker(&slot, context.deadline).await?;
+        Ok((slot, worker))
+    }
+
+    /// Takes one of a pool's slots for a call.
+    fn enter(
+        &self,
+        pool: &Pool,
+        slot_class: SlotClass,
+        context: &Context,
+    ) -> Result<PoolSlot, Error> {
+        let client = ClientNetwork::from_address(context.address());
+        // A client that sends many calls at once evicts its own calls, not those of others.
+        let waiter = Arc::new(Waiter::new(self.started));
+        let preemptible = Arc::clone(&waiter) as Arc<dyn Preemptible>;
+        let slot = pool
+            .waiting
+            .acquire_preemptible(client, slot_class, preemptible);
+        Ok(PoolSlot {
+            _slot: Box::new(slot.map_err(|_| overloaded())?),
+            waiter,
+        })
+    }
+}
+
+/// Returns the slots that a call may use. Only authorized callers get the reserved ones, so that
+/// logins and other unauthenticated requests cannot delay them.
+pub(super) fn slot_class(results: &ExternalCalls) -> SlotClass {
+    match results.is_login_attempt() || results.is_unauthenticated() {
+        true => SlotClass::Common,
+        false => SlotClass::Unrestricted,
+    }
+}
+
+/// A call's place in a pool, which it keeps while it waits and runs.
+pub(super) struct PoolSlot {
+    _slot: Box<dyn Send + Sync>,
+    waiter: Arc<Waiter>,
 }
 
 /// Longer than any node's uptime.
@@ -187,6 +233,6 @@ impl Preemptible for Waiter {
 }
 
 fn overloaded() -> Error {
-    let message = "too many login and key computations are in progress; try again later";
+    let message = "too many logins, key operations or CRL fetches are in progress; try again later";
     Error::new(Code::ResourceExhausted, "OVERLOADED", message)
 }

@@ -50,7 +50,10 @@ pub mod wrap;
 use std::{sync::Arc, time::Duration};
 
 use tenure_backends::follow_up::FollowUp;
-use tenure_core::{dedupe::DedupeError, state::View};
+use tenure_core::{
+    dedupe::DedupeError,
+    state::{Store, View},
+};
 use tenure_raft::batch::SubmitError;
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
@@ -241,6 +244,13 @@ impl Pipeline {
         let mut submitter = Submitter::new(&self.state, contended, context.deadline);
         // The loop ends by the deadline, because `pin` checks it.
         loop {
+            let worker = match external_results.has_slow_plan() {
+                true => {
+                    let slot_class = external_work::slot_class(&external_results);
+                    Some(self.external_work.plan_worker(slot_class, context).await?)
+                }
+                false => None,
+            };
             // The request's audit record describes committed state, and is not written during a
             // turn that other calls are waiting for.
             let on_latest_state =
@@ -262,7 +272,17 @@ impl Pipeline {
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
 
             // Authenticate, route, authorize and plan.
-            let decision = self.decide(call, context, (&pinned, &keys), &mut external_results);
+            if needs_quorum_read && !on_latest_state && pinned.is_quorum_confirmed {
+                external_results.confirm_revision(pinned.state.revision());
+            }
+            let decision = {
+                let mut decide =
+                    || self.decide(call, context, (&pinned, &keys), &mut external_results);
+                match worker {
+                    Some(_worker) => run_blocking(decide),
+                    None => decide(),
+                }
+            };
             let basis = pinned.state.0.basis();
             let authorized_by = AuthorizedBy::Token {
                 is_quorum_confirmed: pinned.is_quorum_confirmed,

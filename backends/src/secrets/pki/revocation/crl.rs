@@ -196,7 +196,7 @@ struct Builder<'a> {
     now: u64,
     /// The revision of the newest entry.
     revision: u64,
-    /// The revision of the newest entry that a current CRL must list.
+    /// A current CRL must list the entries up to this revision.
     required_revision: u64,
 }
 
@@ -329,13 +329,9 @@ pub(in crate::secrets::pki) fn fetch(
     let signer = signing_issuer(config, &issuers, &Authority::of(&issuer.parse()?));
     // Without a signer, the builder reports why this issuer cannot sign.
     let mut builder = Builder::new(request, &settings, signer.unwrap_or(issuer))?;
-    // The first plan sees every revocation that was acknowledged before the request began. If the
-    // fetch conflicts with another, it can use the other's CRL even while revocations keep arriving.
-    let first = request.remember("pki: CRL revision", || {
-        Some(builder.revision.to_be_bytes().to_vec().into())
-    });
-    let first = first.and_then(|bytes| bytes.as_slice().try_into().ok());
-    builder.required_revision = first.map_or(builder.revision, u64::from_be_bytes);
+    // Only the revocations acknowledged before the request began are required. Concurrent fetches
+    // can therefore share one new CRL, even while revocations keep arriving.
+    builder.required_revision = request.confirmed_revision().unwrap_or(builder.revision);
     builder.fetch(request, kind)
 }
 

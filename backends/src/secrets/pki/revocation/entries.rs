@@ -82,6 +82,16 @@ pub(super) fn add(
     request.put(&format!("{}/{serial}", new.authority), &new)
 }
 
+/// Returns whether a CRL needs more than one chunk for a name, or a full page of new entries.
+fn is_large(request: &Request<'_>, names: [&str; 2]) -> Result<bool, RequestError> {
+    for name in names {
+        if request.has_at_least::<Chunk>(Some(name), 2)? {
+            return Ok(true);
+        }
+    }
+    request.has_at_least::<NewEntry>(None, PAGE_ROWS_MAX)
+}
+
 /// Returns an authority's entries in the order of revocation, which packing does not change. The
 /// request does not conflict with later revocations.
 pub(super) fn load(
@@ -89,6 +99,10 @@ pub(super) fn load(
     authority: &Authority,
 ) -> Result<Vec<Entry>, RequestError> {
     let (names, mut entries) = (authority.names(), Vec::new());
+    // Anyone can fetch a CRL, so a large one must not be built on a thread that serves requests.
+    if is_large(request, names)? {
+        request.begin_slow_plan()?;
+    }
     for name in names {
         request.peek_all::<Chunk>(Some(name), |row| entries.extend(row.record.entries))?;
     }

@@ -1,6 +1,44 @@
-use tenure_core::state::BackendRows;
+use tenure_core::state::{BackendRows, Store};
 
 use super::*;
+use crate::external_call::{ExternalCall, ExternalCalls};
+
+/// Plans a fetch of the default CRL once, and commits what it writes.
+fn plan_fetch(cluster: &mut TestCluster, calls: &ExternalCalls) -> Result<Crl, RequestError> {
+    cluster.commit(|context, random| {
+        let target = Target::find_unauthenticated(context, "pki/crl", Verb::Read, b"{}").unwrap();
+        let planned = target.run_unauthenticated(context, random, calls)?;
+        Ok(Plan {
+            txn: planned.txn,
+            response: Crl::decode(&planned.reply.raw.unwrap().body),
+        })
+    })
+}
+
+fn fetch_is_slow_plan(cluster: &mut TestCluster) -> bool {
+    let mut calls = ExternalCalls::default();
+    let has_stopped = plan_fetch(cluster, &calls).is_err();
+    assert!(calls.is_unauthenticated());
+    has_stopped && calls.take_pending() == Some(ExternalCall::SlowPlan)
+}
+
+#[test]
+fn repeated_plan_omits_only_revocations_after_a_confirmed_revision() {
+    let cluster = &mut cluster();
+    let (unconfirmed, mut confirmed) = (ExternalCalls::default(), ExternalCalls::default());
+    assert!(
+        plan_fetch(cluster, &unconfirmed)
+            .unwrap()
+            .serials
+            .is_empty()
+    );
+    confirmed.confirm_revision(cluster.store.revision());
+    let serial = issue_and_revoke(cluster, "1h");
+    confirmed.confirm_revision(cluster.store.revision());
+    assert!(plan_fetch(cluster, &confirmed).unwrap().serials.is_empty());
+    // The first plan may have run on a node that had lost its leadership.
+    assert_eq!(plan_fetch(cluster, &unconfirmed).unwrap().serials, [serial]);
+}
 
 #[test]
 fn crl_lists_each_revocation_at_once_and_is_otherwise_unchanged() {
@@ -14,6 +52,7 @@ fn crl_lists_each_revocation_at_once_and_is_otherwise_unchanged() {
     let crl = Crl::fetch(cluster, "a", "crl");
     assert_eq!(crl.serials, sorted([&first, &second]));
     assert_eq!(crl.number, empty.number + 2);
+    assert!(!fetch_is_slow_plan(cluster));
 
     // Neither time, nor issuing, nor packing the entries makes a fetch write anything.
     let der = download(cluster, "crl").body;
@@ -133,7 +172,9 @@ fn entries_are_packed_into_few_rows() {
         download(cluster, "crl").body,
     );
     assert_eq!(Crl::decode(&der).serials, serials);
+    assert!(fetch_is_slow_plan(cluster));
     cluster.run_periodic("pki");
+    assert!(fetch_is_slow_plan(cluster));
     // The fetch has added its signature, and packing has added two chunks.
     assert_eq!(cluster.rows::<BackendRows>().len(), unpacked - 1_100 + 3);
     assert_eq!(download(cluster, "crl").body, der);
