@@ -95,12 +95,6 @@ pub(crate) fn to_owner(entry: &TokenEntry) -> BatchOwner {
     }
 }
 
-/// Returns whether a batch token is valid. Everything that the result depends on enters the read
-/// set.
-pub(super) fn is_valid(context: Context<'_>, batch: &BatchOwner) -> Result<bool, TokenError> {
-    Ok(validate(context, batch)?.is_some())
-}
-
 /// Returns when a batch token or one of its ancestors expires, or `None` if it is not valid now.
 pub(crate) fn valid_until(
     context: Context<'_>,
@@ -114,7 +108,9 @@ pub(crate) fn valid_until(
     }))
 }
 
-fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAncestry>, TokenError> {
+/// Returns the ancestry of a batch token, or `None` if the token is not valid. Everything that the
+/// result depends on enters the read set.
+pub(super) fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAncestry>, TokenError> {
     if batch.expires <= context.now
         || is_revoked_by_path(context, &batch.path, batch.created_revision)?
     {

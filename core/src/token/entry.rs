@@ -299,11 +299,14 @@ pub(super) fn revalidate(
 ) -> Result<Option<TokenEntry>, TokenError> {
     let found = match entry.is_batch() {
         false => find_by_hash(context, &entry.hash)?,
-        true if !batch::is_valid(context, &batch::to_owner(entry))? => None,
-        true => Some(TokenEntry {
-            entity: identity::resolve_token_entity(context, entry.record.entity)?,
-            ..entry.clone()
-        }),
+        true => match batch::validate(context, &batch::to_owner(entry))? {
+            None => None,
+            Some(ancestry) => Some(TokenEntry {
+                entity: identity::resolve_token_entity(context, entry.record.entity)?,
+                ancestors_expire: ancestry.expires,
+                ..entry.clone()
+            }),
+        },
     };
     Ok(found.filter(TokenEntry::is_usable))
 }

@@ -172,6 +172,38 @@ fn batch_token_revoked_through_its_grandparent_is_reported_immediately() {
     );
 }
 
+/// The next check of a named batch token is due when its parent expires, and a renewal of the
+/// parent changes that time. A time in the past would make the watch poll.
+#[test]
+fn next_check_of_a_batch_token_follows_the_renewals_of_its_parent() {
+    let (mut cluster, root) = TestCluster::with_root(7);
+    let parent = cluster.child(&root, "none");
+    let batch = CreateRequest {
+        token_type: Some(TokenType::Batch),
+        renewable: false,
+        ..CreateRequest::default()
+    };
+    let batch = cluster.create(&parent, batch).unwrap().id;
+    let watch = WatchLeases {
+        prefix: None,
+        accessor: None,
+        readable: false,
+        names_tokens: true,
+        ends_only: true,
+    };
+    let watched = cluster.read(|context| WatchedTokens::open(context, &watch, &[Some(batch)]));
+    let mut watched: WatchedTokens = watched.unwrap();
+    for increment in ["1m", "10m"] {
+        let increment = increment.parse().unwrap();
+        let target = TokenTarget::Id(parent.clone());
+        (cluster.renew(&root, target, TtlRequest::Explicit(increment))).unwrap();
+        watched.begin(true);
+        let next_check = cluster.read(|context| watched.recheck_next(context, 1));
+        let parent_expires = cluster.now.saturating_add(increment);
+        assert_eq!(next_check.unwrap(), Some(parent_expires));
+    }
+}
+
 /// The `default` policy lets a token watch its own leases. It does not override a `sys/leases/*`
 /// rule that grants access to other tokens' leases, nor an explicit deny.
 #[test]
