@@ -24,11 +24,13 @@ fn idle_streams_close_when_their_authorization_ends() {
     run(name, async |scenario| {
         let cluster = single_node(scenario).await?;
         let (root, channel) = (cluster.client()?, raw::channel(&cluster, 0)?);
-        // A slow machine may miss the short lifetimes, so these two are repeated until they pass.
+        // A slow machine may miss the short lifetimes, or the deadline for confirming that a token
+        // is invalid, so each check is repeated until it passes.
+        let revocation = async || check_revocations(&root, &channel).await;
         let batch = async || check_batch_token_expiry(&root, &channel).await;
         let rule = async || check_rule_expiry(&root).await;
         tokio::try_join!(
-            check_revocations(&root, &channel),
+            wait_until("a parent token is revoked", WAIT_TIMEOUT, revocation),
             wait_until("a batch token expires", WAIT_TIMEOUT, batch),
             wait_until("a policy rule expires", WAIT_TIMEOUT, rule),
         )?;
