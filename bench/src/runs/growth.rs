@@ -46,6 +46,7 @@ pub struct Arguments {
 /// The figures of a cluster at one size.
 struct Figures {
     reads_per_second: f64,
+    failed_reads: u64,
     memory_mib: u64,
     disk_mib: u64,
     failover: Duration,
@@ -55,18 +56,18 @@ struct Figures {
 /// Runs the benchmark.
 ///
 /// # Errors
-/// Fails if a request fails or a target is missed.
+/// Fails if the cluster stops serving, or a target is missed.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
     let fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
     let empty = measure(&mut tenure, &fixture).await?;
-    let (mut rates, mut created) = (Vec::new(), 0.0);
+    let (mut rates, mut created, mut failed_logins) = (Vec::new(), 0.0, 0);
     while created < f64::from(arguments.tokens) {
-        let rate = run_slice(&mut tenure, &fixture, Workload::Login)
-            .await?
-            .rate;
+        let Sample { rate, failures, .. } =
+            run_slice(&mut tenure, &fixture, Workload::Login).await?;
+        failed_logins += failures;
         created += rate * SLICE.measured.as_secs_f64();
         rates.push(rate);
         eprintln!(
@@ -75,7 +76,6 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         );
     }
     let full = measure(&mut tenure, &fixture).await?;
-    let catch_up = add_node(&mut tenure).await?;
 
     let mut report = Report::default();
     let tokens = format!("{} tokens", format_count(arguments.tokens.into()));
@@ -135,7 +135,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             is_met,
         );
     }
-    let catch_up = format!("{:.0} s", catch_up.as_secs_f64());
+    let failures = [empty.failed_reads, failed_logins + full.failed_reads];
+    let cells = failures.map(|count| format_count(count as f64));
+    row("Failed requests", cells, "0", failures == [0, 0]);
+    // This step is last, so that the other rows are printed even if it fails.
+    let catch_up = format!("{:.0} s", add_node(&mut tenure).await?.as_secs_f64());
     row(
         "A new node becomes a voter",
         ["–".to_owned(), catch_up],
@@ -150,10 +154,10 @@ async fn run_slice(tenure: &mut Tenure, fixture: &Fixture, workload: Workload) -
     let sample = fixture
         .measure_http(workload, &endpoint, FILL_CLIENTS, SLICE)
         .await?;
-    match sample.first_failure {
-        Some(error) => Err(format!("{workload}: {error}")),
-        None => Ok(sample),
+    if let Some(error) = &sample.first_failure {
+        eprintln!("{workload}: a request failed: {error}");
     }
+    Ok(sample)
 }
 
 async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
@@ -172,6 +176,7 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
         restarts.push(restart);
     }
     Ok(Figures {
+        failed_reads: reads.iter().map(|sample| sample.failures).sum(),
         reads_per_second: Sample::median(reads).map_or(0.0, |sample| sample.rate),
         memory_mib,
         disk_mib,
@@ -212,10 +217,9 @@ async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> 
     let started = Instant::now();
     cluster.restart(active).await?;
     cluster.unseal(active).await?;
-    cluster
-        .node(active)?
-        .ensure_accepts(&cluster.root())
-        .await?;
+    let (node, root) = (cluster.node(active)?, cluster.root());
+    let read = async || node.ensure_accepts(&root).await;
+    wait_until("the restarted node serves a read", CATCH_UP_TIMEOUT, read).await?;
     let restart = started.elapsed();
     cluster.wait_converged().await?;
     Ok((pause, restart))

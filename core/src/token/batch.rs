@@ -110,7 +110,10 @@ pub(crate) fn valid_until(
 
 /// Returns the ancestry of a batch token, or `None` if the token is not valid. Everything that the
 /// result depends on enters the read set.
-pub(super) fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAncestry>, TokenError> {
+pub(super) fn validate(
+    context: Context<'_>,
+    batch: &BatchOwner,
+) -> Result<Option<ValidAncestry>, TokenError> {
     if batch.expires <= context.now
         || is_revoked_by_path(context, &batch.path, batch.created_revision)?
     {

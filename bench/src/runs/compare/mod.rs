@@ -88,6 +88,9 @@ impl Arguments {
             }
         }
         let median = |samples: Vec<Sample>| {
+            if let Some(error) = samples.iter().find_map(|one| one.first_failure.as_ref()) {
+                eprintln!("a request for the next row failed: {error}");
+            }
             let failures = samples.iter().map(|sample| sample.failures).sum();
             Sample::median(samples).map(|median| Sample { failures, ..median })
         };

@@ -82,19 +82,21 @@ impl Servers {
     ) -> Outcome<Vec<Option<Sample>>> {
         let (clients, window) = (arguments.clients, arguments.window());
         let needs_quota = workload == Workload::LoginUnderQuota;
-        let active = self.tenure.node_index(TargetNode::Active).await?;
-        let endpoint = self.tenure.http_endpoint(TargetNode::Active).await?;
         if needs_quota {
+            let endpoint = self.tenure.http_endpoint(TargetNode::Active).await?;
             self.fixture.set_quota(&endpoint, true).await?;
         }
         let samples = arguments.take_turns(self.names.len(), async |system| {
+            // The other servers' load can cause an election, so find the active node every time.
             let sample = match system {
                 0 => {
+                    let endpoint = self.tenure.http_endpoint(TargetNode::Active).await?;
                     self.fixture
                         .measure_http(workload, &endpoint, clients, window)
                         .await
                 }
                 1 => {
+                    let active = self.tenure.node_index(TargetNode::Active).await?;
                     let channels = self.tenure.channels(active, clients).await?;
                     self.fixture.measure_grpc(workload, channels, window).await
                 }
@@ -115,6 +117,7 @@ impl Servers {
             .await
             .map_err(|error| format!("{workload}: {error}"))?;
         if needs_quota {
+            let endpoint = self.tenure.http_endpoint(TargetNode::Active).await?;
             self.fixture.set_quota(&endpoint, false).await?;
         }
         Ok(samples)
