@@ -173,6 +173,9 @@ impl IntentRecord {
     }
 }
 
+/// The name and content of a value that a request computes only once.
+type RememberedValue = (&'static str, Zeroizing<Vec<u8>>);
+
 /// The external calls of one request, with their results. When the request is planned again, after
 /// a conflict or another external call, no call is repeated.
 #[derive(Default)]
@@ -180,7 +183,7 @@ pub struct ExternalCalls {
     completed: Vec<(ExternalCall, ExternalResult)>,
     pending: RefCell<Option<ExternalCall>>,
     /// The values that stay the same across plans, by name.
-    pub(crate) remembered: RefCell<Vec<(&'static str, Zeroizing<Vec<u8>>)>>,
+    pub(crate) remembered: RefCell<Vec<RememberedValue>>,
     /// See [`Self::confirm_revision`].
     pub(crate) confirmed_revision: Option<u64>,
     /// Whether the request's endpoint needs no token.

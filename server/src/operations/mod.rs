@@ -185,6 +185,14 @@ pub fn forwarded_method(path: &str) -> Option<MethodHandler> {
     other.map(|(_, method)| method).or_else(|| method(path))
 }
 
+/// Removes the details of the names that a list does not have.
+fn retain_details(names: &[String], details: &mut std::collections::BTreeMap<String, String>) {
+    if !details.is_empty() {
+        let retained = names.iter().filter_map(|name| details.remove_entry(name));
+        *details = retained.collect();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,13 +219,5 @@ mod tests {
                 assert_ne!(call.path(), "", "{name}");
             }
         }
-    }
-}
-
-/// Removes the details of the names that a list does not have.
-fn retain_details(names: &[String], details: &mut std::collections::BTreeMap<String, String>) {
-    if !details.is_empty() {
-        let retained = names.iter().filter_map(|name| details.remove_entry(name));
-        *details = retained.collect();
     }
 }

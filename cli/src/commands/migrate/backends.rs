@@ -126,10 +126,9 @@ impl Contents<'_> {
             }
             "aws" => {
                 // Its server ID header restricts logins, so roles must not exist without it.
-                if self
-                    .settings("config/client", None, fields::aws_config)
-                    .await
-                {
+                let config = self.settings("config/client", None, fields::aws_config);
+                let is_configured = config.await;
+                if is_configured {
                     self.each(Kind::Settings, "config/sts/", fields::aws_sts)
                         .await;
                     self.roles("role/", fields::aws_role).await;
