@@ -127,8 +127,10 @@ where
         .map_err(|error| Failure::local(format!("Error starting the async runtime: {error}")))?;
     let outcome = runtime.block_on(async {
         tokio::select! {
-            outcome = command => outcome,
+            // The signal handler must be installed before the command creates anything to clean up.
+            biased;
             Ok(()) = tokio::signal::ctrl_c() => Err(Failure::quiet(code::INTERRUPTED)),
+            outcome = command => outcome,
         }
     });
     // A thread may still be blocked on terminal input. It must not delay the exit.
