@@ -100,7 +100,7 @@ macro_rules! role {
                 }
             }
 
-            /// Sets the fields that the request has. An empty string selects a text's default.
+            /// Sets the fields that the request has. An empty string selects the default.
             fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
                 for field in FIELDS.iter().filter(|field| request.is_given(field)) {
                     let list = || match field.kind {

@@ -9,7 +9,7 @@ const TEMPLATE_PREFIXES: [&str; 2] = ["identity.entity.aliases.", "identity.grou
 #[derive(Default)]
 pub(super) struct IdMap(HashMap<String, Option<String>>);
 
-/// A text with its identifiers replaced.
+/// A string with its identifiers replaced.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Rewritten {
     pub text: String,

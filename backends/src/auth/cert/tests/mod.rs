@@ -113,9 +113,9 @@ fn a_login_needs_a_valid_chain_to_the_role() {
     assert_fails(log_in(&mut cluster, &[&orders; 11]), "too many");
 
     // Only the first certificate was proved in the handshake.
-    let stranger = Identity::new("orders", None, |_| {});
+    let untrusted = Identity::new("orders", None, |_| {});
     assert_fails(
-        log_in(&mut cluster, &[&stranger, &orders, &prod]),
+        log_in(&mut cluster, &[&untrusted, &orders, &prod]),
         UNTRUSTED,
     );
     let namesake = Identity::ca("root", None);

@@ -58,7 +58,7 @@ fn forged_and_malformed_tokens_are_rejected() {
     let mac_key = hmac::Key::new(hmac::HMAC_SHA256, key.pem().as_bytes());
     let mac = encode(hmac::sign(&mac_key, unsigned("HS256").as_bytes()));
     let other_claims = encode(claims(json!({"sub": "admin"})).to_string());
-    let stranger = Key::generate("P-256");
+    let unknown_key = Key::generate("P-256");
     for (jwt, expected) in [
         (format!("{good}\r\n"), "OK"),
         (format!("{}.", unsigned("none")), "must be one of"),
@@ -70,7 +70,7 @@ fn forged_and_malformed_tokens_are_rejected() {
         ),
         ([parts[0], &other_claims, parts[2]].join("."), NO_KEY),
         (
-            stranger.sign_with(json!({"alg": "ES256", "jwk": stranger.jwk("a")}), &valid),
+            unknown_key.sign_with(json!({"alg": "ES256", "jwk": unknown_key.jwk("a")}), &valid),
             NO_KEY,
         ),
         (

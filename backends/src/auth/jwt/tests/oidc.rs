@@ -309,8 +309,8 @@ fn a_posted_response_is_verified_stored_and_collected_once() {
         let page = fixture.post(&callback, good.clone()).unwrap();
         assert!(page.login.is_none() && page.raw.is_some());
         assert_outcome(fixture.post(&callback, good.clone()), USED);
-        let stranger = json!({"client_nonce": "other"});
-        assert_outcome(fixture.get(&callback, stranger), "invalid client_nonce");
+        let wrong_nonce = json!({"client_nonce": "other"});
+        assert_outcome(fixture.get(&callback, wrong_nonce), "invalid client_nonce");
         let reply = fixture.get(&callback, json!({"code": "no_code"})).unwrap();
         assert_eq!(reply.login.unwrap().alias, "u1");
         assert_outcome(fixture.get(&callback, json!({})), USED);
