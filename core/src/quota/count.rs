@@ -198,7 +198,7 @@ fn count_removals(
     for (key, _, created) in covered {
         // If another transaction removes the record first, that transaction counts the removal, and
         // this one fails its conflict check.
-        view.depend_on_key(key.clone());
+        view.depend_on_key(key);
         // A record older than the quota is in the count only if the quota's initial scan of
         // existing records has already passed it. Otherwise the scan will never see the removed
         // record, so there is nothing to subtract.

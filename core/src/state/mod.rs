@@ -98,6 +98,7 @@ mod membership;
 mod mount;
 mod policy;
 mod rate_limits;
+mod read_set;
 mod recovery_key;
 mod restore_mark;
 mod root_key;
@@ -158,6 +159,7 @@ pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
 pub use policy::{Policies, PolicyRecord};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
+pub use read_set::ViewReadSet;
 pub use recovery_key::RecoveryKeys;
 pub use restore_mark::RestoreMarks;
 pub use root_key::RootKeys;
@@ -185,7 +187,7 @@ pub use token_role::{RoleTokenType, TokenRoleRecord, TokenRoles};
 pub use token_tuning::{TokenTuning, TokenTunings};
 pub use tombstone::{OrphanMarkers, PrefixTombstones, TokenPathTombstones, Tombstones};
 pub use txn::{Op, Txn};
-pub use view::{ReadError, View, ViewId, ViewReadSet, read_plain, successor};
+pub use view::{ReadError, View, ViewId, read_plain, successor};
 
 #[cfg(test)]
 mod tests;

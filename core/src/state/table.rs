@@ -50,9 +50,14 @@ pub struct Row<T: Table> {
 pub fn key_of<T: Table>(key: &T::Key) -> Bytes {
     // Enough for most keys, so that the buffer does not have to grow.
     let mut out = Vec::with_capacity(64);
-    out.extend([TAG, T::ID]);
-    T::write_key(key, &mut out);
+    append_key::<T>(key, &mut out);
     out.into()
+}
+
+/// Appends a row's storage key to `out`.
+pub(super) fn append_key<T: Table>(key: &T::Key, out: &mut Vec<u8>) {
+    out.extend([TAG, T::ID]);
+    T::write_key(key, out);
 }
 
 /// Returns the associated data that binds a value's ciphertext to its location.

@@ -2,12 +2,13 @@
 //! conflict resolver rejects a transaction if anything in its read set has changed since that
 //! revision.
 
-use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
+use std::{cell::RefCell, sync::Arc};
 
 use bytes::Bytes;
 
 use super::{
     Row, Store, StoreError, StoredRecord, Table, key_of,
+    read_set::{ReadLog, ViewReadSet},
     table::{associated_data, strip_table_prefix},
 };
 use crate::barrier::{Barrier, BarrierError};
@@ -36,17 +37,6 @@ pub enum ReadError {
     },
 }
 
-/// The keys and key ranges that a view has read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ViewReadSet {
-    /// The view's revision.
-    pub revision: u64,
-    /// Single keys.
-    pub keys: BTreeSet<Bytes>,
-    /// Ranges from start (inclusive) to end (exclusive).
-    pub ranges: Vec<(Bytes, Bytes)>,
-}
-
 /// The unique identity of a view.
 #[derive(Clone, Debug)]
 pub struct ViewId(Arc<()>);
@@ -61,21 +51,17 @@ impl PartialEq for ViewId {
 pub struct View<'a> {
     store: &'a dyn Store,
     barrier: &'a Barrier,
-    reads: RefCell<ViewReadSet>,
+    reads: RefCell<ReadLog>,
     id: ViewId,
 }
 
 impl<'a> View<'a> {
     /// Creates a view of the snapshot `store`.
     pub fn new(store: &'a dyn Store, barrier: &'a Barrier) -> Self {
-        let reads = ViewReadSet {
-            revision: store.revision(),
-            ..ViewReadSet::default()
-        };
         Self {
             store,
             barrier,
-            reads: RefCell::new(reads),
+            reads: RefCell::new(ReadLog::new()),
             id: ViewId(Arc::new(())),
         }
     }
@@ -115,23 +101,22 @@ impl<'a> View<'a> {
 
     /// Returns a copy of the current read set.
     pub fn reads(&self) -> ViewReadSet {
-        self.reads.borrow().clone()
+        self.reads.borrow().to_set(self.revision())
     }
 
     /// Consumes the view and returns its read set.
     pub fn into_reads(self) -> ViewReadSet {
-        self.reads.into_inner()
+        self.reads.into_inner().into_set(self.store.revision())
     }
 
     /// Reads one row and adds its key to the read set.
     pub fn get<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
-        let storage_key = key_of::<T>(key);
-        let stored = self.store.get(&storage_key)?;
-        let row = stored
-            .map(|stored| self.decode_row(key.clone(), &storage_key, &stored))
-            .transpose();
-        self.reads.borrow_mut().keys.insert(storage_key);
-        row
+        let mut reads = self.reads.borrow_mut();
+        let storage_key = reads.add::<T>(key);
+        let stored = self.store.get(storage_key)?;
+        stored
+            .map(|stored| self.decode_row(key.clone(), storage_key, &stored))
+            .transpose()
     }
 
     /// Reads one row without adding it to the read set. Use it where a stale value is harmless.
@@ -146,10 +131,8 @@ impl<'a> View<'a> {
     /// Returns the revision that last wrote a row, or `None` if it does not exist, and adds the key
     /// to the read set. The value is not read, which suits data cached by revision.
     pub fn mod_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
-        let storage_key = key_of::<T>(key);
-        let revision = self.store.mod_revision(&storage_key)?;
-        self.reads.borrow_mut().keys.insert(storage_key);
-        Ok(revision)
+        let mut reads = self.reads.borrow_mut();
+        Ok(self.store.mod_revision(reads.add::<T>(key))?)
     }
 
     /// Like [`Self::mod_revision`], but does not add to the read set. Use it when any change to
@@ -161,12 +144,12 @@ impl<'a> View<'a> {
     /// Adds a row to the read set without reading it. Use it when the caller relies on an in-memory
     /// copy of the row, or already knows whether the row exists.
     pub fn depend_on<T: Table>(&self, key: &T::Key) {
-        self.reads.borrow_mut().keys.insert(key_of::<T>(key));
+        self.reads.borrow_mut().add::<T>(key);
     }
 
     /// Like [`Self::depend_on`], for a raw storage key.
-    pub(crate) fn depend_on_key(&self, key: Bytes) {
-        self.reads.borrow_mut().keys.insert(key);
+    pub(crate) fn depend_on_key(&self, key: &[u8]) {
+        self.reads.borrow_mut().add_storage_key(key);
     }
 
     /// Reads the first `limit` rows from `start` (inclusive) to `end` (exclusive), or fewer if they
@@ -181,7 +164,7 @@ impl<'a> View<'a> {
             Some((last, _)) if found.len() >= limit => successor(last),
             _ => end,
         };
-        self.reads.borrow_mut().ranges.push((start, read_to));
+        self.reads.borrow_mut().add_range(start, read_to);
         self.decode_rows(found)
     }
 
