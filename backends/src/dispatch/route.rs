@@ -2,7 +2,7 @@
 //! these two steps; nothing here authorizes a request.
 
 use tenure_core::{
-    mount::{MountError, UseSecrets, route},
+    mount::{MountError, SharedMount, UseSecrets, mount_for_path, route},
     policy::{Parameters, RequestParameters},
     random::Random,
     request_error::RequestError,
@@ -31,7 +31,7 @@ pub struct Target<'a> {
 }
 
 struct ResolvedEndpoint<'a> {
-    mount: MountRecord,
+    mount: SharedMount,
     endpoint: &'static Endpoint,
     captures: Vec<Capture<'a>>,
 }
@@ -90,7 +90,8 @@ impl<'a> Target<'a> {
     ) -> Option<Self> {
         let mut target = Self::parse(path, verb, data).ok()?;
         // Every read passes through here, so match patterns only if one can be unauthenticated.
-        let backend = Backend::for_mount(&route(context, &target.action.path).ok()?.mount)?;
+        let mount = mount_for_path(context, &target.action.path).ok()??;
+        let backend = Backend::for_mount(&mount)?;
         let mut endpoints = backend.endpoints.iter();
         endpoints.find(|endpoint| {
             endpoint.verb == verb && endpoint.caller == backend::EndpointAuth::Unauthenticated
@@ -157,7 +158,7 @@ impl<'a> Target<'a> {
 
     /// Returns the mount that serves the path, if any.
     pub fn mount(&self) -> Option<&MountRecord> {
-        self.resolved.as_ref().ok().map(|resolved| &resolved.mount)
+        self.resolved.as_ref().ok().map(|resolved| &*resolved.mount)
     }
 
     /// Resolves a request that `permit` has already authorized. A write keeps the operation, create

@@ -87,7 +87,7 @@ fn visible(
 /// Fails if storage cannot be read.
 pub fn lookup_action(context: Context<'_>, path: &Path) -> Result<ManageMounts, MountError> {
     let found = resolve_mount(context, path)?.map(|(mount, _)| mount);
-    Ok(lookup_by_path_action(path, found.as_ref()))
+    Ok(lookup_by_path_action(path, found.as_deref()))
 }
 
 /// Returns the mount that the permit's action identifies: by its path, by its ID, or by a path that
@@ -100,7 +100,8 @@ pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> 
     match &permit.action {
         ManageMounts::LookupByPath(path, _) => {
             let (mount, _) = resolve_mount(permit.context, path)?.ok_or(MountError::NotFound)?;
-            Ok(MountInfo::new(mount, permit.context.ttl).without_previous_path())
+            let info = MountInfo::new(MountRecord::clone(&mount), permit.context.ttl);
+            Ok(info.without_previous_path())
         }
         // A mount keeps its ID when it moves.
         ManageMounts::ReadRemountStatus(id) => {

@@ -1,5 +1,7 @@
 //! Routes a path to the mount that serves it. Mounts cannot be nested, so at most one matches.
 
+use std::{ops::Deref, sync::Arc};
+
 use super::{
     MountError,
     built_in::{BUILT_IN, built_in, is_served_by_system},
@@ -11,11 +13,36 @@ use crate::{
     types::Path,
 };
 
+/// A mount's record, shared with the cached mount table so that routing copies nothing. It retains
+/// the whole table, so copy the record to keep it beyond a request.
+#[derive(Clone, Debug)]
+pub struct SharedMount {
+    table: Arc<Vec<MountRecord>>,
+    index: usize,
+}
+
+impl From<MountRecord> for SharedMount {
+    fn from(mount: MountRecord) -> Self {
+        Self {
+            table: Arc::new(vec![mount]),
+            index: 0,
+        }
+    }
+}
+
+impl Deref for SharedMount {
+    type Target = MountRecord;
+
+    fn deref(&self) -> &MountRecord {
+        &self.table[self.index]
+    }
+}
+
 /// The result of routing a path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Route<'p> {
     /// The mount that serves the path.
-    pub mount: MountRecord,
+    pub mount: SharedMount,
     /// The path segments after the mount path. May be empty.
     pub subpath: Vec<&'p str>,
 }
@@ -42,7 +69,7 @@ pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, Moun
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn mount_for_path(context: Context<'_>, path: &Path) -> Result<Option<MountRecord>, ReadError> {
+pub fn mount_for_path(context: Context<'_>, path: &Path) -> Result<Option<SharedMount>, ReadError> {
     Ok(resolve_mount(context, path)?.map(|(mount, _)| mount))
 }
 
@@ -50,10 +77,10 @@ pub fn mount_for_path(context: Context<'_>, path: &Path) -> Result<Option<MountR
 pub(super) fn resolve_mount<'p>(
     context: Context<'_>,
     path: &'p Path,
-) -> Result<Option<(MountRecord, &'p str)>, ReadError> {
+) -> Result<Option<(SharedMount, &'p str)>, ReadError> {
     for name in BUILT_IN {
         if let Some(subpath) = strip_mount(name, path) {
-            return Ok(Some((built_in(context.view, name)?, subpath)));
+            return Ok(Some((built_in(context.view, name)?.into(), subpath)));
         }
     }
     let Some(table) = context.cache.mounts.singleton(context.view)? else {
@@ -62,9 +89,10 @@ pub(super) fn resolve_mount<'p>(
     let text = path.as_str();
     let segment_ends = text.match_indices('/').map(|(end, _)| end);
     // The table is sorted by path.
-    Ok(segment_ends.chain([text.len()]).find_map(|end| {
+    let found = segment_ends.chain([text.len()]).find_map(|end| {
         let prefix = text.get(..end)?;
         let index = table.binary_search_by(|mount| mount.path.as_str().cmp(prefix));
-        Some((table.get(index.ok()?)?.clone(), strip_mount(prefix, path)?))
-    }))
+        Some((index.ok()?, strip_mount(prefix, path)?))
+    });
+    Ok(found.map(|(index, subpath)| (SharedMount { table, index }, subpath)))
 }

@@ -38,7 +38,7 @@ pub struct AuditDetails {
     /// The operation on that path.
     pub operation: Option<Operation>,
     /// The mount that serves the path.
-    pub mount: Option<MountRecord>,
+    pub mount: Option<Arc<MountRecord>>,
     /// The endpoint's settings for which fields are hashed. Set only once authorization has
     /// determined the operation; while it is `None`, all values are hashed.
     pub fields: Option<AuditedFields>,
@@ -112,6 +112,8 @@ impl AuditCollector {
         };
         let logical = Path::parse_logical(path.trim_end_matches('/')).ok();
         let mount = logical.and_then(|path| mount_for_path(context, &path).ok()?);
+        // Copy the record, so that a long-lived stream does not retain the whole mount table.
+        let mount = mount.map(|mount| Arc::new(MountRecord::clone(&mount)));
         let headers = self.collect_headers(context);
         let mut details = self.lock_details();
         details.headers.extend(headers);
@@ -221,7 +223,7 @@ impl AuditDetails {
         let fields_for_mount = |mount| AuditedFields::for_request(mount, &self.path, operation);
         Some(
             self.mount
-                .as_ref()
+                .as_deref()
                 .map(fields_for_mount)
                 .unwrap_or_default(),
         )

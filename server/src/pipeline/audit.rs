@@ -259,7 +259,7 @@ impl Pipeline {
             data: data.as_deref(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl.as_seconds()),
             headers: &details.headers,
-            mount: details.mount.as_ref(),
+            mount: details.mount.as_deref(),
             fields: details.fields,
             allowed: details.allowed,
             rule: details.rule.as_ref(),

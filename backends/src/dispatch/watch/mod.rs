@@ -147,7 +147,7 @@ impl WatchTarget {
         match problem {
             Some(problem) => Err(RequestError::argument("path", problem)),
             None => Ok(Self {
-                mount: route.mount,
+                mount: MountRecord::clone(&route.mount),
                 support,
                 name,
                 is_prefix: request.is_prefix,

@@ -55,7 +55,7 @@ fn the_number_of_mounts_is_limited() {
         ("team", None),
     ] {
         let found = mount_for_path(cluster.context(&view), &path(requested)).unwrap();
-        assert_eq!(found.map(|mount| mount.path), expected.map(path));
+        assert_eq!(found.map(|mount| mount.path.clone()), expected.map(path));
     }
 }
 
