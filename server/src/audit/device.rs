@@ -5,12 +5,13 @@ use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
-        mpsc::{Receiver, RecvTimeoutError, Sender, channel},
+        mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel},
     },
+    thread::{self, Thread},
     time::{Duration, Instant},
 };
 
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{sync::oneshot, task::yield_now, time::timeout};
 
 use super::{record::test_line, sink::Sink};
 use crate::{
@@ -25,7 +26,19 @@ pub struct Device {
     /// The device's configuration.
     pub config: AuditDevice,
     jobs: Sender<WriteJob>,
+    /// Declared after `jobs`, so that the thread finds the queue closed when a drop wakes it.
+    writer: WakeOnDrop,
     health: Arc<DeviceHealth>,
+}
+
+/// Wakes a device's thread, if it has started. Queuing a job does not.
+#[derive(Clone)]
+struct WakeOnDrop(Option<Thread>);
+
+impl Drop for WakeOnDrop {
+    fn drop(&mut self) {
+        self.0.iter().for_each(Thread::unpark);
+    }
 }
 
 /// Set if a request was rejected because no device wrote its record in time. Devices then skip the
@@ -63,15 +76,16 @@ impl Device {
         let health = Arc::new(DeviceHealth::default());
         health.lock_status().error = problem;
         let (sink, thread_health) = (Sink::new(config.file.clone()), Arc::clone(&health));
-        let started = std::thread::Builder::new()
+        let started = thread::Builder::new()
             .name("audit".into())
             .spawn(move || run(sink, &receiver, &thread_health));
-        if let Err(error) = started {
+        if let Err(error) = &started {
             health.lock_status().error = Some(error.to_string());
         }
         Self {
             config,
             jobs,
+            writer: WakeOnDrop(started.ok().map(|handle| handle.thread().clone())),
             health,
         }
     }
@@ -84,7 +98,11 @@ impl Device {
         rejected: &RejectedFlag,
     ) -> impl Future<Output = bool> + Send + use<> {
         let ack = self.queue(lines, rejected);
+        let writer = self.writer.clone();
         async move {
+            // Let the other ready requests queue their records, so that all share one write.
+            yield_now().await;
+            drop(writer);
             match ack {
                 Some(ack) => matches!(timeout(WRITE_TIMEOUT, ack).await, Ok(Ok(true))),
                 None => false,
@@ -143,14 +161,31 @@ impl DeviceHealth {
     }
 }
 
+/// Returns the next job. While there is none, sleeps until a [`WakeOnDrop`] or the deadline.
+fn wait_for_job(
+    jobs: &Receiver<WriteJob>,
+    deadline: Option<Instant>,
+) -> Result<WriteJob, RecvTimeoutError> {
+    loop {
+        match jobs.try_recv() {
+            Ok(job) => return Ok(job),
+            Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
+            Err(TryRecvError::Empty) => {}
+        }
+        match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
+            None => thread::park(),
+            Some(Duration::ZERO) => return Err(RecvTimeoutError::Timeout),
+            Some(remaining) => thread::park_timeout(remaining),
+        }
+    }
+}
+
 fn run(mut sink: Sink, jobs: &Receiver<WriteJob>, health: &DeviceHealth) {
     let mut is_working = health.track_io(|| sink.open());
     loop {
-        let first = match is_working {
-            true => jobs.recv().map_err(RecvTimeoutError::from),
-            false => jobs.recv_timeout(Duration::from_millis(AUDIT_RETRY_MS)),
-        };
-        let mut next = match first {
+        let retry_at =
+            (!is_working).then(|| Instant::now() + Duration::from_millis(AUDIT_RETRY_MS));
+        let mut next = match wait_for_job(jobs, retry_at) {
             Ok(job) => Some(job),
             // A node whose audit devices all fail reports itself as not ready and receives no
             // requests, so the device must detect its own recovery by writing a test record.
