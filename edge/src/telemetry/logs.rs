@@ -156,7 +156,7 @@ pub fn start_logs(
             })
             .boxed(),
     };
-    let subscriber = tracing_subscriber::registry().with(lines.with_filter(filter));
+    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
     let handle = LogHandle {
         level,
         queue,
