@@ -1,8 +1,9 @@
-//! Transactions on a single node: conflicts and log size.
+//! Transactions on a single node: conflicts and disk usage.
 
 #![allow(clippy::expect_used)]
 
 use std::{
+    path::Path,
     sync::Arc,
     time::{Duration, Instant as Clock},
 };
@@ -24,7 +25,7 @@ const ROUNDS: usize = 100;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts an active single-node cluster.
-async fn active_node(dir: &std::path::Path) -> Node {
+async fn active_node(dir: &Path) -> Node {
     let config = NodeConfig {
         data_dir: dir.to_owned(),
         name: "alone".to_owned(),
@@ -50,6 +51,25 @@ async fn active_node(dir: &std::path::Path) -> Node {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     node
+}
+
+async fn wait_until(description: &str, condition: impl Fn() -> bool) {
+    let deadline = Clock::now() + TIMEOUT;
+    while !condition() {
+        assert!(
+            Clock::now() < deadline,
+            "timed out waiting until {description}"
+        );
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns the size of the files under `path`.
+fn disk_usage(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(files) => files.flatten().map(|file| disk_usage(&file.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |metadata| metadata.len()),
+    }
 }
 
 /// Reads and writes one key, against the current state.
@@ -119,21 +139,43 @@ async fn large_entries_are_purged_by_size() {
             .await
             .expect("a write");
     }
-    let log_bytes = || -> u64 {
-        let files = std::fs::read_dir(dir.path().join("log")).expect("the log");
-        files
-            .filter_map(|file| Some(file.ok()?.metadata().ok()?.len()))
-            .sum()
-    };
-    let deadline = Clock::now() + TIMEOUT;
-    while log_bytes() > LOG_BYTES_MAX {
-        assert!(Clock::now() < deadline, "the log has {} bytes", log_bytes());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let log = dir.path().join("log");
+    wait_until("the log is purged", || disk_usage(&log) <= LOG_BYTES_MAX).await;
     let view = node.view().expect("a view");
     assert_eq!(
         view.mod_revision(b"\x02large").expect("a read"),
         Some(view.revision())
     );
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quiet_node_frees_the_obsolete_files_of_its_snapshot() {
+    const LIVE_MIB: u64 = 24;
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = active_node(dir.path()).await;
+    // Each snapshot flushes one more copy of the rows. The fourth file starts a compaction, which
+    // is still running when the last snapshot links all four.
+    for _ in 0..4 {
+        for row in 0..LIVE_MIB {
+            let txn = Txn {
+                ops: vec![Op::Put {
+                    key: Bytes::from(format!("\x02row {row}")),
+                    value: Bytes::from(vec![7; 1 << 20]),
+                    create_revision: None,
+                }],
+                ..Txn::default()
+            };
+            let written = node.submit(txn, Instant::now() + TIMEOUT).await;
+            written.expect("a write");
+        }
+        let applied = node.view().expect("a view").applied_index();
+        node.snapshot().await;
+        let is_taken = || node.status().expect("a status").snapshot_index >= Some(applied);
+        wait_until("the snapshot is taken", is_taken).await;
+    }
+    let snapshots = dir.path().join("snapshots");
+    let has_shrunk = || disk_usage(&snapshots) < (3 * LIVE_MIB) << 20;
+    wait_until("the snapshot is replaced", has_shrunk).await;
     node.shutdown().await;
 }

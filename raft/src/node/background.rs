@@ -38,7 +38,7 @@ const SKEW_TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
 impl Node {
     /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 12] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 13] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
@@ -50,6 +50,7 @@ impl Node {
             |node| Box::pin(async move { node.sample_disk_space().await }),
             |node| Box::pin(async move { node.watch_leader_disconnect().await }),
             |node| Box::pin(async move { node.replace_resigned_leader().await }),
+            |node| Box::pin(async move { node.replace_stale_snapshots().await }),
             |node| Box::pin(async move { node.run_periodic_tasks().await }),
         ];
         for task in tasks {

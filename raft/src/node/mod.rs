@@ -21,6 +21,7 @@ mod peer;
 mod quorum;
 mod restore;
 mod sample;
+mod stale_snapshot;
 mod start;
 mod status;
 mod watchdog;

@@ -105,6 +105,22 @@ impl SnapshotDir {
         &self.0.path
     }
 
+    /// Returns the size of the table files that `dir` lacks. Blocks.
+    pub(crate) fn table_bytes_missing_from(&self, dir: &Path) -> io::Result<u64> {
+        let mut missing = 0;
+        for name in files::names_in(self.path())?
+            .iter()
+            .filter(|name| is_table(name))
+        {
+            let bytes = fs::metadata(self.path().join(name))?.len();
+            // Compare sizes too, because a restored state reuses file names.
+            if !fs::metadata(dir.join(name)).is_ok_and(|other| other.len() == bytes) {
+                missing += bytes;
+            }
+        }
+        Ok(missing)
+    }
+
     /// Marks the directory for deletion when its last handle is dropped.
     pub(crate) fn supersede(&self) {
         self.0.superseded.store(true, Ordering::Release);

@@ -199,6 +199,15 @@ impl State {
         self.inner.snapshot().as_ref()?.meta().last_log_id
     }
 
+    /// Returns the size of the snapshot's table files that the state no longer uses. Blocks.
+    pub(crate) fn obsolete_snapshot_bytes(&self) -> Result<u64, StateError> {
+        let Some(snapshot) = self.inner.snapshot().clone() else {
+            return Ok(0);
+        };
+        let generation = Arc::clone(self.inner.current.load().generation());
+        Ok(snapshot.table_bytes_missing_from(generation.db()?.path())?)
+    }
+
     /// Returns the cluster version. Unlike a view, it is available during a snapshot install.
     pub fn cluster_version(&self) -> u32 {
         self.inner.current.load().cluster_version()
