@@ -1,6 +1,7 @@
 //! Requests that conflict on one row. They are planned on each other's uncommitted writes and share
 //! a commit, which must change nothing that a client can observe.
 
+mod access_changes;
 mod failover;
 
 use std::time::Duration;
