@@ -236,20 +236,11 @@ fn killed_while_the_log_is_truncated() {
     for &index in &followers {
         cluster.kill(index);
     }
-    let before = cluster.nodes[leader].status().unwrap().last_log;
+    // The entry must be on the leader's disk. A kill before the fsync leaves nothing to truncate.
+    arm_failpoint(&cluster, leader, "append::after_sync", 0);
     let mut control = cluster.nodes[leader].connect().unwrap();
     control.send("put k/alone/1 x").unwrap();
-    eventually("the leader appends without a quorum", WAIT_TIMEOUT, || {
-        let status = cluster.nodes[leader]
-            .status()
-            .map_err(|error| error.to_string())?;
-        if status.last_log > before {
-            Ok(())
-        } else {
-            Err(format!("{status:?}"))
-        }
-    });
-    cluster.kill(leader);
+    wait_for_crash(&mut cluster, leader, "append::after_sync", |_| {});
     for &index in &followers {
         cluster.restart(index);
     }
