@@ -1,6 +1,6 @@
 //! The mounts, roles, secrets and token that the workloads use.
 
-use std::{cell::Cell, rc::Rc};
+use std::{cell::Cell, rc::Rc, time::Duration};
 
 use ::http::Method;
 use serde_json::{Value, json};
@@ -15,6 +15,7 @@ path "transit/*" { capabilities = ["create", "read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }
 "#;
 const QUOTA_PATH: &str = "/v1/sys/quotas/lease-count/bench";
+const QUOTA_COUNT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The credentials of one AppRole mount.
 #[derive(Clone)]
@@ -92,10 +93,11 @@ impl Fixture {
         })
     }
 
-    /// Creates or deletes the quota of [`Workload::LoginUnderQuota`] on Tenure.
+    /// Creates or deletes the quota of [`Workload::LoginUnderQuota`] on Tenure. A new quota first
+    /// counts the existing tokens, and this waits until it has finished.
     ///
     /// # Errors
-    /// Fails if the request fails.
+    /// Fails if a request fails, or the count takes too long.
     pub async fn set_quota(&self, endpoint: &HttpEndpoint, exists: bool) -> Outcome<()> {
         let quota = json!({ "path": "auth/quota/", "max_leases": 10_000_000 });
         let (method, body) = match exists {
@@ -104,7 +106,17 @@ impl Fixture {
         };
         let mut http = endpoint.connect().await?;
         http.json(method, QUOTA_PATH, &self.root, &body).await?;
-        Ok(())
+        if !exists {
+            return Ok(());
+        }
+        wait_until("the quota is counted", QUOTA_COUNT_TIMEOUT, async || {
+            let quota = http.json(Method::GET, QUOTA_PATH, &self.root, &Value::Null);
+            match quota.await?["data"]["counting"].as_bool() {
+                Some(false) => Ok(()),
+                counting => Err(format!("counting: {counting:?}")),
+            }
+        })
+        .await
     }
 
     /// Returns the role that a login workload uses.
