@@ -25,13 +25,12 @@ install: $(if $(SUDO_USER),,release) ## the binary, man pages and shell completi
 dist: release ## a tarball, a Debian package and their checksums, into target/dist
 	deploy/package/dist $(RELEASE) $(DIST)
 
-# Without failpoints and OpenPGP, which the demo doesn't need: nothing is compiled twice.
 demo: ## a three-node cluster: unsealing, tokens, revocation, failover
-	$(CARGO) build --locked --no-default-features -p tenure-cli -p tenure-tests --bin tenure --bin demo
+	$(CARGO) build --locked -p tenure-cli -p tenure-tests --bin tenure --bin demo
 	"$${CARGO_TARGET_DIR:-target}/debug/demo"
 
 demo-agent: ## the agent: login, a leased database user, caching, revocation
-	$(CARGO) build --locked --no-default-features -p tenure-cli -p tenure-tests --bin tenure --bin demo_agent
+	$(CARGO) build --locked -p tenure-cli -p tenure-tests --bin tenure --bin demo_agent
 	"$${CARGO_TARGET_DIR:-target}/debug/demo_agent"
 
 test: ## the main suite: units, properties, crash tests, clusters of real processes

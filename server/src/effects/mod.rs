@@ -10,7 +10,6 @@ pub mod driver;
 pub mod https;
 #[cfg(test)]
 pub(crate) mod mock_server;
-#[cfg(feature = "mysql")]
 pub mod mysql;
 pub mod orphans;
 pub mod passwords;

@@ -32,7 +32,6 @@ impl Default for Drivers {
             // Register a new database driver here.
             databases: vec![
                 Box::new(super::postgres::PostgresDriver::default()),
-                #[cfg(feature = "mysql")]
                 Box::new(super::mysql::MysqlDriver::default()),
             ],
             aws: AwsDriver::default(),
@@ -56,7 +55,7 @@ impl Drivers {
         match drivers.find(|driver| driver.plugin_name() == server.plugin) {
             Some(driver) => Ok(driver.as_ref()),
             None => Err(format!(
-                "this build of Tenure has no driver for {}; use a build with the default Cargo features",
+                "this build of Tenure has no driver for {}",
                 server.plugin
             )),
         }

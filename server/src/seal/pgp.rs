@@ -105,7 +105,7 @@ pub fn fingerprints(keys: &[PgpKey]) -> Vec<String> {
         .collect()
 }
 
-#[cfg(all(test, feature = "pgp"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

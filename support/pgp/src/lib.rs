@@ -1,10 +1,6 @@
 //! Encryption to OpenPGP public keys. This crate never decrypts, signs or handles a private key. It
 //! is a separate crate because the OpenPGP types are slow to compile.
 
-#[cfg(feature = "openpgp")]
-mod key;
-#[cfg(not(feature = "openpgp"))]
-#[path = "no_key.rs"]
 mod key;
 
 pub use key::PgpKey;
@@ -36,7 +32,4 @@ pub enum PgpError {
     /// Encryption failed.
     #[error("failed to encrypt to the PGP key")]
     Failed,
-    /// This binary was built without OpenPGP.
-    #[error("this build of tenure has no OpenPGP support: the cargo feature `pgp` is disabled")]
-    NotBuiltIn,
 }
