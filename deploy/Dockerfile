@@ -2,7 +2,7 @@
 #
 # Builds the `tenure` image, which contains the server and the CLI for `kubectl exec`.
 #
-#     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.2.0 .
+#     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.3.0 .
 #
 # Requires BuildKit (Docker's default). The first build spends several minutes compiling RocksDB;
 # later builds use the builder's cache.

@@ -15,8 +15,10 @@ impl ClusterVersion {
     pub const V3: Self = Self(3);
     /// Adds identity groups and the records of the pki, jwt and cert backends.
     pub const V4: Self = Self(4);
+    /// Adds the settings that release 0.3.0 introduced.
+    pub const V5: Self = Self(5);
     /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V4;
+    pub const CURRENT: Self = Self::V5;
 
     /// Returns the version as a number.
     pub const fn get(self) -> u32 {
