@@ -1,7 +1,11 @@
 //! Immutable views of the state, each pinned at one applied index. A view belongs to one generation
 //! (state database), and all its reads fail after a snapshot install replaces that generation.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use rocksdb::{DB, ReadOptions, Snapshot};
@@ -11,7 +15,7 @@ use crate::{
     codec::CodecError,
     limits::BACKUP_READ_AHEAD_BYTES,
     read_memo::{ReadMemo, Row},
-    state::{AppliedInfo, AppliedRecord, Generation, read_applied},
+    state::{AppliedInfo, AppliedRecord, Derived, Generation, read_applied},
     txn::Record,
     types::Revision,
     uncommitted::{Basis, Uncommitted},
@@ -34,6 +38,8 @@ struct Pinned {
     applied: AppliedRecord,
     generation: Arc<Generation>,
     memo: ReadMemo,
+    /// Set before the view is published.
+    derived: OnceLock<Derived>,
 }
 
 impl View {
@@ -54,6 +60,7 @@ impl View {
             applied,
             generation,
             memo: ReadMemo::default(),
+            derived: OnceLock::new(),
         };
         Ok(Self(Arc::new(pinned), None))
     }
@@ -70,6 +77,19 @@ impl View {
     /// Returns what this view has read so far, if it has uncommitted writes.
     pub fn basis(&self) -> Option<Basis> {
         self.1.as_deref().map(Uncommitted::basis)
+    }
+
+    /// Returns the value that the observer derived from exactly this applied state, if it is a `T`.
+    pub fn derived<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        self.clone_derived()?.downcast().ok()
+    }
+
+    pub(crate) fn clone_derived(&self) -> Derived {
+        self.0.derived.get()?.clone()
+    }
+
+    pub(crate) fn set_derived(&self, derived: Derived) {
+        self.0.derived.get_or_init(|| derived);
     }
 
     pub(crate) fn generation(&self) -> &Arc<Generation> {

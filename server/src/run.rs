@@ -56,10 +56,7 @@ use crate::{
     seal::{
         Attempts, ConfiguredSeals, ProviderHealth, SealJoinGate, Sealer, ShareRateLimiter, rotation,
     },
-    state::{
-        ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State,
-        StateObserver, WatchIndex,
-    },
+    state::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, State, StateObserver, WatchIndex},
     streams::Streams,
     telemetry::NodeMetrics,
 };
@@ -142,7 +139,6 @@ async fn run_server(
 ) -> Result<(), RunError> {
     let ttl = ttl_config(&config)?;
     let keys = Arc::new(Keys::default());
-    let revoked = Arc::new(SharedRevocations::default());
     let wakeup = Arc::new(ExpirationWakeup::default());
     let rates = Arc::new(RateLimiter::default());
     let record_changes = Arc::new(RecordChanges::default());
@@ -163,7 +159,6 @@ async fn run_server(
         node_config(&config),
         Arc::new(StateObserver {
             keys: Arc::clone(&keys),
-            revoked: Arc::clone(&revoked),
             wakeup: Arc::clone(&wakeup),
             rates: Arc::clone(&rates),
             records: Arc::clone(&record_changes),
@@ -184,7 +179,6 @@ async fn run_server(
     let state = State {
         node: node.clone(),
         keys: Arc::clone(&keys),
-        revoked,
         ttl: Arc::new(ArcSwap::from_pointee(ttl)),
         waiting: Arc::default(),
         contention: Arc::default(),

@@ -90,7 +90,7 @@ use crate::{
 pub struct Context<'a> {
     /// The stored state.
     pub view: &'a View<'a>,
-    /// The in-memory index of revocations that await cleanup. It is at least as new as the view.
+    /// The in-memory index of revocations that await cleanup. It matches the view.
     pub revocations: &'a Revocations,
     /// The system's default and max TTLs.
     pub ttl: &'a TtlConfig,

@@ -6,8 +6,8 @@
 //! - the revision of the latest revocation of tokens by source path.
 //!
 //! The index is maintained only from applied keys and revisions, so it needs no barrier key. It
-//! must be at least as new as any state view that it is used with: a newer index only rejects more,
-//! but an older one would accept revoked tokens.
+//! must match the applied state of the view that it is used with. An older index lacks revocations.
+//! A newer one may lack a tombstone that cleanup has deleted, while the view still has its tokens.
 //!
 //! Clones share structure, so an update costs about the same with a million entries as with ten.
 

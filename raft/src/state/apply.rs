@@ -121,14 +121,17 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
             "the state was modified outside of apply",
         ));
     }
+    let mut derived = current.clone_derived();
     for effect in &effects {
-        inner.observer.applied(AppliedBatch {
+        let applied = AppliedBatch {
             revision: effect.revision,
             time_ms: effect.time_ms,
             log_index: effect.log_index,
             changes: &effect.changes,
-        });
+        };
+        inner.observer.applied(applied, &mut derived);
     }
+    view.set_derived(derived);
     if let Some(membership) = membership {
         *inner.membership() = membership;
     }

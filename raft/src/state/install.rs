@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::{Generation, Inner, State, StateError, generation, open};
+use super::{Generation, Inner, StateError, generation, open};
 use crate::{
     files, identity,
     snapshot::{self, SnapshotDir},
@@ -48,10 +48,7 @@ pub(super) fn install(
     // Until the new view is published, only the `ApplyObserver` can read the state. It rebuilds its
     // derived data first, so no reader sees the two disagree.
     old.retire();
-    inner.observer.reset(&State {
-        inner: Arc::clone(inner),
-        unpublished_view: Some(view.clone()),
-    });
+    inner.reset_observer(&view);
     *inner.membership() = membership;
     let applied = view.applied();
     inner.current.store(Arc::new(view));

@@ -20,6 +20,7 @@ mod restore;
 mod tests;
 
 use std::{
+    any::Any,
     os::unix::fs::FileExt,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -46,16 +47,24 @@ use crate::{
 /// The file that names the current generation.
 const CURRENT_FILE: &str = "CURRENT";
 
+/// An immutable value that the observer derives from the state. It is published as part of the
+/// state's view, so that no reader can combine it with another state. See [`View::derived`].
+pub type Derived = Option<Arc<dyn Any + Send + Sync>>;
+
 /// Receives every change before it becomes visible to readers.
+///
+/// Several entries can become visible at once. Until then, readers still get the earlier view, so
+/// whatever must match a view exactly belongs in [`Derived`].
 pub trait ApplyObserver: Send + Sync + 'static {
     /// Called once per applied entry, in log order, after the RocksDB write and before the applied
-    /// index is published or submitters are notified. Runs on the apply task, so it must be fast.
-    fn applied(&self, applied: AppliedBatch<'_>);
+    /// index is published or submitters are notified. `derived` is the value before the entry, to be
+    /// replaced if the entry changes it. Runs on the apply task, so it must be fast.
+    fn applied(&self, applied: AppliedBatch<'_>, derived: &mut Derived);
 
     /// Called after a snapshot install or restore, when anything may have changed, and before the
     /// applied index is published. Until it returns, only `state` can open views of the new state;
-    /// that handle must not be retained. May read from disk.
-    fn reset(&self, state: &State);
+    /// that handle must not be retained. Returns the value for the new state. May read from disk.
+    fn reset(&self, state: &State) -> Derived;
 }
 
 /// An observer that ignores all changes.
@@ -63,9 +72,11 @@ pub trait ApplyObserver: Send + Sync + 'static {
 pub struct NoObserver;
 
 impl ApplyObserver for NoObserver {
-    fn applied(&self, _applied: AppliedBatch<'_>) {}
+    fn applied(&self, _applied: AppliedBatch<'_>, _derived: &mut Derived) {}
 
-    fn reset(&self, _state: &State) {}
+    fn reset(&self, _state: &State) -> Derived {
+        None
+    }
 }
 
 /// The changes made by one entry.
@@ -137,6 +148,14 @@ struct Inner {
 }
 
 impl Inner {
+    /// Lets the observer load the state of a new generation, before `view` is published.
+    fn reset_observer(self: &Arc<Self>, view: &View) {
+        view.set_derived(self.observer.reset(&State {
+            inner: Arc::clone(self),
+            unpublished_view: Some(view.clone()),
+        }));
+    }
+
     fn membership(&self) -> MutexGuard<'_, StoredMembership> {
         self.membership
             .lock()

@@ -64,7 +64,7 @@ impl State {
         let state = Self {
             inner: Arc::new(Inner {
                 applied: watch::Sender::new(view.applied()),
-                current: ArcSwap::from_pointee(view),
+                current: ArcSwap::from_pointee(view.clone()),
                 dirs,
                 cluster_id,
                 cache,
@@ -77,7 +77,7 @@ impl State {
             unpublished_view: None,
         };
         // Flushed entries are not replayed, so the observer must load them from the state.
-        state.inner.observer.reset(&state);
+        state.inner.reset_observer(&view);
         Ok(state)
     }
 }

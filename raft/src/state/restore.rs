@@ -13,7 +13,7 @@ use std::{
 use rocksdb::{IngestExternalFileOptions, SstFileWriter, WriteBatch};
 use tenure_proto::internal::{self, BackupRecord};
 
-use super::{AppliedRecord, Generation, Inner, State, StateError, keys, open};
+use super::{AppliedRecord, Generation, Inner, StateError, keys, open};
 use crate::{
     backup::{
         BackupFrame, is_backed_up,
@@ -70,10 +70,7 @@ pub(super) fn replace_state(
     fail::fail_point!("swap::after_current");
     // As in a snapshot install, only the observer can read until it has loaded the new state.
     before.generation().retire();
-    inner.observer.reset(&State {
-        inner: Arc::clone(inner),
-        unpublished_view: Some(view.clone()),
-    });
+    inner.reset_observer(&view);
     let applied = view.applied();
     inner.current.store(Arc::new(view));
     inner.applied.send_replace(applied);

@@ -28,7 +28,7 @@ mod uncommitted;
 
 const CLUSTER: [u8; 16] = [7; 16];
 
-/// An observer that records its calls.
+/// An observer that records its calls. It derives the revision from the state.
 #[derive(Default)]
 struct RecordingObserver {
     batches: Mutex<Vec<(u64, Revision, u64, usize)>>,
@@ -36,10 +36,18 @@ struct RecordingObserver {
     /// If set, a reset checks that this other handle cannot open a view.
     other_handle: Mutex<Option<State>>,
     other_handle_could_read: AtomicBool,
+    /// The revision and derived value of the other handle's view, during each call to `applied`.
+    published: Mutex<Vec<(Revision, Revision)>>,
 }
 
 impl ApplyObserver for RecordingObserver {
-    fn applied(&self, applied: AppliedBatch<'_>) {
+    fn applied(&self, applied: AppliedBatch<'_>, derived: &mut Derived) {
+        *derived = Some(Arc::new(applied.revision));
+        if let Some(other_handle) = &*self.other_handle.lock().unwrap() {
+            let view = other_handle.view().unwrap();
+            let pair = (view.revision(), *view.derived().unwrap());
+            self.published.lock().unwrap().push(pair);
+        }
         self.batches.lock().unwrap().push((
             applied.log_index,
             applied.revision,
@@ -48,7 +56,7 @@ impl ApplyObserver for RecordingObserver {
         ));
     }
 
-    fn reset(&self, state: &State) {
+    fn reset(&self, state: &State) -> Derived {
         assert_eq!(
             state.view().unwrap().revision(),
             state.applied().revision,
@@ -60,6 +68,7 @@ impl ApplyObserver for RecordingObserver {
                 .store(could_read, Ordering::Relaxed);
         }
         self.resets.fetch_add(1, Ordering::Relaxed);
+        Some(Arc::new(state.applied().revision))
     }
 }
 
@@ -145,6 +154,25 @@ async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "{what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+/// A node that catches up applies many entries in one write. A reader that arrives meanwhile must not
+/// get the old rows with, say, an index of revocations that has already dropped their tombstone.
+#[tokio::test]
+async fn a_view_and_its_derived_value_are_published_together() {
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, observer) = open(dir.path());
+    apply(&mut machine, vec![one_put(1)]).await.unwrap();
+    let before = state.view().unwrap();
+    *observer.other_handle.lock().unwrap() = Some(state.clone());
+    let group = (2..=4).map(one_put).collect();
+    apply(&mut machine, group).await.unwrap();
+    observer.other_handle.lock().unwrap().take();
+
+    assert_eq!(*observer.published.lock().unwrap(), [(1, 1); 3]);
+    assert_eq!(before.derived::<Revision>().as_deref(), Some(&1));
+    let after = state.view().unwrap();
+    assert_eq!(after.derived::<Revision>().as_deref(), Some(&4));
 }
 
 #[tokio::test]

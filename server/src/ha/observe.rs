@@ -59,8 +59,9 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
         gauges.active.set(i64::from(active));
         gauges.unsealed.set(i64::from(unsealed));
         gauges.quorum.set(i64::from(quorum == Quorum::Held));
-        let expiration = &instance.metrics.expiration;
-        expiration.set_pending(&instance.state.revoked.snapshot());
+        if let Ok(Ok(revocations)) = node.view().map(|view| StateView(view).revocations()) {
+            instance.metrics.expiration.set_pending(&revocations);
+        }
         if let Some(status) = node.status() {
             report_clock_problems(&instance.problems, &status);
             update_gauges(&instance, &status);

@@ -57,10 +57,14 @@ impl BacklogCheck {
             self.irrevocable = counts.get(CountedKind::Irrevocable);
         }
         // Standbys track the mark too, so that a failover does not hide a backlog.
-        let Ok(revision) = state.node.view().map(|view| view.revision()) else {
+        let pending = state.node.view().ok().and_then(|view| {
+            let revision = view.revision();
+            Some((StateView(view).revocations().ok()?, revision))
+        });
+        let Some((pending, revision)) = pending else {
             return;
         };
-        let cleanup = self.cleanup_age(&state.revoked.snapshot(), revision, Instant::now());
+        let cleanup = self.cleanup_age(&pending, revision, Instant::now());
         if !state.node.is_active() || state.keys.is_sealed() {
             self.age.set(0);
             return problems.clear(BACKLOG);

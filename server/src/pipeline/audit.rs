@@ -11,7 +11,6 @@ use tenure_core::{
     quota,
     state::{Txn, View},
     token::RequiredAccess,
-    types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
 use tokio::time::Instant;
@@ -30,7 +29,7 @@ use crate::{
     limits::AUDIT_UNDO_MS_MAX,
     random::SystemRandom,
     reason,
-    state::{Pinned, State, StateView},
+    state::State,
 };
 
 impl Pipeline {
@@ -112,14 +111,8 @@ impl Pipeline {
         if !self.audit.is_enabled() {
             return;
         }
-        let (Some(keys), Ok(view)) = (self.state.keys.get(), self.state.node.view()) else {
+        let Some((pinned, keys)) = self.state.try_pin_local() else {
             return;
-        };
-        let pinned = Pinned {
-            now: UnixMillis::new(view.time_ms()),
-            state: StateView(view),
-            revocations: self.state.revoked.snapshot(),
-            is_quorum_confirmed: false,
         };
         let (view, ttl) = (
             View::new(&pinned.state, &keys.barrier),

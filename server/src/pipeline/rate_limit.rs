@@ -27,7 +27,8 @@ impl Pipeline {
         let Some(keys) = self.state.keys.get() else {
             return Ok(RateLimitHeaders::default());
         };
-        let admitted = (self.rates).take(&keys, &self.state.node, path, request.remote_addr());
+        let limits = self.rates.limits(&keys, &self.state.node)?;
+        let admitted = self.rates.take(&limits, path, request.remote_addr());
         admitted.map_err(|limited: RateLimited| {
             let mut status = Status::from(limited.error());
             limited.write_to(status.metadata_mut());

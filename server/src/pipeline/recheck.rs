@@ -11,18 +11,13 @@ use tenure_core::{
     policy::RequestParameters,
     state::{View, ViewReadSet},
     token::{self, CallerToken},
-    types::UnixMillis,
 };
 use tenure_edge::listen::ConnInfo;
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
 
 use super::{AnyCall, CallOptions, CallParameters, Context, Pipeline, Scope};
-use crate::{
-    error::Error,
-    limits::STREAM_LEADERLESS_MS_MAX,
-    state::{Pinned, StateView},
-};
+use crate::{error::Error, limits::STREAM_LEADERLESS_MS_MAX, state::Pinned};
 
 impl Pipeline {
     /// Runs `check` for the caller of a stream that was opened with `parameters`, on a state that
@@ -137,14 +132,7 @@ impl Pipeline {
         let context = Context::from_request(request, CallOptions::default()).ok()?;
         let token = context.token().ok()?;
         // A sealed node cannot identify any token.
-        let keys = self.state.keys.get()?;
-        let view = self.state.node.view().ok()?;
-        let pinned = Pinned {
-            now: UnixMillis::new(self.state.node.cluster_time_ms().max(view.time_ms())),
-            state: StateView(view),
-            revocations: self.state.revoked.snapshot(),
-            is_quorum_confirmed: false,
-        };
+        let (pinned, keys) = self.state.try_pin_local()?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         let context = pinned.context(&view, &keys, &ttl, &(), context.address());

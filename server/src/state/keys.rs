@@ -143,7 +143,11 @@ impl Unsealed {
         let keys = follow(state, &self.barrier)?;
         let seal_info = SealInfo::from_state(state).map_err(SealError::from)?;
         let seal_info = seal_info.unwrap_or_else(|| self.seal_info.clone());
-        Self::new(&keys.root, &keys.keyring, seal_info)
+        Ok(Self {
+            // They apply until the new state is readable.
+            rates: self.rates.clone(),
+            ..Self::new(&keys.root, &keys.keyring, seal_info)?
+        })
     }
 }
 

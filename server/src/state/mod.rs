@@ -36,7 +36,7 @@ use self::backoff::Backoff;
 pub use self::{
     contention::Contention,
     keys::{Keys, KeysError, SealInfo, Unsealed},
-    observer::{SharedRevocations, StateObserver},
+    observer::StateObserver,
     rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},
     record_changes::{CountedKind, RecordChanges},
     store::{StateView, transaction},
@@ -61,8 +61,6 @@ pub struct State {
     pub node: Node,
     /// The node's keys, which are absent while it is sealed.
     pub keys: Arc<Keys>,
-    /// The pending revocations.
-    pub revoked: Arc<SharedRevocations>,
     /// The default and maximum TTLs.
     pub ttl: Arc<ArcSwap<TtlConfig>>,
     /// Limits the requests that wait for an active node.
@@ -76,7 +74,7 @@ pub struct Pinned {
     /// The state.
     pub state: StateView,
     /// The revocations pending in that state.
-    pub revocations: Arc<Revocations>,
+    revocations: Arc<Revocations>,
     /// Cluster time.
     pub now: UnixMillis,
     /// False if the state may be stale because there was no quorum. It is also true for a state
@@ -188,22 +186,28 @@ impl State {
             if Instant::now() >= deadline {
                 return Err(Error::deadline(Applied::No));
             }
-            // The revocations must match the view, so retry if they change while it is taken.
-            let before = self.revoked.snapshot();
-            let view = match self.node.view() {
-                Err(ReadError::Replacing) if confirm && active_node.wait().await => continue,
-                view => view?,
-            };
-            let revocations = self.revoked.snapshot();
-            if Arc::ptr_eq(&before, &revocations) {
-                let now_ms = confirmed_ms.max(self.node.cluster_time_ms());
-                return Ok(Pinned {
-                    now: UnixMillis::new(now_ms.max(view.time_ms())),
-                    state: StateView(view),
-                    revocations,
-                    is_quorum_confirmed: true,
-                });
+            match self.node.view() {
+                Err(ReadError::Replacing) if confirm && active_node.wait().await => {}
+                view => return self.pin_view(view?, confirmed_ms),
             }
         }
+    }
+
+    /// Pins this node's state and then gets the keys for it, without waiting. Returns `None` if the
+    /// node is sealed or its state is being replaced.
+    pub fn try_pin_local(&self) -> Option<(Pinned, Arc<Unsealed>)> {
+        let pinned = self.pin_view(self.node.view().ok()?, 0).ok()?;
+        Some((pinned, self.keys.get()?))
+    }
+
+    fn pin_view(&self, view: tenure_raft::view::View, confirmed_ms: u64) -> Result<Pinned, Error> {
+        let now_ms = confirmed_ms.max(self.node.cluster_time_ms());
+        let state = StateView(view);
+        Ok(Pinned {
+            now: UnixMillis::new(now_ms.max(state.0.time_ms())),
+            revocations: state.revocations()?,
+            state,
+            is_quorum_confirmed: true,
+        })
     }
 }

@@ -3,38 +3,27 @@
 //! revoked token tree or lease prefix, or an orphan marker for a token that was revoked without its
 //! children. It also notifies the keys, the rate limiter and the background tasks of changes.
 //!
-//! All of this happens before the applied index is published. A reader that sees an index therefore
-//! sees every revocation up to it, and has the keys for everything encrypted up to it.
+//! The set is published as part of the state's view, because it is correct for no other view: an
+//! older set lacks revocations, and a newer one lacks tombstones whose tokens the view still has.
+//!
+//! The other components are notified before the view is published, so they can be ahead of a
+//! reader's view, but never behind it. Each of them tolerates that: a newer keyring has all earlier
+//! keys, and the rest compare the notified revision with the view's.
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use tenure_core::{
     state::{CleanupQueue, CredentialQueue, TimeIndex},
     token::Revocations,
 };
-use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, State};
+use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
 
 use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, WatchIndex};
-
-/// The current set of pending revocations. Readers get an immutable snapshot, which the observer
-/// replaces.
-#[derive(Default)]
-pub struct SharedRevocations(ArcSwap<Revocations>);
-
-impl SharedRevocations {
-    /// Returns the current set.
-    pub fn snapshot(&self) -> Arc<Revocations> {
-        self.0.load_full()
-    }
-}
 
 /// The components to notify when Raft entries are applied.
 pub struct StateObserver {
     /// This node's keys.
     pub keys: Arc<Keys>,
-    /// The pending revocations.
-    pub revoked: Arc<SharedRevocations>,
     /// Wakes the expiration manager.
     pub wakeup: Arc<ExpirationWakeup>,
     /// Notified when the rate limits change.
@@ -48,7 +37,7 @@ pub struct StateObserver {
 }
 
 impl ApplyObserver for StateObserver {
-    fn applied(&self, applied: AppliedBatch<'_>) {
+    fn applied(&self, applied: AppliedBatch<'_>, derived: &mut Derived) {
         self.keys.applied(applied.changes);
         self.rates.applied(applied.changes, applied.revision);
         self.records.applied(applied.changes);
@@ -80,11 +69,12 @@ impl ApplyObserver for StateObserver {
             Change::Put { key, .. } | Change::Delete { key, .. } => Revocations::tracks_key(key),
             Change::DeleteRange { start, end, .. } => Revocations::tracks_range(start, end),
         });
-        if !affects_revocations {
+        let before = derived.as_deref().filter(|_| affects_revocations);
+        let Some(before) = before.and_then(|before| before.downcast_ref::<Revocations>()) else {
             return;
-        }
+        };
         // The clone shares its unchanged parts with the set that readers hold.
-        let mut revocations = Revocations::clone(&self.revoked.snapshot());
+        let mut revocations = before.clone();
         for change in applied.changes {
             match change {
                 Change::Put { key, revision, .. } => revocations.put(key, *revision),
@@ -92,11 +82,11 @@ impl ApplyObserver for StateObserver {
                 Change::DeleteRange { start, end, .. } => revocations.delete_range(start, end),
             }
         }
-        self.revoked.0.store(Arc::new(revocations));
-        self.wakeup.revocations_changed();
+        *derived = Some(Arc::new(revocations));
+        self.wakeup.revocations_changed(applied.revision);
     }
 
-    fn reset(&self, state: &State) {
+    fn reset(&self, state: &State) -> Derived {
         let loaded = state
             .view()
             .map_err(|error| error.to_string())
@@ -108,7 +98,7 @@ impl ApplyObserver for StateObserver {
                 Revocations::load(&state).map_err(|error| error.to_string())
             });
         match loaded {
-            Ok(revocations) => self.revoked.0.store(Arc::new(revocations)),
+            Ok(revocations) => Some(Arc::new(revocations)),
             Err(error) => {
                 // Without the set, a revoked token could be accepted as valid.
                 tracing::error!(%error, "failed to load the revocations of the new state; aborting");

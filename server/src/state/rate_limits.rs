@@ -34,8 +34,14 @@ use crate::error::Error;
 #[derive(Default)]
 pub struct RateLimitCache(ArcSwapOption<CompiledLimits>);
 
+impl Clone for RateLimitCache {
+    fn clone(&self) -> Self {
+        Self(self.0.load_full().into())
+    }
+}
+
 /// The compiled limits, and the state that they were read from.
-struct CompiledLimits {
+pub struct CompiledLimits {
     /// The number of times the state had been replaced.
     epoch: u64,
     revision: u64,
@@ -132,14 +138,10 @@ impl RateLimiter {
     /// The client has exceeded the limit.
     pub fn take(
         &self,
-        keys: &Unsealed,
-        node: &Node,
+        compiled: &CompiledLimits,
         path: &str,
         client: Option<SocketAddr>,
     ) -> Result<RateLimitHeaders, RateLimited> {
-        let Some(compiled) = self.current_limits(keys, node) else {
-            return Ok(RateLimitHeaders::default());
-        };
         let rules = &compiled.rules;
         let Some(rule) = rules.rule(path) else {
             return Ok(RateLimitHeaders::default());
@@ -157,35 +159,34 @@ impl RateLimiter {
         }
     }
 
-    /// Returns the current limits, or `None` if they cannot be read. In that case the request
-    /// cannot be served either.
-    fn current_limits(&self, keys: &Unsealed, node: &Node) -> Option<Arc<CompiledLimits>> {
+    /// Returns the current limits. While they cannot be read, as during a snapshot install, the
+    /// previous ones stay in force.
+    ///
+    /// # Errors
+    /// The limits cannot be read, and there are no previous ones.
+    pub fn limits(&self, keys: &Unsealed, node: &Node) -> Result<Arc<CompiledLimits>, Error> {
         // Load these before reading the state, so that the next request sees any change in between.
         let epoch = self.epoch.load(Ordering::Acquire);
         let changed = self.changed_revision.load(Ordering::Acquire);
-        if let Some(compiled) = keys.rates.0.load_full()
-            && compiled.epoch == epoch
-            && compiled.revision >= changed
-        {
-            return Some(compiled);
-        }
-        let state = StateView(node.view().ok()?);
-        let view = View::new(&state, &keys.barrier);
-        match view.peek_row::<RateLimits>(&()) {
-            Ok(row) => {
-                let record = row.map(|row| row.value).unwrap_or_default();
-                let compiled = Arc::new(CompiledLimits {
-                    epoch,
-                    revision: view.revision(),
-                    rules: RateRules::new(&record),
-                });
-                keys.rates.0.store(Some(Arc::clone(&compiled)));
-                Some(compiled)
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to read the rate limits");
-                None
-            }
-        }
+        let cached = keys.rates.0.load_full();
+        let is_current =
+            |limits: &Arc<CompiledLimits>| limits.epoch == epoch && limits.revision >= changed;
+        let outdated = match cached {
+            Some(limits) if is_current(&limits) => return Ok(limits),
+            outdated => outdated,
+        };
+        let compile = || -> Result<_, Error> {
+            let state = StateView(node.view()?);
+            let view = View::new(&state, &keys.barrier);
+            let row = view.peek_row::<RateLimits>(&())?;
+            let compiled = Arc::new(CompiledLimits {
+                epoch,
+                revision: view.revision(),
+                rules: RateRules::new(&row.map(|row| row.value).unwrap_or_default()),
+            });
+            keys.rates.0.store(Some(Arc::clone(&compiled)));
+            Ok(compiled)
+        };
+        compile().or_else(|error| outdated.ok_or(error))
     }
 }

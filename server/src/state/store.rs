@@ -2,11 +2,14 @@
 //! convert `core`'s uncommitted transactions to the form that the leader's sequencer checks for
 //! conflicts and proposes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use tenure_core::{
     barrier::{Barrier, BarrierError},
     cluster_version::ClusterVersion,
     state::{Op, Store, StoreError, StoredRecord, Txn, ViewReadSet},
+    token::Revocations,
 };
 use tenure_raft::{
     txn::{self, ReadSet, Record},
@@ -14,13 +17,24 @@ use tenure_raft::{
 };
 
 use super::read_errors;
-use crate::random::SystemRandom;
+use crate::{error::Error, random::SystemRandom};
 
 // `core` and `raft` do not depend on each other, so each declares the version it supports.
 const _: () = assert!(ClusterVersion::CURRENT.get() == tenure_raft::limits::CLUSTER_VERSION);
 
 /// A view of the replicated store, for `core`.
 pub struct StateView(pub View);
+
+impl StateView {
+    /// Returns the revocations that are pending in this view's applied state.
+    ///
+    /// # Errors
+    /// The view has not been published.
+    pub fn revocations(&self) -> Result<Arc<Revocations>, Error> {
+        let revocations = self.0.derived();
+        revocations.ok_or_else(|| Error::internal("the state has no index of revocations"))
+    }
+}
 
 impl Store for StateView {
     fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {

@@ -26,6 +26,8 @@ pub struct ExpirationWakeup {
     revision: AtomicU64,
     /// The latest revision that queued a cleanup task.
     cleanup_revision: AtomicU64,
+    /// The latest revision that changed the pending revocations.
+    revocations_revision: AtomicU64,
     /// While the manager sleeps, an expiry time before this one wakes it.
     wake_before: AtomicU64,
     wake: Notify,
@@ -37,6 +39,7 @@ impl Default for ExpirationWakeup {
             earliest: AtomicU64::new(NONE),
             revision: AtomicU64::new(0),
             cleanup_revision: AtomicU64::new(0),
+            revocations_revision: AtomicU64::new(0),
             wake_before: AtomicU64::new(AWAKE),
             wake: Notify::new(),
         }
@@ -68,8 +71,10 @@ impl ExpirationWakeup {
         self.cleanup_revision.load(SeqCst)
     }
 
-    /// Wakes the manager, because the pending revocations have changed.
-    pub fn revocations_changed(&self) {
+    /// Wakes the manager, because the pending revocations change at `revision`. Called before
+    /// that revision becomes readable.
+    pub fn revocations_changed(&self, revision: u64) {
+        self.revocations_revision.fetch_max(revision, SeqCst);
         self.wake.notify_one();
     }
 
@@ -83,12 +88,16 @@ impl ExpirationWakeup {
 
     /// Reports that a state at `revision` was pinned. If the row that `pending` announces is not
     /// yet visible in that state, the notification is put back, so that the manager's next step
-    /// reads that range again.
+    /// reads that range again. The same goes for announced cleanup work.
     pub fn confirm_pinned(&self, pending: Option<(UnixMillis, u64)>, revision: u64) {
         if let Some((earliest, written)) = pending
             && revision < written
         {
             self.expiry_written(earliest, written);
+        }
+        let cleanup = self.revocations_revision.load(SeqCst);
+        if revision < cleanup.max(self.last_cleanup_revision()) {
+            self.wake.notify_one();
         }
     }
 
@@ -179,7 +188,7 @@ mod tests {
 
         let sleeper = spawn_waiter(&wakeup, 50, LONG);
         tokio::task::yield_now().await;
-        wakeup.revocations_changed();
+        wakeup.revocations_changed(1);
         assert!(sleeper.await.unwrap());
     }
 }
