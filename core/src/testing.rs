@@ -9,6 +9,7 @@ use crate::{
     cluster_version::ClusterVersion,
     random::Random,
     state::{Op, Store, StoreError, StoredRecord},
+    types::UnixMillis,
 };
 
 /// A deterministic random source (SplitMix64). It is not secure; use it only in tests.
@@ -76,6 +77,8 @@ pub struct MemoryStore {
     revision: u64,
     /// `None`: the current version, as in a new cluster.
     cluster_version: Option<ClusterVersion>,
+    /// The time of the last log entry. With `None`, every expiry is final at once.
+    pub committed_time: Option<UnixMillis>,
 }
 
 impl MemoryStore {
@@ -168,6 +171,10 @@ impl Store for MemoryStore {
 
     fn revision(&self) -> u64 {
         self.revision
+    }
+
+    fn committed_time(&self) -> UnixMillis {
+        self.committed_time.unwrap_or(UnixMillis::new(u64::MAX))
     }
 
     fn cluster_version(&self) -> u32 {

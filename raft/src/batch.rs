@@ -7,6 +7,7 @@
 //! **Invariant:** a transaction is proposed at most once. If the outcome of its entry is unknown,
 //! the submitter gets [`SubmitError::MaybeApplied`] and nothing here retries.
 
+mod load;
 mod queue;
 mod task;
 
@@ -43,8 +44,6 @@ use crate::{
 /// Maximum entries proposed but not yet applied. Two keep the disk busy while the next batch fills.
 /// More would shrink the batches (eight measured slower).
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 2;
-/// Maximum queued transactions. Further submissions are rejected immediately.
-pub const QUEUED_MAX: usize = 8_192;
 
 /// An error from submitting a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,8 +69,8 @@ pub enum SubmitError {
         /// Total size of its keys and values.
         bytes: usize,
     },
-    /// The queue is full. Nothing was applied.
-    #[error("too many transactions are queued")]
+    /// The queue stayed full. Nothing was applied.
+    #[error("too many writes are waiting to be committed; retry later")]
     Overloaded,
 }
 
@@ -149,7 +148,10 @@ pub(crate) type Outcome = oneshot::Receiver<Result<Revision, SubmitError>>;
 /// The queue, shared by the submitters and the task.
 struct SharedQueue {
     queue: Mutex<Queue>,
+    /// Wakes the task.
     wakeup: Notify,
+    /// Wakes the submitters that wait for the queue to have room.
+    progress: Notify,
 }
 
 impl SharedQueue {
@@ -162,6 +164,7 @@ impl SharedQueue {
 #[derive(Clone)]
 pub struct Sequencer {
     queue: Arc<SharedQueue>,
+    clock: Arc<ClusterClock>,
     stop: CancellationToken,
     quiesced: CancellationToken,
     done: CancellationToken,
@@ -169,7 +172,8 @@ pub struct Sequencer {
 
 impl Sequencer {
     /// Starts a sequencer for the term in `leader`. `applied` is the state's revision after that
-    /// term's first entry, so all earlier entries have been applied.
+    /// term's first entry, so all earlier entries have been applied. `clock` must have reached their
+    /// times.
     pub(crate) fn start(
         raft: Raft<TypeConfig, StateMachine>,
         leader: LeaderId,
@@ -181,9 +185,11 @@ impl Sequencer {
         let queue = Arc::new(SharedQueue {
             queue: Mutex::new(Queue::new(NEXT_ID.fetch_add(1, Ordering::Relaxed), applied)),
             wakeup: Notify::new(),
+            progress: Notify::new(),
         });
         let sequencer = Self {
             queue: Arc::clone(&queue),
+            clock: Arc::clone(&clock),
             stop: CancellationToken::new(),
             quiesced: CancellationToken::new(),
             done: CancellationToken::new(),
@@ -205,14 +211,30 @@ impl Sequencer {
         sequencer
     }
 
-    /// Gives a transaction its place in the commit order, or rejects it.
-    pub(crate) fn sequence(&self, proposal: Proposal) -> Result<Outcome, Rejection> {
-        let ((reply, outcome), now) = (oneshot::channel(), Instant::now());
-        let wakes_task = self.queue.lock().push(proposal, reply, now)?;
+    /// Gives a transaction its place in the commit order, or rejects it. Waits while the queue is
+    /// full. If the future is dropped before it completes, the transaction was not accepted.
+    pub(crate) async fn sequence(&self, proposal: Proposal) -> Result<Outcome, Rejection> {
+        let (reply, outcome) = oneshot::channel();
+        let wakes_task = loop {
+            let progress = self.queue.progress.notified();
+            {
+                let (now, time_ms) = (Instant::now(), self.clock.now_ms());
+                let mut queue = self.queue.lock();
+                if !queue.is_full_for(&proposal, now) {
+                    break queue.push(proposal, reply, now, time_ms)?;
+                }
+            }
+            progress.await;
+        };
         if wakes_task {
             self.queue.wakeup.notify_one();
         }
         Ok(outcome)
+    }
+
+    /// Returns whether writes arrive faster than they commit.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.queue.lock().is_congested(Instant::now())
     }
 
     /// Returns the writes that are not known to be applied, unless the sequencer has stopped.

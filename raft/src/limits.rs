@@ -16,6 +16,17 @@ pub const ENTRY_TRANSACTIONS_MAX: usize = 256;
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of one transaction's keys and values.
 pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
+/// The sequencer accepts no ordinary write while this many bytes of them are not applied yet. A
+/// revocation commits after them, which takes about four seconds on the slowest supported link.
+pub const BACKLOG_BYTES_MAX: usize = 4 << 20;
+/// The same limit for renewals, and separately for revocations.
+pub const BACKLOG_RESERVED_BYTES_MAX: usize = 2 << 20;
+/// The limit on the number of transactions that are not applied yet, in each lane.
+pub const BACKLOG_TRANSACTIONS_MAX: usize = 8_192;
+/// The sequencer accepts no ordinary write while an earlier one has waited this long to be proposed.
+pub const BACKLOG_AGE_MS_MAX: u64 = 2_000;
+/// How long a write waits for the sequencer to accept it, before it is rejected.
+pub const BACKLOG_WAIT_MS_MAX: u64 = 5_000;
 /// Maximum total size of the entries in one append message.
 pub const APPEND_BYTES_MAX: usize = 8 << 20;
 /// Maximum message size on the peer port.

@@ -50,7 +50,7 @@ pub struct Conflict {
     /// Revision of the newest one. A retry on an older state would conflict again.
     pub newest: Revision,
     /// The key, or the start of the range, that the newest one changed. `None` if the read is older
-    /// than the window.
+    /// than the window, or if the plan has expired.
     pub key: Option<Bytes>,
     /// Revision of the newest one that can be read only once it is applied.
     pub newest_hidden: Option<Revision>,

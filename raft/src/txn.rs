@@ -12,12 +12,31 @@ pub struct Txn {
     pub read_revision: Revision,
     /// The read set.
     pub reads: ReadSet,
+    /// The cluster time from which the plan is no longer valid, because something that it read
+    /// expires. From then on the transaction conflicts. It never follows a log entry that is stamped
+    /// with this time or a later one.
+    pub valid_until_ms: Option<u64>,
     /// The writes, in order.
     pub ops: Vec<Op>,
     /// Records written after `ops`, under keys that contain the transaction's own revision.
     pub at_revision: Vec<RevisionKeyedPut>,
     /// Raises the cluster version in the same entry. A lower version changes nothing.
     pub raise_cluster_version: Option<u32>,
+    /// The share of the sequencer's queue that the transaction counts against.
+    pub lane: Lane,
+}
+
+/// A share of the sequencer's queue. Each has its own limits, so that a flood of one kind of write
+/// leaves room for the others. Lanes do not affect the commit order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lane {
+    /// All other writes.
+    #[default]
+    Ordinary,
+    /// Writes that keep a credential from expiring.
+    Renewal,
+    /// Writes that withdraw access.
+    Revocation,
 }
 
 /// A new record whose key ends with its transaction's big-endian revision. The sequencer turns it

@@ -145,8 +145,24 @@ impl Error {
         }
     }
 
-    /// Adjusts an error that occurred after a commit, such as the one that spends a token use. Such
-    /// an error must not claim that nothing was applied.
+    /// A token or lease has reached its expiry time, but a renewal may still commit.
+    pub fn expiry_pending() -> Self {
+        let message = "a token or lease has reached its expiry time, but an earlier renewal may \
+             still be committed; retry shortly";
+        Self::new(Code::Unavailable, "EXPIRY_PENDING", message)
+    }
+
+    /// Adjusts the error of a request that has spent a use of its token, and so has changed
+    /// something whatever else failed.
+    pub fn after_token_use(self) -> Self {
+        Self {
+            applied: Applied::Maybe,
+            ..self.after_commit()
+        }
+    }
+
+    /// Adjusts an error that occurred after a commit, so that no node takes the request for one that
+    /// was not started.
     pub fn after_commit(self) -> Self {
         match self.reason {
             reason::NO_ACTIVE_NODE | reason::SEALED => Self::active_node_lost(Applied::Maybe),

@@ -288,6 +288,8 @@ pub const ROTATION_CHECK_MS: u64 = 5_000;
 /// Maximum size of a cleanup step's transaction, unless it covers only one record. It is half of
 /// the transaction size limit.
 pub const CLEANUP_STEP_BYTES_MAX: usize = TRANSACTION_BYTES_MAX / 2;
+/// How long a request waits to learn whether a token or lease was renewed just before it expired.
+pub const EXPIRY_WAIT_MS_MAX: u64 = 3_000;
 /// A problem is reported if cleanup has pending work but makes no progress for this long.
 pub const CLEANUP_STUCK_MS: u64 = 15_000;
 /// Maximum number of individual failed items in the cleanup retry queue.

@@ -13,6 +13,7 @@ mod backup;
 mod cert;
 mod clock;
 mod commands;
+mod commits_in_flight;
 mod compression;
 mod contention;
 mod crowds;

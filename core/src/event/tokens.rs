@@ -232,7 +232,10 @@ impl WatchedTokens {
             return Ok(());
         };
         match handle.entry(context)? {
-            None if self.is_unconfirmed => return Err(TokenError::InvalidToken),
+            // A notice cannot be taken back.
+            None if self.is_unconfirmed || context.view.pending_expiry().is_some() => {
+                return Err(TokenError::InvalidToken);
+            }
             None => {
                 (token.handle, token.checked_until) = (None, None);
                 self.notices.push((position, TokenNotice::Ended));

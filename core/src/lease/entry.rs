@@ -123,8 +123,8 @@ pub(super) fn validate_including_issuing(
 /// Returns whether the lease has expired or was revoked by prefix, regardless of its token.
 fn is_terminated(context: Context<'_>, row: &Row<Leases>) -> bool {
     depend_on_prefix_tombstones(context, &row.key);
-    row.value.expires <= context.now
-        || (context.revocations).revokes_lease(&row.key, row.create_revision)
+    (context.revocations).revokes_lease(&row.key, row.create_revision)
+        || context.view.has_expired(row.value.expires, context.now)
 }
 
 /// Completes a lease with the details of `owner`, the valid token that has its owner's hash.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     random::Random,
-    state::{CredentialRecord, Credentials, Due, DueKind, EventKind, TimeIndex, Txn},
+    state::{CredentialRecord, Credentials, Due, DueKind, EventKind, TimeIndex, Txn, Urgency},
     token::{Permit, Plan, extend},
 };
 
@@ -68,6 +68,7 @@ pub fn renew(
         kind: DueKind::Lease(lease.row.key.clone()),
     };
     let mut txn = Txn::default();
+    txn.mark_urgent(Urgency::Renewal);
     txn.delete::<TimeIndex>(&due(record.expires));
     txn.insert::<TimeIndex>(barrier, &due(new_expiry), &(), random)?;
     record.expires = new_expiry;

@@ -124,6 +124,7 @@ mod token_role;
 mod token_tuning;
 mod tombstone;
 mod txn;
+mod urgency;
 mod view;
 mod visibility;
 
@@ -159,7 +160,7 @@ pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
 pub use policy::{Policies, PolicyRecord};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
-pub use read_set::ViewReadSet;
+pub use read_set::{ReadMark, ViewReadSet};
 pub use recovery_key::RecoveryKeys;
 pub use restore_mark::RestoreMarks;
 pub use root_key::RootKeys;
@@ -187,6 +188,7 @@ pub use token_role::{RoleTokenType, TokenRoleRecord, TokenRoles};
 pub use token_tuning::{TokenTuning, TokenTunings};
 pub use tombstone::{OrphanMarkers, PrefixTombstones, TokenPathTombstones, Tombstones};
 pub use txn::{Op, Txn};
+pub use urgency::Urgency;
 pub use view::{ReadError, View, ViewId, read_plain, successor};
 
 #[cfg(test)]

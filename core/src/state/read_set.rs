@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, iter, ops::Range};
 use bytes::Bytes;
 
 use super::{Table, table::append_key};
+use crate::types::UnixMillis;
 
 /// Initial capacity, in keys and in bytes for each. It is enough for a typical request.
 const TYPICAL_KEYS: usize = 24;
@@ -20,15 +21,27 @@ pub struct ViewReadSet {
     pub keys: BTreeSet<Bytes>,
     /// Ranges from start (inclusive) to end (exclusive).
     pub ranges: Vec<(Bytes, Bytes)>,
+    /// The earliest expiry time among the tokens and leases that were found to be valid.
+    pub valid_until: Option<UnixMillis>,
+}
+
+/// The extent of a view's read set at one moment. See [`super::View::forget_reads_since`].
+#[derive(Clone, Copy, Debug)]
+pub struct ReadMark {
+    keys: usize,
+    ranges: usize,
+    valid_until: Option<UnixMillis>,
 }
 
 /// The reads of a view, in order and with repetitions.
+#[derive(Default)]
 pub(super) struct ReadLog {
     /// The concatenated keys.
     bytes: Vec<u8>,
     /// Where each key ends in `bytes`.
     ends: Vec<usize>,
     ranges: Vec<(Bytes, Bytes)>,
+    valid_until: Option<UnixMillis>,
 }
 
 impl ReadLog {
@@ -36,7 +49,7 @@ impl ReadLog {
         Self {
             bytes: Vec::with_capacity(TYPICAL_KEYS * TYPICAL_KEY_BYTES),
             ends: Vec::with_capacity(TYPICAL_KEYS),
-            ranges: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -57,6 +70,25 @@ impl ReadLog {
         self.ranges.push((start, end));
     }
 
+    pub fn add_expiry(&mut self, expiry: UnixMillis) {
+        self.valid_until = Some(self.valid_until.map_or(expiry, |until| until.min(expiry)));
+    }
+
+    pub fn mark(&self) -> ReadMark {
+        ReadMark {
+            keys: self.ends.len(),
+            ranges: self.ranges.len(),
+            valid_until: self.valid_until,
+        }
+    }
+
+    pub fn truncate(&mut self, mark: ReadMark) {
+        self.ends.truncate(mark.keys);
+        self.bytes.truncate(self.ends.last().copied().unwrap_or(0));
+        self.ranges.truncate(mark.ranges);
+        self.valid_until = mark.valid_until;
+    }
+
     /// Returns the read set with a separate allocation for each key, so that a key can be stored
     /// without the others.
     pub fn to_set(&self, revision: u64) -> ViewReadSet {
@@ -65,6 +97,7 @@ impl ReadLog {
             revision,
             keys: keys.collect(),
             ranges: self.ranges.clone(),
+            valid_until: self.valid_until,
         }
     }
 
@@ -76,6 +109,7 @@ impl ReadLog {
             revision,
             keys: keys.collect(),
             ranges: self.ranges,
+            valid_until: self.valid_until,
         }
     }
 }

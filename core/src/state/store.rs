@@ -5,7 +5,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 
-use crate::types::ClusterVersion;
+use crate::types::{ClusterVersion, UnixMillis};
 
 /// A raw stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +56,12 @@ pub trait Store: Send + Sync {
     /// include later writes.
     fn committed_revision(&self) -> u64 {
         self.revision()
+    }
+
+    /// Returns the cluster time of the last applied log entry. No renewal that is still uncommitted
+    /// can extend an expiry time up to this one. The default suits stores that commit at once.
+    fn committed_time(&self) -> UnixMillis {
+        UnixMillis::new(u64::MAX)
     }
 
     /// Returns the cluster version of this state. The default implementation, meant for stores that

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{
     Event, EventKind, EventSubject, Events, Row, SecretEvent, SecretEvents, TAG, Table, Tally,
-    key_of,
+    Urgency, key_of,
 };
 use crate::{
     barrier::{Barrier, BarrierError},
@@ -51,6 +51,7 @@ pub struct Txn {
     /// The leases and tokens created and removed, for quotas. See
     /// [`quota::update_lease_counts`](crate::quota::update_lease_counts).
     pub(crate) tally: Tally,
+    pub(super) urgency: Urgency,
 }
 
 impl Txn {
@@ -225,6 +226,7 @@ impl Txn {
         self.events.extend(other.events);
         self.secret_events.extend(other.secret_events);
         self.tally.append(other.tally);
+        self.mark_urgent(other.urgency);
     }
 
     /// Returns the writes. They include events only after [`seal_events`](Self::seal_events).

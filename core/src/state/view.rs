@@ -2,16 +2,25 @@
 //! conflict resolver rejects a transaction if anything in its read set has changed since that
 //! revision.
 
-use std::{cell::RefCell, sync::Arc};
+use std::{
+    cell::RefCell,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 
 use super::{
     Row, Store, StoreError, StoredRecord, Table, key_of,
-    read_set::{ReadLog, ViewReadSet},
+    read_set::{ReadLog, ReadMark, ViewReadSet},
     table::{associated_data, strip_table_prefix},
 };
-use crate::barrier::{Barrier, BarrierError};
+use crate::{
+    barrier::{Barrier, BarrierError},
+    types::UnixMillis,
+};
 
 /// An error from reading a row.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +62,8 @@ pub struct View<'a> {
     barrier: &'a Barrier,
     reads: RefCell<ReadLog>,
     id: ViewId,
+    /// The latest expiry time that this view or a fork found to have passed, in milliseconds.
+    passed_expiry: Arc<AtomicU64>,
 }
 
 impl<'a> View<'a> {
@@ -63,13 +74,17 @@ impl<'a> View<'a> {
             barrier,
             reads: RefCell::new(ReadLog::new()),
             id: ViewId(Arc::new(())),
+            passed_expiry: Arc::default(),
         }
     }
 
     /// Returns a view of the same state with a separate, empty read set. Use it for reads that no
     /// write depends on.
     pub fn fork(&self) -> View<'a> {
-        View::new(self.store, self.barrier)
+        View {
+            passed_expiry: Arc::clone(&self.passed_expiry),
+            ..View::new(self.store, self.barrier)
+        }
     }
 
     /// Returns this view's identity, which differs even between views of the same state.
@@ -99,6 +114,42 @@ impl<'a> View<'a> {
         self.store.cluster_version()
     }
 
+    /// Returns whether an expiry time that a renewal can extend has passed at `now`.
+    ///
+    /// If it has not, a transaction that is planned on this view must be sequenced before it does.
+    /// If it has, an earlier renewal may still commit; see [`Self::pending_expiry`].
+    pub fn has_expired(&self, expiry: UnixMillis, now: UnixMillis) -> bool {
+        if now < expiry {
+            self.reads.borrow_mut().add_expiry(expiry);
+            return false;
+        }
+        self.passed_expiry.fetch_max(expiry.get(), Relaxed);
+        true
+    }
+
+    /// Returns the latest expiry time that was found to have passed, unless it is final. It is
+    /// final once the state has applied an entry that is stamped with that time. Until then, no
+    /// result of this view may be reported.
+    pub fn pending_expiry(&self) -> Option<UnixMillis> {
+        let expiry = UnixMillis::new(self.passed_expiry.load(Relaxed));
+        (expiry > self.store.committed_time()).then_some(expiry)
+    }
+
+    /// Marks the current extent of the read set.
+    pub fn mark_reads(&self) -> ReadMark {
+        self.reads.borrow().mark()
+    }
+
+    /// Removes the reads since `mark` from the read set, because no write depends on them.
+    pub fn forget_reads_since(&self, mark: ReadMark) {
+        self.reads.borrow_mut().truncate(mark);
+    }
+
+    /// Returns the read set, and starts a new one.
+    pub fn take_reads(&self) -> ViewReadSet {
+        self.reads.take().into_set(self.revision())
+    }
+
     /// Returns a copy of the current read set.
     pub fn reads(&self) -> ViewReadSet {
         self.reads.borrow().to_set(self.revision())
@@ -106,7 +157,7 @@ impl<'a> View<'a> {
 
     /// Consumes the view and returns its read set.
     pub fn into_reads(self) -> ViewReadSet {
-        self.reads.into_inner().into_set(self.store.revision())
+        self.take_reads()
     }
 
     /// Reads one row and adds its key to the read set.

@@ -333,9 +333,9 @@ pub(crate) fn find_by_hash(
         .revocations
         .effective_ancestors(&row.value.ancestors, created)
         .to_vec();
-    if row.value.expiry.is_past(context.now)
-        || context.revocations.revokes_token(hash, &ancestors, created)
+    if context.revocations.revokes_token(hash, &ancestors, created)
         || is_revoked_by_path(context, &row.value.path, created)?
+        || has_expired(context, &row.value)
     {
         return Ok(None);
     }
@@ -353,6 +353,10 @@ pub(crate) fn find_by_hash(
     }))
 }
 
+fn has_expired(context: Context<'_>, record: &TokenRecord) -> bool {
+    (record.expiry.at()).is_some_and(|expiry| context.view.has_expired(expiry, context.now))
+}
+
 /// Checks the ancestors of a token created at revision `created`. Returns `None` if any is invalid.
 fn validate_ancestors(
     context: Context<'_>,
@@ -367,8 +371,8 @@ fn validate_ancestors(
         // An ancestor newer than its descendant is a different token that reuses the same custom
         // ID.
         let is_valid = row.create_revision < created
-            && !row.value.expiry.is_past(context.now)
-            && !is_revoked_by_path(context, &row.value.path, row.create_revision)?;
+            && !is_revoked_by_path(context, &row.value.path, row.create_revision)?
+            && !has_expired(context, &row.value);
         if !is_valid {
             return Ok(None);
         }

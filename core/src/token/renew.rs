@@ -1,5 +1,5 @@
 //! Token renewal. The new expiry time is measured from now. An expired or revoked token is never
-//! revived.
+//! revived: the sequencer rejects the transaction from the old expiry time on.
 
 use super::{
     Context, Permit, Plan, Renew, TokenError, TokenInfo, TokenPrecondition,
@@ -12,7 +12,7 @@ use super::{
 use crate::{
     identity,
     random::Random,
-    state::{Due, DueKind, TimeIndex, TokenRecord, Tokens, Txn},
+    state::{Due, DueKind, TimeIndex, TokenRecord, Tokens, Txn, Urgency},
     types::Expiry,
 };
 
@@ -52,6 +52,7 @@ pub fn renew(
     let (expiry, warnings) = renewal(&bounds, &effective_record, *increment, context.now)?;
     let barrier = context.view.barrier();
     let mut txn = Txn::default();
+    txn.mark_urgent(Urgency::Renewal);
     if let (Some(groups), Some(login), Some(entity)) = (groups, &entry.record.login, &entry.entity)
     {
         let entity = entity.record().id;

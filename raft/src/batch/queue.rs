@@ -1,6 +1,13 @@
 //! The sequencer's queue. A transaction is checked for conflicts and gets its revision as it enters,
 //! so the next one can be planned on its writes at once. The queue groups transactions into
 //! batches, each of which becomes one log entry.
+//!
+//! A transaction that others may have read cannot be dropped, even if its client has left. The
+//! queue is therefore bounded at its entrance.
+//!
+//! A batch is stamped with the cluster time at which its last transaction entered, not with the time
+//! of its proposal. No transaction that entered before a time can thus follow an entry that is
+//! stamped with that time, which is what makes an expiry final.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -8,13 +15,13 @@ use tenure_proto::internal as wire;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    ActivateRestore, ENTRIES_IN_FLIGHT_MAX, QUEUED_MAX, Rejection, SubmitError,
-    first_restored_revision,
+    ActivateRestore, ENTRIES_IN_FLIGHT_MAX, Rejection, SubmitError, first_restored_revision,
+    load::Load,
 };
 use crate::{
-    limits::{ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, TRANSACTION_BYTES_MAX},
-    resolver::{ReadRevisions, Resolver},
-    txn::{Op, Txn},
+    limits::{BACKLOG_AGE_MS_MAX, ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, TRANSACTION_BYTES_MAX},
+    resolver::{Conflict, ReadRevisions, Resolver},
+    txn::{Lane, Op, Txn},
     types::Revision,
     uncommitted::{Basis, EntryRows, Uncommitted, Visibility},
 };
@@ -22,6 +29,7 @@ use crate::{
 /// How long a batch may wait behind an entry in flight, to become as large as recent entries. Every
 /// entry costs each node two fsyncs, so a small one is worth proposing only if that entry is slow.
 const FILL_TIME_MAX: Duration = Duration::from_millis(20);
+const BACKLOG_AGE_MAX: Duration = Duration::from_millis(BACKLOG_AGE_MS_MAX);
 
 pub(super) type Reply = oneshot::Sender<Result<Revision, SubmitError>>;
 
@@ -60,7 +68,9 @@ pub(super) struct Batch {
     pub first_revision: Revision,
     pub transactions: Vec<Queued>,
     pub restore: Option<wire::SwapIn>,
-    bytes: usize,
+    /// The cluster time at which the last transaction entered the queue.
+    pub time_ms: u64,
+    load: Load,
     /// Whether a transaction has read uncommitted rows. Raft can reject one entry and accept the
     /// next, so such a batch is proposed only after all earlier entries are applied.
     is_dependent: bool,
@@ -69,8 +79,16 @@ pub(super) struct Batch {
 
 impl Batch {
     fn has_room_for(&self, bytes: usize) -> bool {
-        self.transactions.len() < ENTRY_TRANSACTIONS_MAX && self.bytes + bytes <= ENTRY_BYTES_MAX
+        self.transactions.len() < ENTRY_TRANSACTIONS_MAX
+            && self.load.bytes() + bytes <= ENTRY_BYTES_MAX
     }
+}
+
+/// A batch that has been proposed, but not applied.
+struct InFlight {
+    last_revision: Revision,
+    load: Load,
+    started: Instant,
 }
 
 /// What the sequencer's task does next.
@@ -86,8 +104,12 @@ pub(super) struct Queue {
     next_revision: Revision,
     /// Revision of the last transaction that is known to be applied.
     applied: Revision,
-    /// The last revision of each entry in flight, oldest first.
-    in_flight: VecDeque<Revision>,
+    /// The latest cluster time at which a transaction was submitted.
+    time_ms: u64,
+    /// The transactions in `in_flight` and `batches`.
+    load: Load,
+    /// The entries in flight, oldest first.
+    in_flight: VecDeque<InFlight>,
     /// The most transactions in a recent entry. It shrinks by a quarter with each smaller one.
     recent_size: usize,
     /// The batches that have not been proposed, oldest first.
@@ -108,6 +130,8 @@ impl Queue {
             resolver: Resolver::new(applied),
             next_revision: applied + 1,
             applied,
+            time_ms: 0,
+            load: Load::default(),
             in_flight: VecDeque::new(),
             recent_size: 0,
             batches: VecDeque::new(),
@@ -126,14 +150,34 @@ impl Queue {
         })
     }
 
-    /// Assigns a revision to a transaction and adds it to a batch, or rejects it. Returns whether
-    /// to wake the task.
+    /// Returns whether a proposal has to wait for earlier transactions before it can enter. A
+    /// restore does not, because it is the last one.
+    pub fn is_full_for(&self, proposal: &Proposal, now: Instant) -> bool {
+        !self.is_closed && proposal.restore.is_none() && self.is_full(proposal.txn.lane, now)
+    }
+
+    fn is_full(&self, lane: Lane, now: Instant) -> bool {
+        let is_overdue = |batch: &Batch| now >= batch.started + BACKLOG_AGE_MAX;
+        self.load.is_full(lane)
+            || lane == Lane::Ordinary && self.batches.front().is_some_and(is_overdue)
+    }
+
+    /// Returns whether ordinary writes have to wait to enter, or are slow to commit.
+    pub fn is_congested(&self, now: Instant) -> bool {
+        let is_overdue = |entry: &InFlight| now >= entry.started + BACKLOG_AGE_MAX;
+        self.is_full(Lane::Ordinary, now) || self.in_flight.front().is_some_and(is_overdue)
+    }
+
+    /// Assigns a revision to a transaction and adds it to a batch, or rejects it. `time_ms` is the
+    /// cluster time. Returns whether to wake the task.
     pub fn push(
         &mut self,
         proposal: Proposal,
         reply: Reply,
         now: Instant,
+        time_ms: u64,
     ) -> Result<bool, Rejection> {
+        self.time_ms = self.time_ms.max(time_ms);
         let bytes = proposal.txn.size_bytes();
         self.check(&proposal, bytes, now)?;
         let Proposal {
@@ -170,7 +214,8 @@ impl Queue {
                 first_revision: revision,
                 transactions: Vec::new(),
                 restore: restore.map(|restore| restore.message),
-                bytes: 0,
+                time_ms: 0,
+                load: Load::default(),
                 is_dependent: false,
                 started: now,
             }
@@ -178,7 +223,9 @@ impl Queue {
         if let (Visibility::Immediate, Some(rows)) = (visibility, self.rows.back()) {
             rows.record(revision, &ops);
         }
-        batch.bytes += bytes;
+        batch.time_ms = self.time_ms;
+        batch.load.add(txn.lane, bytes);
+        self.load.add(txn.lane, bytes);
         batch.is_dependent |= basis.is_some_and(|basis| basis.depends_on.is_some());
         batch.transactions.push(Queued {
             ops,
@@ -201,11 +248,18 @@ impl Queue {
         if self.is_closed || basis.is_some_and(|basis| basis.sequencer_id != self.sequencer_id) {
             return Err(SubmitError::NotActive.into());
         }
-        if self.queued >= QUEUED_MAX {
+        if self.is_full_for(proposal, now) {
             return Err(SubmitError::Overloaded.into());
         }
         if proposal.deadline <= now {
             return Err(SubmitError::Expired.into());
+        }
+        if (txn.valid_until_ms).is_some_and(|until| until <= self.time_ms) {
+            return Err(Rejection::Conflict(Conflict {
+                newest: self.applied,
+                key: None,
+                newest_hidden: None,
+            }));
         }
         if let Some(restore) = &proposal.restore {
             let (at, chunks) = &restore.staged;
@@ -243,8 +297,11 @@ impl Queue {
         };
         let size = batch.transactions.len();
         self.queued -= size;
-        self.in_flight
-            .push_back(batch.first_revision + size as u64 - 1);
+        self.in_flight.push_back(InFlight {
+            last_revision: batch.first_revision + size as u64 - 1,
+            load: batch.load,
+            started: batch.started,
+        });
         self.recent_size = size.max(self.recent_size * 3 / 4);
         Step::Propose(batch)
     }
@@ -252,7 +309,9 @@ impl Queue {
     /// Records that the oldest entry in flight was applied. Returns its rows, so that the caller
     /// can free them after it has unlocked the queue.
     pub fn mark_applied(&mut self) -> Option<Arc<EntryRows>> {
-        self.applied = self.in_flight.pop_front()?;
+        let entry = self.in_flight.pop_front()?;
+        self.applied = entry.last_revision;
+        self.load.remove(&entry.load);
         self.rows.pop_front()
     }
 

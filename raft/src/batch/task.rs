@@ -39,6 +39,7 @@ impl SequencerTask {
             let step = self.queue.lock().next_step(Instant::now());
             let due = match step {
                 Step::Propose(batch) => {
+                    self.queue.progress.notify_waiters();
                     if !self.propose(batch).await {
                         stop.cancel();
                     }
@@ -52,6 +53,7 @@ impl SequencerTask {
                 Some(applied) = self.in_flight.next(), if !self.in_flight.is_empty() => {
                     if applied {
                         let rows = self.queue.lock().mark_applied();
+                        self.queue.progress.notify_waiters();
                         drop(rows);
                     } else {
                         // The next revision is unknown, and queued transactions may have read the
@@ -65,6 +67,7 @@ impl SequencerTask {
         }
         drop(quiesced);
         self.queue.lock().close();
+        self.queue.progress.notify_waiters();
         while self.in_flight.next().await.is_some() {}
     }
 
@@ -73,7 +76,7 @@ impl SequencerTask {
     async fn propose(&mut self, batch: Batch) -> bool {
         let mut command = wire::Command {
             format: BASELINE_CLUSTER_VERSION,
-            time_ms: self.clock.now_ms(),
+            time_ms: batch.time_ms,
             first_revision: batch.first_revision,
             transactions: Vec::with_capacity(batch.transactions.len()),
             swap_in: batch.restore,

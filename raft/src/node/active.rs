@@ -112,10 +112,12 @@ impl Node {
         {
             return Err(ActivateError::NotLeader);
         }
+        let applied = core.state.applied();
+        core.clock.advance_to(applied.time_ms);
         let sequencer = Sequencer::start(
             core.raft.clone(),
             leader,
-            core.state.applied().revision,
+            applied.revision,
             Arc::clone(&core.clock),
             Arc::clone(&self.shared.proposed),
         );

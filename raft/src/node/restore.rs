@@ -324,7 +324,7 @@ impl Restore {
             restore: Some(activation),
             deadline,
         };
-        match writer.active.sequencer.sequence(proposal) {
+        match writer.active.sequencer.sequence(proposal).await {
             Ok(outcome) => {
                 // After a timeout, or if the task died, the entry may still be in flight.
                 let outcome = tokio::time::timeout_at(deadline, outcome).await;

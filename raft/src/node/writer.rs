@@ -1,12 +1,13 @@
 //! Submits transactions to the active node's sequencer, and waits for their outcomes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 
 use super::{Active, Core, Node};
 use crate::{
     batch::{Outcome, Proposal, Rejection, SubmitError},
+    limits::BACKLOG_WAIT_MS_MAX,
     txn::Txn,
     types::Revision,
     uncommitted::{Basis, Uncommitted, Visibility},
@@ -38,6 +39,15 @@ impl Node {
         })
     }
 
+    /// Returns whether this node is active, and writes arrive faster than they commit.
+    pub fn has_write_backlog(&self) -> bool {
+        let active = self.shared.active.load();
+        active
+            .as_ref()
+            .is_some_and(|active| active.sequencer.is_congested())
+            && self.is_active()
+    }
+
     /// Commits a transaction that was planned on the applied state, and waits until it is applied
     /// locally. On a conflict, waits until the conflicting write is applied, so that a new view
     /// includes it.
@@ -46,7 +56,10 @@ impl Node {
     /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
     pub async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, SubmitError> {
         let writer = self.writer().ok_or(SubmitError::NotActive)?;
-        match writer.sequence(txn, None, Visibility::AfterCommit, deadline) {
+        match writer
+            .sequence(txn, None, Visibility::AfterCommit, deadline)
+            .await
+        {
             Ok(sequenced) => sequenced.committed().await,
             Err(Rejection::Conflict(conflict)) => {
                 writer.wait_until_applied(conflict.newest, deadline).await?;
@@ -80,25 +93,42 @@ impl<'a> Writer<'a> {
         self.active.sequencer.uncommitted()
     }
 
-    /// Gives a transaction the next revision, without waiting. If it was planned on a view with
-    /// uncommitted writes, `basis` must be that view's, taken after the last read.
+    /// Gives a transaction the next revision. If it was planned on a view with uncommitted writes,
+    /// `basis` must be that view's, taken after the last read.
+    ///
+    /// While its lane of the queue is full, the transaction waits outside, where it is dropped with
+    /// its caller. It waits for at most half of the remaining time, so that the caller can still be
+    /// told that nothing was applied.
     ///
     /// # Errors
     /// See [`Rejection`].
-    pub fn sequence(
+    pub async fn sequence(
         &self,
         txn: Txn,
         basis: Option<Basis>,
         visibility: Visibility,
         deadline: Instant,
     ) -> Result<Sequenced<'a>, Rejection> {
-        let outcome = self.active.sequencer.sequence(Proposal {
+        let sequenced = self.active.sequencer.sequence(Proposal {
             txn,
             basis,
             visibility,
             restore: None,
             deadline,
-        })?;
+        });
+        let give_up = async {
+            let now = Instant::now();
+            let wait = Duration::from_millis(BACKLOG_WAIT_MS_MAX).min((deadline - now) / 2);
+            match self.node.is_active_until(now + wait).await {
+                true => SubmitError::Overloaded,
+                false => SubmitError::NotActive,
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = sequenced => outcome?,
+            error = give_up => return Err(error.into()),
+        };
         Ok(Sequenced {
             node: self.node,
             outcome,

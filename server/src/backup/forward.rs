@@ -29,7 +29,7 @@ use super::SnapshotUpload;
 use crate::{
     error::Error,
     pipeline::{
-        Access, Context,
+        Context,
         forward::{never_sent, prepare_forward, response_lost},
     },
 };
@@ -60,7 +60,7 @@ pub async fn restore(
             Some(local_error) => Err(local_error.clone()),
             None if !status.details().is_empty() => Err(status),
             None if never_sent(&status) => Err(Error::no_active_node().into()),
-            None => Err(response_lost(Access::Write, &status)),
+            None => Err(response_lost(&status)),
         },
     }
 }

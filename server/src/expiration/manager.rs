@@ -234,8 +234,9 @@ impl Manager {
             Err(error) => return Ok(Attempt::Failed(error.reason)),
         };
         let mut bytes = 0;
-        if !txn.is_empty() {
-            let txn = Prepared::new(reads, txn, None, &keys.barrier)?;
+        if let Some(reads) = reads {
+            // Steps run one at a time, so they leave room for other revocations.
+            let txn = Prepared::new(reads, txn, None, &keys.barrier)?.into_revocation();
             bytes = txn.size_bytes();
             if bytes > CLEANUP_STEP_BYTES_MAX && rows > 1 {
                 return Ok(Attempt::Rejected(TOO_LARGE));
@@ -278,14 +279,15 @@ impl Manager {
 }
 
 /// Plans a job's step on the pinned state (a snapshot), with its effect on the lease count quotas.
-/// Returns the step and the reads that it depends on, or `None` if the job has no work.
+/// Returns `None` if the job has no work, and otherwise the step. If the step has to be committed,
+/// it comes with the reads that it depends on.
 fn plan<'job>(
     job: &'job mut dyn Job,
     shared: &Shared,
     rows: usize,
     keys: &Unsealed,
     pinned: &Pinned,
-) -> Result<Option<(ViewReadSet, Step<'job>)>, Error> {
+) -> Result<Option<(Option<ViewReadSet>, Step<'job>)>, Error> {
     let view = View::new(&pinned.state, &keys.barrier);
     let ttl = shared.deps.state.ttl.load();
     let context = pinned.context(&view, keys, &ttl, &(), None);
@@ -293,5 +295,8 @@ fn plan<'job>(
         return Ok(None);
     };
     quota::update_lease_counts(&view, &mut step.txn, &mut SystemRandom)?;
-    Ok(Some((view.into_reads(), step)))
+    // A step may pass over expired records without deleting them, as after a restore. Requests wait
+    // for a later entry before they call those invalid, so it commits an empty one.
+    let must_commit = !step.txn.is_empty() || view.pending_expiry().is_some();
+    Ok(Some((must_commit.then(|| view.into_reads()), step)))
 }

@@ -6,6 +6,7 @@ mod certificates;
 mod quotas;
 mod record_counts;
 mod voters;
+mod write_backlog;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 use self::{
     backlog::BacklogCheck, certificates::CertificateCheck, quotas::QuotaGauges,
-    record_counts::RecordCounter, voters::VoterCheck,
+    record_counts::RecordCounter, voters::VoterCheck, write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
@@ -45,8 +46,10 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
     let (metrics, problems) = (&instance.metrics.edge, &instance.problems);
     let certificates = CertificateCheck::new(metrics, listeners);
     let mut voters = VoterCheck::new(metrics);
+    let mut writes = WriteBacklogCheck::default();
     loop {
         certificates.check(problems);
+        writes.check(instance.state.node.has_write_backlog(), problems);
         if let Some(status) = instance.state.node.status() {
             voters.check(&status, problems);
         }

@@ -22,7 +22,7 @@ use crate::{
     error::Error,
     limits::SAVED_RESPONSE_BYTES_MAX,
     random::SystemRandom,
-    state::{Pinned, Unsealed},
+    state::{PendingExpiry, Pinned, Unsealed},
 };
 
 /// The result of planning a call on one pinned state.
@@ -31,9 +31,17 @@ pub(super) enum Decision {
     Forward,
     /// The plan stopped at this external call, and must run again with its result.
     CallExternal(ExternalCall),
-    /// A transaction to commit, and the result to return afterwards. The result can be an error
-    /// that still spends a token use.
-    Commit(ViewReadSet, Txn, Result<CallResponse, Error>),
+    /// The plan met a token or lease whose expiry is not final yet, and must run again once it is.
+    AwaitExpiry(PendingExpiry),
+    /// A transaction to commit.
+    Commit {
+        reads: ViewReadSet,
+        txn: Txn,
+        /// The result to return afterwards. It is an error only if the call spends a use.
+        response: Result<CallResponse, Error>,
+        /// Whether the transaction spends a use of the caller's token.
+        spends_use: bool,
+    },
     /// A result that needs no commit.
     Respond(Result<CallResponse, Error>),
 }
@@ -45,16 +53,18 @@ impl Pipeline {
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        state: (&Pinned, &Unsealed),
+        (pinned, keys): (&Pinned, &Unsealed),
         calls: &mut ExternalCalls,
     ) -> Result<Decision, Error> {
         // Discard the follow-up (external work to run after the commit) from the previous planning
         // attempt.
         calls.take_follow_up();
-        let decision = self.authenticate_and_plan(call, context, state, calls);
-        match calls.take_pending() {
-            Some(pending) => Ok(Decision::CallExternal(pending)),
-            None => decision,
+        let view = View::new(&pinned.state, &keys.barrier);
+        let decision = self.authenticate_and_plan(call, context, (pinned, &view, keys), calls);
+        match (PendingExpiry::find(pinned, &view), calls.take_pending()) {
+            (Some(expiry), _) => Ok(Decision::AwaitExpiry(expiry)),
+            (None, Some(pending)) => Ok(Decision::CallExternal(pending)),
+            (None, None) => decision,
         }
     }
 
@@ -63,28 +73,29 @@ impl Pipeline {
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        (pinned, keys): (&Pinned, &Unsealed),
+        (pinned, view, keys): (&Pinned, &View<'_>, &Unsealed),
         external_results: &ExternalCalls,
     ) -> Result<Decision, Error> {
-        let view = View::new(&pinned.state, &keys.barrier);
         let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
         let ttl_config = self.state.ttl.load();
         let token_context = token::Context {
             client_certificates: context.client_certificates(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
-            ..pinned.context(&view, keys, &ttl_config, &parameters, context.address())
+            ..pinned.context(view, keys, &ttl_config, &parameters, context.address())
         };
         let update_lease_quotas = |mut planned: Planned<CallResponse>| -> Result<_, Error> {
-            quota::update_lease_counts(&view, &mut planned.txn, &mut SystemRandom)?;
+            quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
             Ok(planned)
         };
-        let to_decision =
-            |view: View<'_>, planned: Result<Planned<CallResponse>, Error>| match planned {
-                Ok(planned) if !planned.txn.is_empty() => {
-                    Decision::Commit(view.into_reads(), planned.txn, Ok(planned.response))
-                }
-                planned => Decision::Respond(planned.map(|planned| planned.response)),
-            };
+        let to_decision = |planned: Result<Planned<CallResponse>, Error>| match planned {
+            Ok(planned) if !planned.txn.is_empty() => Decision::Commit {
+                reads: view.take_reads(),
+                txn: planned.txn,
+                response: Ok(planned.response),
+                spends_use: false,
+            },
+            planned => Decision::Respond(planned.map(|planned| planned.response)),
+        };
         let audit_is_enabled = self.audit.is_enabled();
         if audit_is_enabled {
             let path = call.path();
@@ -115,7 +126,7 @@ impl Pipeline {
             let planned =
                 planned.and_then(|planned| self.wrap(call, context, token_context, planned));
             let planned = planned.and_then(update_lease_quotas);
-            return Ok(to_decision(view, planned));
+            return Ok(to_decision(planned));
         }
         let caller = match token::identify(token_context, context.token()?) {
             Ok(caller) => caller,
@@ -134,7 +145,7 @@ impl Pipeline {
             let planned = self
                 .plan(call, scope, context)
                 .and_then(update_lease_quotas);
-            return Ok(to_decision(view, planned));
+            return Ok(to_decision(planned));
         }
         if !self.state.node.is_active() {
             return Ok(Decision::Forward);
@@ -150,8 +161,13 @@ impl Pipeline {
             txn.append(planned.txn);
             planned.response
         });
-        quota::update_lease_counts(&view, &mut txn, &mut SystemRandom)?;
-        Ok(Decision::Commit(view.into_reads(), txn, response))
+        quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
+        Ok(Decision::Commit {
+            reads: view.take_reads(),
+            txn,
+            response,
+            spends_use: true,
+        })
     }
 
     /// Authorizes and plans the call of an identified caller. If the call has a request ID, replays
@@ -173,7 +189,15 @@ impl Pipeline {
             if let Some(expected) = &context.expected_mount {
                 expected.check(scope.context)?;
             }
-            let planned = permitted.plan(&context.options.list)?;
+            let authorized = view.mark_reads();
+            let planned = permitted.plan(&context.options.list);
+            // A list is read from the applied state, and commits only to spend a token use or to be
+            // wrapped. Neither depends on the names, so writes among them must not conflict with it.
+            let writes = planned.as_ref().is_ok_and(|plan| !plan.txn.is_empty());
+            if call.kind().is_list && !writes {
+                view.forget_reads_since(authorized);
+            }
+            let planned = planned?;
             // An incomplete response is wrapped later, when it is complete.
             match scope.external_results.is_completed_later() {
                 true => Ok(planned),

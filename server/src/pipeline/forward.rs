@@ -4,8 +4,9 @@
 //! Calls share one stream, in batches (`sender.rs` and `receiver.rs`). A call that the stream cannot
 //! take is sent as a unary call instead.
 //!
-//! **Invariant:** a write is sent at most once. If the response is lost, the error reports that
-//! the write may have been applied.
+//! **Invariant:** a call is sent at most once. If the response is lost, the error reports that it
+//! may have been applied. That holds for reads too: they are forwarded because they write, for
+//! example by spending a token use.
 
 mod forwarder;
 mod receiver;
@@ -17,13 +18,9 @@ use std::{error::Error as _, time::Duration};
 
 use bytes::Bytes;
 use tenure_edge::listen::Applied;
-use tenure_proto::{
-    Rpc,
-    internal::{
-        ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap,
-        forward_service_client::ForwardServiceClient,
-    },
-    v1,
+use tenure_proto::internal::{
+    ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap,
+    forward_service_client::ForwardServiceClient,
 };
 use tenure_raft::{
     limits::{FORMAT, PEER_MESSAGE_BYTES_MAX},
@@ -35,7 +32,7 @@ use tonic::{Code, ConnectError, Request, Status};
 use tonic_types::StatusExt;
 
 pub use self::{forwarder::Forwarder, receiver::serve_batches};
-use super::{Access, CallKind, CallResponse, Context, Pipeline};
+use super::{CallKind, CallResponse, Context, Pipeline};
 use crate::{error::Error, limits::FORWARD_GRACE_MS, reason};
 
 /// Why a forwarded call has no response.
@@ -55,12 +52,12 @@ enum Failure {
 
 impl Failure {
     /// Returns the error for the caller.
-    fn into_status(self, access: Access) -> Status {
+    fn into_status(self) -> Status {
         let error = match self {
             Self::NotSent => Error::no_active_node(),
             Self::ExpiredUnsent => Error::deadline(Applied::No),
-            Self::Expired => Error::deadline(applied_if_lost(access)),
-            Self::Lost => Error::active_node_lost(applied_if_lost(access)),
+            Self::Expired => Error::deadline(Applied::Maybe),
+            Self::Lost => Error::active_node_lost(Applied::Maybe),
             // The leader is sealed or not initialized, so there is no active node.
             Self::Status(status)
                 if has_reason(&status, &[reason::SEALED, reason::NOT_INITIALIZED]) =>
@@ -71,9 +68,9 @@ impl Failure {
             Self::Status(status) if !status.details().is_empty() => return status,
             Self::Status(status) if never_sent(&status) => Error::no_active_node(),
             Self::Status(status) if status.code() == Code::DeadlineExceeded => {
-                Error::deadline(applied_if_lost(access))
+                Error::deadline(Applied::Maybe)
             }
-            Self::Status(status) => return response_lost(access, &status),
+            Self::Status(status) => return response_lost(&status),
         };
         error.into()
     }
@@ -89,11 +86,6 @@ pub async fn send(
     body: Bytes,
     context: &Context,
 ) -> Result<CallResponse, Status> {
-    // Reading a secret can create one, such as a database user.
-    let access = match kind.method == <v1::ReadRequest as Rpc>::METHOD {
-        true => Access::Write,
-        false => kind.access,
-    };
     let node = &pipeline.state.node;
     let leadership = *node.leadership().borrow();
     let (channel, mut call) = prepare_forward(node, kind.method, body, context)?;
@@ -105,7 +97,7 @@ pub async fn send(
         // Boxed, so that every call's future does not reserve memory for it.
         None => Box::pin(send_unary(node, leadership, channel, call)).await,
     };
-    let response = result.map_err(|failure| failure.into_status(access))?;
+    let response = result.map_err(Failure::into_status)?;
     Ok(CallResponse::from_parts(response.body, response.wrap_info)?)
 }
 
@@ -252,15 +244,8 @@ pub fn never_sent(status: &Status) -> bool {
     false
 }
 
-fn applied_if_lost(access: Access) -> Applied {
-    match access {
-        Access::Read | Access::Local => Applied::No,
-        Access::Write | Access::Routed => Applied::Maybe,
-    }
-}
-
 /// Returns the error for a forwarded call whose response was lost.
-pub fn response_lost(access: Access, status: &Status) -> Status {
+pub fn response_lost(status: &Status) -> Status {
     tracing::debug!(code = ?status.code(), "no response from the active node to a forwarded request");
-    Error::active_node_lost(applied_if_lost(access)).into()
+    Error::active_node_lost(Applied::Maybe).into()
 }

@@ -78,7 +78,7 @@ use crate::{
     audit::Audit,
     error::Error,
     instance::Instance,
-    state::{Prepared, RateLimiter, State, Submitter},
+    state::{ExpiryWait, Prepared, RateLimiter, State, Submitter},
 };
 
 /// The interval at which a repeated request checks whether the original has completed.
@@ -242,6 +242,7 @@ impl Pipeline {
         let contended = self.predict_contention(call, context, access);
         let mut expects_commit = access == Access::Write || contended.is_some();
         let mut submitter = Submitter::new(&self.state, contended, context.deadline);
+        let mut expiry_wait = ExpiryWait::default();
         // The loop ends by the deadline, because `pin` checks it.
         loop {
             let worker = match external_results.has_slow_plan() {
@@ -255,7 +256,7 @@ impl Pipeline {
             // turn that other calls are waiting for.
             let on_latest_state =
                 expects_commit && (!self.audit.is_enabled() || context.audit.is_request_recorded());
-            let pinned = if on_latest_state && call.kind().is_list {
+            let mut pinned = if on_latest_state && call.kind().is_list {
                 // A list can report the revision that it is complete at, and the latest state lacks
                 // uncommitted revocations.
                 submitter.wait_for_earlier_writes().await;
@@ -267,6 +268,7 @@ impl Pipeline {
             } else {
                 self.state.pin(needs_quorum_read, context.deadline).await?
             };
+            expiry_wait.adjust_time(&mut pinned);
             // Fetch the keys after pinning, so that the keyring has every barrier key that the
             // pinned state uses.
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
@@ -290,7 +292,7 @@ impl Pipeline {
             // A pinned state keeps the storage engine from deleting old files and record versions,
             // so release it before waiting.
             drop(pinned);
-            let commits = matches!(decision, Ok(Decision::Commit(..)));
+            let commits = matches!(decision, Ok(Decision::Commit { .. }));
             if !commits && submitter.discard(basis).await {
                 // The plan read uncommitted rows. Repeat it now that they are applied.
                 (needs_quorum_read, expects_commit) = (true, false);
@@ -307,8 +309,15 @@ impl Pipeline {
                 .await?;
 
             // Commit, or obtain what the plan lacks and plan again.
+            let mut adjust_error: fn(Error) -> Error = |error| error;
             let response = match decision {
                 Decision::Forward => return Ok(Execution::Forward),
+                Decision::AwaitExpiry(pending) => {
+                    expiry_wait
+                        .wait(&self.state, pending, context.deadline)
+                        .await?;
+                    continue;
+                }
                 Decision::CallExternal(pending) => {
                     let work = &self.external_work;
                     work.execute(&self.state, pending, &mut external_results, context)
@@ -328,7 +337,16 @@ impl Pipeline {
                     (needs_quorum_read, expects_commit) = (true, false);
                     continue;
                 }
-                Decision::Commit(reads, txn, response) => {
+                Decision::Commit {
+                    reads,
+                    txn,
+                    response,
+                    spends_use,
+                } => {
+                    adjust_error = match spends_use {
+                        true => Error::after_token_use,
+                        false => Error::after_commit,
+                    };
                     if let Some(key) = submitter.contended_key()
                         && basis.is_some_and(|basis| basis.depends_on.is_some())
                     {
@@ -351,14 +369,9 @@ impl Pipeline {
 
             // Make the external call that follows the commit, and run the node-local effect.
             let follow_up = external_results.take_follow_up();
-            return match self
-                .finish(call, context, follow_up, authorized_by, response?)
-                .await
-            {
-                Ok(response) => Ok(Execution::Done(response)),
-                Err(error) if commits => Err(error.after_commit()),
-                Err(error) => Err(error),
-            };
+            let response = response.map_err(adjust_error)?;
+            let finished = self.finish(call, context, follow_up, authorized_by, response);
+            return finished.await.map(Execution::Done).map_err(adjust_error);
         }
     }
 
@@ -389,8 +402,8 @@ impl Pipeline {
             // Only the node that executes a call audits it, so a standby must forward before it
             // writes the request record. Without auditing, no check is needed here: submitting the
             // transaction fails on a standby, and the call is forwarded then.
-            Decision::Commit(..) => self.audit.is_enabled(),
-            Decision::Forward | Decision::Respond(_) => false,
+            Decision::Commit { .. } => self.audit.is_enabled(),
+            Decision::Forward | Decision::AwaitExpiry(_) | Decision::Respond(_) => false,
         };
         needs_active_node && !self.state.node.is_active()
     }

@@ -17,7 +17,11 @@ use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
 
 use super::{AnyCall, CallOptions, CallParameters, Context, Pipeline, Scope};
-use crate::{error::Error, limits::STREAM_LEADERLESS_MS_MAX, state::Pinned};
+use crate::{
+    error::Error,
+    limits::STREAM_LEADERLESS_MS_MAX,
+    state::{ExpiryWait, PendingExpiry, Pinned},
+};
 
 impl Pipeline {
     /// Runs `check` for the caller of a stream that was opened with `parameters`, on a state that
@@ -29,11 +33,11 @@ impl Pipeline {
         &self,
         context: &Context,
         parameters: &dyn RequestParameters,
-        check: impl FnOnce(&Scope<'_>) -> Result<T, Error>,
+        check: impl FnMut(&Scope<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.state.check_unsealed()?;
-        let pinned = self.state.pin_confirmed(context.deadline).await?;
-        self.with_scope(&pinned, context, parameters, |scope, _| check(scope))
+        self.check_confirmed(context, parameters, context.deadline, check)
+            .await?
     }
 
     /// Like [`Self::recheck`], but on this node's own state. That state may be stale, so a failure
@@ -52,13 +56,37 @@ impl Pipeline {
         let deadline = Instant::now() + Duration::from_millis(STREAM_LEADERLESS_MS_MAX);
         if let Ok(local) = self.state.pin_local(deadline).await
             && let Ok(value) =
-                self.with_scope(&local, context, parameters, |scope, _| check(scope, false))
+                self.with_scope(&local, context, parameters, |scope| check(scope, false))
         {
             return Ok(value);
         }
-        let pinned = self.state.pin_confirmed(deadline).await;
-        let pinned = pinned.map_err(|_| Error::no_active_node())?;
-        self.with_scope(&pinned, context, parameters, |scope, _| check(scope, true))
+        let checked =
+            self.check_confirmed(context, parameters, deadline, |scope| check(scope, true));
+        checked.await.map_err(|_| Error::no_active_node())?
+    }
+
+    /// Runs `check` on a quorum-confirmed state, and again if it meets an expiry that is not final.
+    /// The outer error means that no state was confirmed.
+    async fn check_confirmed<T>(
+        &self,
+        context: &Context,
+        parameters: &dyn RequestParameters,
+        deadline: Instant,
+        mut check: impl FnMut(&Scope<'_>) -> Result<T, Error>,
+    ) -> Result<Result<T, Error>, Error> {
+        let mut expiry_wait = ExpiryWait::default();
+        loop {
+            let mut pinned = self.state.pin_confirmed(deadline).await?;
+            expiry_wait.adjust_time(&mut pinned);
+            let pending = match self.check_once(&pinned, context, parameters, &mut check) {
+                Ok(result) => return Ok(result),
+                Err(pending) => pending,
+            };
+            drop(pinned);
+            if let Err(error) = expiry_wait.wait(&self.state, pending, deadline).await {
+                return Ok(Err(error));
+            }
+        }
     }
 
     /// Checks that the caller is still allowed to make this call, and returns the read set of that
@@ -71,12 +99,13 @@ impl Pipeline {
         call: &dyn AnyCall,
         context: &Context,
     ) -> Result<ViewReadSet, Error> {
-        let pinned = self.state.pin_confirmed(context.deadline).await?;
         let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
-        self.with_scope(&pinned, context, &parameters, |scope, view| {
+        let authorize = |scope: &Scope<'_>| {
             call.authorize(*scope)?;
-            Ok(view.reads())
-        })
+            Ok(scope.context.view.reads())
+        };
+        self.check_confirmed(context, &parameters, context.deadline, authorize)
+            .await?
     }
 
     /// Runs `check` for the caller on a pinned state.
@@ -88,21 +117,36 @@ impl Pipeline {
         pinned: &Pinned,
         context: &Context,
         parameters: &dyn RequestParameters,
-        check: impl FnOnce(&Scope<'_>, &View<'_>) -> Result<T, Error>,
+        check: impl FnOnce(&Scope<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        self.check_once(pinned, context, parameters, check)
+            .map_err(|_| Error::expiry_pending())?
+    }
+
+    /// Returns the result of `check`, unless it depends on an expiry that is not final.
+    fn check_once<T>(
+        &self,
+        pinned: &Pinned,
+        context: &Context,
+        parameters: &dyn RequestParameters,
+        check: impl FnOnce(&Scope<'_>) -> Result<T, Error>,
+    ) -> Result<Result<T, Error>, PendingExpiry> {
         // Get the keyring after the snapshot, so that it has every barrier key that the snapshot uses.
-        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
+        let Some(keys) = self.state.keys.get() else {
+            return Ok(Err(Error::sealed()));
+        };
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         let token_context = pinned.context(&view, &keys, &ttl, parameters, context.address());
-        let caller = token::identify(token_context, context.token()?)?;
-        let scope = Scope {
-            context: token_context,
-            caller: &caller,
-            deadline: context.deadline,
-            external_results: &ExternalCalls::default(),
-        };
-        check(&scope, &view)
+        let result = context.token().and_then(|token| {
+            check(&Scope {
+                context: token_context,
+                caller: &token::identify(token_context, token)?,
+                deadline: context.deadline,
+                external_results: &ExternalCalls::default(),
+            })
+        });
+        PendingExpiry::find(pinned, &view).map_or(Ok(result), Err)
     }
 
     /// Marks the request's connection as authenticated if its token is valid, before any work

@@ -5,6 +5,7 @@
 mod backoff;
 mod commit;
 mod contention;
+mod expiry_wait;
 mod keys;
 mod observer;
 mod rate_limits;
@@ -35,6 +36,7 @@ use tokio::time::{Instant, sleep};
 use self::backoff::Backoff;
 pub use self::{
     contention::Contention,
+    expiry_wait::{ExpiryWait, PendingExpiry},
     keys::{Keys, KeysError, SealInfo, Unsealed},
     observer::StateObserver,
     rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use tenure_core::{
     barrier::{Barrier, BarrierError},
     cluster_version::ClusterVersion,
-    state::{Op, Store, StoreError, StoredRecord, Txn, ViewReadSet},
+    state::{Op, Store, StoreError, StoredRecord, Txn, Urgency, ViewReadSet},
     token::Revocations,
+    types::UnixMillis,
 };
 use tenure_raft::{
-    txn::{self, ReadSet, Record},
+    txn::{self, Lane, ReadSet, Record},
     view::{View, ViewError},
 };
 
@@ -66,6 +67,10 @@ impl Store for StateView {
         self.0.applied_revision()
     }
 
+    fn committed_time(&self) -> UnixMillis {
+        UnixMillis::new(self.0.time_ms())
+    }
+
     fn cluster_version(&self) -> u32 {
         self.0.cluster_version()
     }
@@ -99,6 +104,11 @@ pub fn transaction(
     mut planned: Txn,
     barrier: &Barrier,
 ) -> Result<txn::Txn, BarrierError> {
+    let lane = match planned.urgency() {
+        Urgency::Ordinary => Lane::Ordinary,
+        Urgency::Renewal => Lane::Renewal,
+        Urgency::Revocation => Lane::Revocation,
+    };
     planned.seal_events(barrier, &mut SystemRandom)?;
     let (mut ops, mut at_revision) = (Vec::new(), Vec::new());
     for op in planned.into_ops() {
@@ -125,8 +135,10 @@ pub fn transaction(
             keys: reads.keys.into_iter().collect(),
             ranges: reads.ranges,
         },
+        valid_until_ms: reads.valid_until.map(UnixMillis::get),
         ops,
         at_revision,
         raise_cluster_version: None,
+        lane,
     })
 }

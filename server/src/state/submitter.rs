@@ -15,7 +15,7 @@ use tenure_core::{
 use tenure_raft::{
     batch::{Rejection, SubmitError},
     node::Writer,
-    txn::Op,
+    txn::{Lane, Op},
     types::Revision,
     uncommitted::{Basis, Visibility},
 };
@@ -57,6 +57,12 @@ impl Prepared {
             basis,
             visibility,
         })
+    }
+
+    /// Lets the transaction use the capacity that is reserved for revocations, whatever its size.
+    pub fn into_revocation(mut self) -> Self {
+        self.txn.lane = Lane::Revocation;
+        self
     }
 
     /// Returns the total size of the written keys and values.
@@ -164,7 +170,7 @@ impl<'a> Submitter<'a> {
             self.writer = self.state.node.writer();
         }
         let writer = self.writer.as_ref().ok_or(SubmitError::NotActive)?;
-        let conflict = match writer.sequence(txn, basis, visibility, self.deadline) {
+        let conflict = match writer.sequence(txn, basis, visibility, self.deadline).await {
             Ok(sequenced) => {
                 self.turn = None;
                 return sequenced.committed().await;

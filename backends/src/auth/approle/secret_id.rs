@@ -8,6 +8,7 @@ use serde_json::json;
 use tenure_core::{
     random::array,
     request_error::RequestError,
+    state::Urgency,
     types::{Cidrs, Meta, Secret, Ttl, UnixMillis, limits::PAGE_ROWS_MAX},
 };
 
@@ -351,6 +352,7 @@ fn delete(request: &mut Request<'_>, accessor: &str) -> Result<bool, RequestErro
     let found = request.get_live::<SecretId>((&name, accessor))?;
     if let Some(found) = &found {
         request.delete_expiring((&name, accessor), found)?;
+        request.txn.mark_urgent(Urgency::Revocation);
     }
     Ok(found.is_some())
 }

@@ -17,7 +17,7 @@ use crate::{
     random::Random,
     state::{
         CredentialQueue, CredentialRecord, Credentials, Due, DueKind, EventKind, LeasedCredential,
-        Leases, MountRecord, QueuedCredential, ReadError, RevocationStage, TimeIndex, Txn,
+        Leases, MountRecord, QueuedCredential, ReadError, RevocationStage, TimeIndex, Txn, Urgency,
     },
     token::{CallerToken, Context, Plan, TtlConfig},
     types::{MountId, Path, Secret, Ttl, TtlRequest, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
@@ -229,6 +229,7 @@ pub fn confirm(
         });
     };
     let mut txn = Txn::default();
+    txn.mark_urgent(Urgency::Renewal);
     let due = |at| Due {
         at,
         kind: DueKind::Lease(key.clone()),

@@ -3,10 +3,13 @@
 
 use super::*;
 use crate::{
-    state::{TimeIndex, Txn, ViewReadSet},
+    state::{TimeIndex, Txn, Urgency, View, ViewReadSet},
     token::{
         self, CreateRequest, Plan, Revoke, TokenTarget,
-        tests::races::{conflict, plan},
+        tests::{
+            races::{conflict, plan},
+            ttl, ttl_request,
+        },
     },
 };
 
@@ -162,4 +165,69 @@ fn time_index_trim_conflicts_with_a_concurrently_written_row() {
     let (_, trim) = plan_trim(&mut cluster);
     cluster.apply(trim);
     assert_eq!(cluster.rows::<TimeIndex>().len(), 2);
+}
+
+fn create_with_ttl(cluster: &mut TestCluster, parent: &TokenId, text: &str) -> TokenId {
+    let request = CreateRequest {
+        ttl: ttl_request(text),
+        ..CreateRequest::default()
+    };
+    cluster.create(parent, request).unwrap().id
+}
+
+#[test]
+fn a_renewal_is_valid_until_the_first_expiry_that_it_depends_on() {
+    for ttls in [["1m", "1h", "1h"], ["1h", "1m", "1h"], ["1h", "1h", "1m"]] {
+        let (mut cluster, root) = TestCluster::with_root(1);
+        let parent = create_with_ttl(&mut cluster, &root, ttls[0]);
+        let owner = create_with_ttl(&mut cluster, &parent, ttls[1]);
+        let granted = cluster.grant(&owner, "app", request(ttl_request(ttls[2])));
+        let (reads, txn) = plan_renew(&mut cluster, &owner, &granted.unwrap().info.id);
+        let first_expiry = cluster.now.saturating_add(ttl("1m"));
+        assert_eq!(reads.valid_until, Some(first_expiry), "{ttls:?}");
+        assert_eq!(txn.urgency(), Urgency::Renewal);
+    }
+}
+
+#[test]
+fn an_expiry_is_pending_until_an_entry_is_stamped_with_it() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let parent = create_with_ttl(&mut cluster, &root, "1m");
+    let child = create_with_ttl(&mut cluster, &parent, "1h");
+    let granted = cluster.grant(&root, "app", request(ttl_request("1m")));
+    let lease = granted.unwrap().info.id;
+    let (before, expiry) = (cluster.now, cluster.now.saturating_add(ttl("1m")));
+    cluster.wait("2m");
+    for (committed_time, pending) in [(before, Some(expiry)), (expiry, None)] {
+        cluster.store.committed_time = Some(committed_time);
+        for token in [&parent, &child] {
+            let view = View::new(&cluster.store, &cluster.barrier);
+            assert!(identify(cluster.context(&view), token).is_err());
+            assert_eq!(view.pending_expiry(), pending);
+        }
+        // A list reads its later pages through a fork.
+        let view = View::new(&cluster.store, &cluster.barrier);
+        let found = entry::find(cluster.context(&view.fork()), &lease);
+        assert!(found.unwrap().is_none());
+        assert_eq!(view.pending_expiry(), pending);
+    }
+}
+
+#[test]
+fn revocations_are_urgent_and_grants_are_not() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let token = create_with_ttl(&mut cluster, &root, "1h");
+    let (_, grant) = plan_grant(&mut cluster, &token, "app");
+    assert_eq!(grant.urgency(), Urgency::Ordinary);
+    let (_, by_prefix) = plan_revoke_prefix(&mut cluster, &root, "app");
+    assert_eq!(by_prefix.urgency(), Urgency::Revocation);
+    let (_, by_path) = plan_revoke_prefix(&mut cluster, &root, "auth/token");
+    assert_eq!(by_path.urgency(), Urgency::Revocation);
+    let (_, mut revocation) = plan_revoke_token(&mut cluster, &root, &token);
+    assert_eq!(revocation.urgency(), Urgency::Revocation);
+    // A token's last use revokes it, together with whatever the request writes.
+    while revocation.size_bytes() < 1 << 20 {
+        revocation.append(grant.clone());
+    }
+    assert_eq!(revocation.urgency(), Urgency::Ordinary);
 }

@@ -3,7 +3,11 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::{batch::Outcome, txn::ReadSet};
+use crate::{
+    batch::Outcome,
+    limits::{BACKLOG_BYTES_MAX, BACKLOG_RESERVED_BYTES_MAX, BACKLOG_TRANSACTIONS_MAX},
+    txn::ReadSet,
+};
 
 const APPLIED: Revision = 10;
 const COUNTER: &[u8] = b"\x02counter";
@@ -36,7 +40,9 @@ fn increment(queue: &Queue, key: &'static [u8]) -> Proposal {
 
 fn push(queue: &mut Queue, proposal: Proposal) -> Result<Outcome, Rejection> {
     let (reply, outcome) = oneshot::channel();
-    queue.push(proposal, reply, Instant::now()).map(|_| outcome)
+    queue
+        .push(proposal, reply, Instant::now(), 0)
+        .map(|_| outcome)
 }
 
 fn push_increment(queue: &mut Queue, key: &'static [u8]) -> Outcome {
@@ -153,7 +159,9 @@ fn a_small_batch_waits_briefly_behind_a_larger_entry() {
             basis: None,
             ..increment(queue, COUNTER)
         };
-        queue.push(proposal, oneshot::channel().0, start).unwrap()
+        queue
+            .push(proposal, oneshot::channel().0, start, 0)
+            .unwrap()
     };
     assert!(push_blind(&mut queue));
     assert!(!push_blind(&mut queue) && !push_blind(&mut queue));
@@ -170,12 +178,104 @@ fn a_small_batch_waits_briefly_behind_a_larger_entry() {
 #[test]
 fn batches_and_the_queue_are_bounded() {
     let mut queue = Queue::new(0, APPLIED);
-    for _ in 0..QUEUED_MAX {
+    for _ in 0..BACKLOG_TRANSACTIONS_MAX {
         push_increment(&mut queue, COUNTER);
     }
     let excess = increment(&queue, COUNTER);
     let rejection = push(&mut queue, excess).unwrap_err();
     assert_eq!(SubmitError::from(rejection), SubmitError::Overloaded);
     assert_eq!(release(&mut queue), Some(ENTRY_TRANSACTIONS_MAX));
+    queue.mark_applied();
     push_increment(&mut queue, COUNTER);
+}
+
+/// A write of this size that read nothing.
+fn blind_write(lane: Lane, bytes: usize) -> Proposal {
+    let put = Op::Put {
+        key: COUNTER.into(),
+        value: vec![0; bytes - COUNTER.len()].into(),
+        create_revision: None,
+    };
+    Proposal {
+        txn: Txn {
+            ops: vec![put],
+            lane,
+            ..Txn::default()
+        },
+        basis: None,
+        visibility: Visibility::Immediate,
+        restore: None,
+        deadline: Instant::now() + Duration::from_secs(3_600),
+    }
+}
+
+/// Submits writes whose clients leave at once, until one is rejected. Returns the accepted bytes.
+fn fill(queue: &mut Queue, lane: Lane, now: Instant) -> usize {
+    const BYTES: usize = 512 << 10;
+    let mut accepted = 0;
+    loop {
+        match queue.push(blind_write(lane, BYTES), oneshot::channel().0, now, 0) {
+            Ok(_) => accepted += BYTES,
+            Err(rejection) => {
+                assert_eq!(SubmitError::from(rejection), SubmitError::Overloaded);
+                return accepted;
+            }
+        }
+        assert!(accepted < 64 << 20, "the queue has no limit on bytes");
+    }
+}
+
+#[test]
+fn each_lane_has_its_own_limit_on_bytes_until_they_are_applied() {
+    let (mut queue, now) = (Queue::new(0, APPLIED), Instant::now());
+    assert!(!queue.is_congested(now));
+    assert_eq!(fill(&mut queue, Lane::Ordinary, now), BACKLOG_BYTES_MAX);
+    assert!(queue.is_congested(now));
+    for lane in [Lane::Renewal, Lane::Revocation] {
+        assert_eq!(fill(&mut queue, lane, now), BACKLOG_RESERVED_BYTES_MAX);
+    }
+    assert_eq!(release(&mut queue), Some(8));
+    assert_eq!(fill(&mut queue, Lane::Ordinary, now), 0);
+    queue.mark_applied();
+    assert_eq!(fill(&mut queue, Lane::Ordinary, now), BACKLOG_BYTES_MAX);
+    assert_eq!(fill(&mut queue, Lane::Revocation, now), 0);
+}
+
+#[test]
+fn an_old_batch_holds_back_only_ordinary_writes() {
+    let mut queue = Queue::new(0, APPLIED);
+    push_increment(&mut queue, COUNTER);
+    let later = Instant::now() + BACKLOG_AGE_MAX;
+    assert_eq!(fill(&mut queue, Lane::Ordinary, later), 0);
+    for lane in [Lane::Renewal, Lane::Revocation] {
+        assert_eq!(fill(&mut queue, lane, later), BACKLOG_RESERVED_BYTES_MAX);
+    }
+}
+
+/// However long the batches wait, the entry before a renewal is stamped before the old expiry time.
+#[test]
+fn no_renewal_follows_an_entry_that_is_stamped_past_the_expiry() {
+    const EXPIRY_MS: u64 = 5_000;
+    let (mut queue, now) = (Queue::new(0, APPLIED), Instant::now());
+    let mut push_at = |proposal, time_ms| queue.push(proposal, oneshot::channel().0, now, time_ms);
+    let renewal = || {
+        let mut renewal = blind_write(Lane::Renewal, 100);
+        renewal.txn.valid_until_ms = Some(EXPIRY_MS);
+        renewal
+    };
+    for _ in 0..2 {
+        push_at(blind_write(Lane::Ordinary, ENTRY_BYTES_MAX / 2), 4_000).unwrap();
+    }
+    push_at(renewal(), EXPIRY_MS - 1).unwrap();
+    push_at(blind_write(Lane::Revocation, 100), EXPIRY_MS).unwrap();
+    // This submitter read the clock before the previous one did.
+    let late = push_at(renewal(), EXPIRY_MS - 1).unwrap_err();
+    assert_eq!(SubmitError::from(late), SubmitError::Conflict);
+
+    for expected in [(4_000, 2), (EXPIRY_MS, 2)] {
+        let Step::Propose(batch) = queue.next_step(now + Duration::from_secs(60)) else {
+            panic!("no batch");
+        };
+        assert_eq!((batch.time_ms, batch.transactions.len()), expected);
+    }
 }

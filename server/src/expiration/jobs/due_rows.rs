@@ -27,7 +27,9 @@ pub(super) fn read(
     cursor: &DueCursor,
     rows: usize,
 ) -> Result<DueRows, Error> {
-    let all = token::due(context.view, cursor, context.now, rows)?;
+    let mut all = token::due(context.view, cursor, context.now, rows)?;
+    // All of them have expired. The view records the latest, so that the manager makes it final.
+    all.retain(|row| context.view.has_expired(row.at, context.now));
     let is_deferred = |row: &Due| shared.retry_queue.contains_row(|| key_of::<TimeIndex>(row));
     let eligible = all
         .iter()

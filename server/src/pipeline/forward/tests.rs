@@ -93,7 +93,7 @@ impl TestStream {
 
 /// Returns the reason of the error that a write's caller gets, and whether it may have been applied.
 fn reported(failure: Failure) -> (String, String) {
-    let status = failure.into_status(Access::Write);
+    let status = failure.into_status();
     let mut info = status.get_details_error_info().unwrap();
     (info.reason, info.metadata.remove("applied").unwrap())
 }

@@ -35,7 +35,7 @@ fn authorize(stream: &mut Subscription, byte: u8, revision: u64, now: u64, expir
     let reads = ViewReadSet {
         revision,
         keys: [row(byte)].into(),
-        ranges: Vec::new(),
+        ..ViewReadSet::default()
     };
     stream.authorized(&reads, UnixMillis::new(now), expires.map(UnixMillis::new));
 }

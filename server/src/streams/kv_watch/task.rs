@@ -233,7 +233,7 @@ impl WatchTask<'_> {
         subscription: &mut Subscription,
         read: impl FnOnce(&Scope<'_>, &WatchTarget) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        (self.pipeline).with_scope(state, self.context, &(), |scope, _| {
+        (self.pipeline).with_scope(state, self.context, &(), |scope| {
             read(scope, &self.authorize(scope, subscription)?)
         })
     }

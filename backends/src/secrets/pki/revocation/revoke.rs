@@ -4,7 +4,7 @@ use serde_json::json;
 use tenure_core::{
     lease::GrantedLease,
     request_error::RequestError,
-    state::CredentialRecord,
+    state::{CredentialRecord, Urgency},
     types::{Path, Ttl, UnixMillis},
 };
 
@@ -250,6 +250,7 @@ fn revoke_requested(
                 stored.save(request, &certificate.serial)?;
             }
             new.save(request, &certificate.serial)?;
+            request.txn.mark_urgent(Urgency::Revocation);
             new
         }
     };
