@@ -15,6 +15,7 @@ pub mod limits;
 mod password_policy;
 mod registry;
 pub mod secrets;
+mod x509;
 
 #[cfg(test)]
 mod testing;

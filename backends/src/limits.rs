@@ -125,6 +125,10 @@ pub const KUBERNETES_KEY_BYTES_MAX: usize = 4 * 1_024;
 pub const CLOCK_SKEW_SECONDS_MAX: u64 = 60;
 /// Maximum number of certificates that a client may present for a cert login.
 pub const CERT_CHAIN_MAX: usize = 10;
+/// Maximum number of signatures that are verified to find a client's chain to one CA.
+pub const CERT_CHAIN_SIGNATURES_MAX: usize = 100;
+/// Maximum product of a certificate's names and the permitted or excluded subtrees of one CA.
+pub const X509_NAME_COMPARISONS_MAX: usize = 250_000;
 /// Maximum number of certificates in one field of a cert role. A system's CA bundle has about 150.
 pub const CERT_TRUSTED_MAX: usize = 500;
 /// Maximum number of extensions that a cert role copies to a token's metadata.

@@ -26,7 +26,8 @@ use crate::{
     database::DatabaseOutcome,
     document::{Document, DocumentRequest, DocumentResult},
     external_call::{
-        Download, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
+        Download, DownloadError, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest,
+        ServiceAccount,
     },
     lock, renew_login, run_periodic,
     secrets::kv::{V1, V2},
@@ -145,7 +146,15 @@ pub struct TestCluster {
 pub type HttpsMock = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
 
 /// A mock server of public documents. Returns the document, or why it is unavailable.
-pub type DownloadMock = Box<dyn Fn(&Download) -> Result<Vec<u8>, String>>;
+pub type DownloadMock = Box<dyn Fn(&Download) -> Result<Vec<u8>, DownloadError>>;
+
+/// Returns the error of a download from an unreachable server.
+pub fn connection_refused() -> DownloadError {
+    DownloadError {
+        problem: "connection refused".to_owned(),
+        is_outage: true,
+    }
+}
 
 impl TestCluster {
     pub fn new(seed: u64) -> Self {
@@ -164,7 +173,7 @@ impl TestCluster {
             stores_events: false,
             remote: None,
             client_certificates: Vec::new(),
-            downloads: Box::new(|_| Err("connection refused".to_owned())),
+            downloads: Box::new(|_| Err(connection_refused())),
             database: DatabaseOutcome::Done,
             https_mock: Box::new(|_| None),
             service_account: None,

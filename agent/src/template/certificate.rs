@@ -46,6 +46,8 @@ impl Blocks {
                 let fields = parsed.tbs_certificate;
                 let list = match fields.get::<BasicConstraints>() {
                     Ok(Some((_, constraints))) if constraints.ca => &mut self.cas,
+                    // `x509-cert` cannot decode a CA's path length above 255.
+                    Err(_) => &mut self.cas,
                     _ => &mut self.leaves,
                 };
                 if list.iter().all(|known| known.block != block) {
@@ -182,7 +184,7 @@ pub(super) async fn from_files(
 fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
     let normalize = |name: &str| match name.parse::<IpAddr>() {
         Ok(address) => address.to_canonical().to_string(),
-        Err(_) => name.to_lowercase(),
+        Err(_) => to_punycode(&name.to_lowercase()),
     };
     let attributes = certificate.subject.0.iter().flat_map(|set| set.0.iter());
     let common_names: Vec<_> = attributes
@@ -207,6 +209,17 @@ fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
     common_name.is_none_or(|name| common_names.contains(&name))
         && requested.iter().all(|name| found.contains(name))
         && (parameters.contains_key("csr") || found.iter().all(|name| requested.contains(name)))
+}
+
+/// Converts the internationalized labels of a name to Punycode, as the PKI engine does for SANs.
+fn to_punycode(name: &str) -> String {
+    let (local, domain) = name.split_at(name.rfind('@').map_or(0, |at| at + 1));
+    let encode = |label: &str| match idna::punycode::encode_str(label) {
+        Some(encoded) if !label.is_ascii() => format!("xn--{encoded}"),
+        _ => label.to_owned(),
+    };
+    let labels: Vec<_> = domain.split('.').map(encode).collect();
+    format!("{local}{}", labels.join("."))
 }
 
 fn name_text(name: GeneralName) -> Option<String> {

@@ -32,7 +32,10 @@ impl Upstream for FakePki {
         let fields: Json = serde_json::from_slice(request.body()).unwrap();
         let name = fields["common_name"].as_str().unwrap();
         let others = fields["alt_names"].as_str().into_iter();
-        let names: Vec<_> = others.chain([name]).map(str::to_owned).collect();
+        let names: Vec<_> = others
+            .chain([name])
+            .map(|name| name.replace("bücher", "xn--bcher-kva"))
+            .collect();
         let mut params = CertificateParams::new(names).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         let age = fields["age"].as_str().map_or(0, |age| age.parse().unwrap());
@@ -129,6 +132,8 @@ async fn a_restart_reuses_the_certificate_unless_it_is_due_or_has_other_names() 
         (r#""common_name=a.test""#, 0),
         (r#""common_name=d.test" "age=91""#, 1),
         (r#""common_name=d.test""#, 1),
+        (r#""common_name=bücher.test" "alt_names=a.bücher.test""#, 1),
+        (r#""common_name=bücher.test" "alt_names=a.bücher.test""#, 0),
     ] {
         assert_eq!(
             machine.render(&bundle(parameters)).await.unwrap(),

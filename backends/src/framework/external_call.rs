@@ -110,6 +110,16 @@ pub struct Download {
     pub time_limit_ms: u64,
 }
 
+/// Why a download failed.
+#[derive(Clone, Debug)]
+pub struct DownloadError {
+    /// The error message.
+    pub problem: String,
+    /// Whether the server is unreachable, overloaded or failing. Otherwise it works, but rejected
+    /// the request or sent too large a document.
+    pub is_outage: bool,
+}
+
 /// A named function. The name lets two external calls be compared.
 #[derive(Clone, Copy)]
 pub struct Computation {
@@ -151,7 +161,7 @@ pub enum ExternalResult {
     /// The status and body of an HTTPS response.
     Https(u16, Zeroizing<Vec<u8>>),
     /// The downloaded document, or why the download failed.
-    Downloaded(Result<Vec<u8>, String>),
+    Downloaded(Result<Vec<u8>, DownloadError>),
     /// A JSON document, or why it is unavailable.
     Document(DocumentResult),
     /// The result of a database call.
@@ -192,6 +202,8 @@ pub struct ExternalCalls {
     pub(crate) login_attempt: RefCell<Option<LoginAttempt>>,
     /// The external work to run after the last plan's transaction commits.
     follow_up: RefCell<Option<FollowUp>>,
+    /// The warnings to log if the last plan succeeds.
+    pub(crate) log_warnings: RefCell<Vec<String>>,
     /// The hash of the user name whose lockout the request clears.
     pub(crate) unlocked_name: RefCell<Option<NameHash>>,
     pub(crate) failed_logins: Arc<FailedLogins>,
@@ -259,6 +271,11 @@ impl ExternalCalls {
     /// Removes and returns the last plan's follow-up.
     pub fn take_follow_up(&self) -> Option<FollowUp> {
         self.follow_up.borrow_mut().take()
+    }
+
+    /// Removes and returns the warnings that the last plan left for the server's log.
+    pub fn take_log_warnings(&self) -> Vec<String> {
+        self.log_warnings.take()
     }
 
     /// Returns whether the response is incomplete until the credential exists, because the external

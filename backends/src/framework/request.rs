@@ -22,8 +22,8 @@ use super::{
     database::{DatabaseCall, DatabaseOutcome},
     errors::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
     external_call::{
-        Computation, Download, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest,
-        ServiceAccount,
+        Computation, Download, DownloadError, ExternalCall, ExternalCalls, ExternalResult,
+        HttpsRequest, ServiceAccount,
     },
     fields::{Body, Field, is_negative},
     follow_up::{CreateCredential, FollowUp, PendingCredential},
@@ -228,9 +228,12 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn download(&self, request: Download) -> Result<Result<&'a [u8], &'a str>, RequestError> {
+    pub fn download(
+        &self,
+        request: Download,
+    ) -> Result<Result<&'a [u8], &'a DownloadError>, RequestError> {
         match self.call_external(ExternalCall::Download(request))? {
-            ExternalResult::Downloaded(result) => Ok(result.as_deref().map_err(String::as_str)),
+            ExternalResult::Downloaded(result) => Ok(result.as_deref()),
             _ => Err(UNREACHABLE),
         }
     }
@@ -337,6 +340,11 @@ impl<'a> Request<'a> {
     /// Schedules external work for after the commit. The response waits for it.
     pub fn follow_up(&self, follow_up: FollowUp) {
         self.calls.follow_up(follow_up);
+    }
+
+    /// Writes a warning to the server's log if this plan succeeds. It must not contain a secret.
+    pub fn log_warning(&self, message: String) {
+        self.calls.log_warnings.borrow_mut().push(message);
     }
 
     /// Returns the raw request body, a JSON object.

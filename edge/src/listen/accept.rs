@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Request, Response};
 use tenure_admission::{AdmissionError, ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -20,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tower::Service;
 
+use super::client_certificate::verified_chain;
 use super::conn::{self, Activity, CloseReason, ConnInfo};
 use super::proxy;
 use super::shedding::Shedding;
@@ -272,12 +272,7 @@ where
                     }
                 };
                 let chain = stream.get_ref().1.peer_certificates();
-                info.client_certificates = chain.map(|chain| {
-                    chain
-                        .iter()
-                        .map(|der| Bytes::copy_from_slice(der))
-                        .collect()
-                });
+                info.client_certificates = chain.and_then(verified_chain);
                 self.serve(stream, info).await
             }
         };

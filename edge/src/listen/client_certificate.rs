@@ -1,17 +1,32 @@
 //! Requests a TLS client certificate without a fixed CA. The cert auth method's CAs change at
 //! runtime, so it validates the chain at login.
 //!
-//! **Invariant:** the handshake fails unless the client proves that it holds the private key of its
-//! first certificate.
+//! **Invariant:** a connection has a client certificate only if the client proved that it holds the
+//! private key. The handshake fails otherwise, unless the key is too weak to verify. Then it
+//! succeeds, so that the client can use a token, and [`verified_chain`] discards the certificate.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::RawPublicKeyEntity;
-use x509_cert::Certificate;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::asn1::{AnyRef, UintRef};
+use x509_cert::der::oid::db::rfc5912::RSA_ENCRYPTION;
+use x509_cert::der::{Decode, Encode, Tag, Tagged};
+use x509_cert::spki::SubjectPublicKeyInfoRef;
+
+/// The size of the smallest RSA modulus whose signatures can be verified.
+const RSA_MODULUS_BYTES_MIN: usize = 2048 / 8;
+
+/// Returns the certificates of a completed handshake, unless the client's key was not verified.
+pub(super) fn verified_chain(chain: &[CertificateDer<'_>]) -> Option<Arc<[Bytes]>> {
+    let copies = chain.iter().map(|der| Bytes::copy_from_slice(der));
+    (!has_weak_key(chain.first()?)).then(|| copies.collect())
+}
 
 /// Accepts a chain from any issuer, or none.
 #[derive(Debug)]
@@ -41,6 +56,9 @@ impl ClientCertVerifier for AnyIssuer {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if has_weak_key(certificate) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         let Some(key) = public_key(certificate) else {
             return crypto::verify_tls12_signature(message, certificate, signed, &self.0);
         };
@@ -64,6 +82,9 @@ impl ClientCertVerifier for AnyIssuer {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if has_weak_key(certificate) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         match public_key(certificate) {
             Some(key) => {
                 crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.0)
@@ -78,9 +99,24 @@ impl ClientCertVerifier for AnyIssuer {
 }
 
 /// Returns a certificate's public key. rustls's own parser rejects X.509 version 1, which
-/// `openssl x509 -req` issues, and unknown critical extensions. Neither should fail a handshake.
+/// `openssl x509 -req` issues, and unknown critical extensions, and `x509-cert` rejects some valid
+/// OIDs. None of these should fail a handshake.
 fn public_key(certificate: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    let certificate = Certificate::from_der(certificate).ok()?;
-    let key = certificate.tbs_certificate.subject_public_key_info;
+    let [signed_part, _, _] = <[AnyRef<'_>; 3]>::from_der(certificate).ok()?;
+    let fields: Vec<AnyRef<'_>> = signed_part.decode_as().ok()?;
+    // The key is the fifth field after the serial number, which an optional version precedes.
+    let has_version = fields.first()?.tag() != Tag::Integer;
+    let key = fields.get(5 + usize::from(has_version))?;
     key.to_der().ok().map(Into::into)
+}
+
+/// Returns whether a certificate has an RSA key that is too small to verify signatures with.
+fn has_weak_key(certificate: &[u8]) -> bool {
+    let modulus_bytes = public_key(certificate).and_then(|key| {
+        let key = SubjectPublicKeyInfoRef::from_der(&key).ok();
+        let key = key.filter(|key| key.algorithm.oid == RSA_ENCRYPTION)?;
+        let numbers = <[UintRef<'_>; 2]>::from_der(key.subject_public_key.raw_bytes());
+        numbers.ok().map(|[modulus, _]| modulus.as_bytes().len())
+    });
+    modulus_bytes.is_some_and(|bytes| bytes < RSA_MODULUS_BYTES_MIN)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tenure_backends::external_call::{Download, ExternalResult};
+use tenure_backends::external_call::{Download, DownloadError, ExternalResult};
 use tenure_outbound::{https::download, retry::Backoff};
 use tokio::time::Instant;
 
@@ -16,18 +16,18 @@ pub async fn execute(request: &Download, deadline: Instant) -> ExternalResult {
     loop {
         let time_limit = deadline.saturating_duration_since(Instant::now());
         let post = (request.post.as_ref()).map(|(content_type, body)| (*content_type, &body[..]));
-        let (problem, may_succeed_later) =
+        let (problem, is_outage) =
             match download(&request.url, post, request.bytes_max, time_limit).await {
                 Ok((200, body)) => return ExternalResult::Downloaded(Ok(body)),
                 Ok((status, _)) => (
                     format!("the server responded {status}"),
                     matches!(status, 408 | 429 | 500..),
                 ),
-                Err(error) => (error.problem, true),
+                Err(error) => (error.problem, !error.is_too_large),
             };
-        if !may_succeed_later || !backoff.wait().await {
+        if !is_outage || !backoff.wait().await {
             tracing::warn!(problem, "failed to download {}", request.description);
-            return ExternalResult::Downloaded(Err(problem));
+            return ExternalResult::Downloaded(Err(DownloadError { problem, is_outage }));
         }
     }
 }

@@ -56,9 +56,10 @@ impl Pipeline {
         (pinned, keys): (&Pinned, &Unsealed),
         calls: &mut ExternalCalls,
     ) -> Result<Decision, Error> {
-        // Discard the follow-up (external work to run after the commit) from the previous planning
-        // attempt.
+        // Discard the follow-up (external work to run after the commit) and the log warnings from
+        // the previous planning attempt.
         calls.take_follow_up();
+        calls.take_log_warnings();
         let view = View::new(&pinned.state, &keys.barrier);
         let decision = self.authenticate_and_plan(call, context, (pinned, &view, keys), calls);
         match (PendingExpiry::find(pinned, &view), calls.take_pending()) {

@@ -366,6 +366,11 @@ impl Pipeline {
                 }
             };
             self.count_login(&external_results, &response);
+            if response.is_ok() {
+                for warning in external_results.take_log_warnings() {
+                    tracing::warn!("{warning}");
+                }
+            }
 
             // Make the external call that follows the commit, and run the node-local effect.
             let follow_up = external_results.take_follow_up();

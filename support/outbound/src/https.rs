@@ -12,7 +12,7 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use http::{HeaderValue, Request, Response, header::PROXY_AUTHORIZATION};
-use http_body_util::{BodyExt, Collected, Full, Limited};
+use http_body_util::{BodyExt, Collected, Full, LengthLimitError, Limited};
 use hyper_util::{
     client::legacy::{Client, connect::capture_connection},
     rt::{TokioExecutor, TokioTimer},
@@ -57,6 +57,8 @@ pub struct SendError {
     pub problem: String,
     /// Whether the request may have reached the server.
     pub was_sent: bool,
+    /// Whether a response arrived, but exceeded the size limit.
+    pub is_too_large: bool,
 }
 
 impl From<String> for SendError {
@@ -64,6 +66,7 @@ impl From<String> for SendError {
         Self {
             problem,
             was_sent: false,
+            is_too_large: false,
         }
     }
 }
@@ -275,6 +278,7 @@ impl HttpClient {
             Delivery::Repeatable => (&self.pooled, Some(request.clone())),
         };
         let connection = capture_connection(&mut request);
+        let mut is_too_large = false;
         let round_trip = async {
             let response = match (client.request(request).await, repeat) {
                 (Err(error), Some(repeat)) if !error.is_connect() => {
@@ -287,6 +291,7 @@ impl HttpClient {
             let (head, body) = response?.into_parts();
             let body = Limited::new(body, body_max).collect().await;
             let body = body.map_err(|error| {
+                is_too_large = error.is::<LengthLimitError>();
                 let cause = describe(&*error);
                 format!("failed to read a response of up to {body_max} bytes: {cause}")
             })?;
@@ -302,7 +307,11 @@ impl HttpClient {
             true => format!("the request to {} failed: {cause}", self.name),
             false => format!("failed to connect to {}: {cause}", self.name),
         };
-        Err(SendError { problem, was_sent })
+        Err(SendError {
+            problem,
+            was_sent,
+            is_too_large,
+        })
     }
 }
 

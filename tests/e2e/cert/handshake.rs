@@ -16,6 +16,14 @@ use tokio_rustls::TlsConnector;
 use super::*;
 use crate::{run, start};
 
+/// Issues `card`, with extensions that some parsers reject, and `weak`, with a small RSA key.
+const UNUSUAL_CERTIFICATES: &str = r"
+issue='openssl req -x509 -nodes -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE'
+$issue -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=card -keyout card.key -out card.crt \
+  -addext certificatePolicies=critical,2.999.2 -addext 2.999.1=ASN1:UTF8String:blue
+$issue -newkey rsa:1024 -subj /CN=weak -keyout weak.key -out weak.crt
+";
+
 /// Presents the certificate `orders`, signs the handshake with `key_file`, and logs in. Returns the
 /// HTTP response.
 async fn log_in_with_key(
@@ -87,6 +95,19 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
                 response["auth"]["metadata"]["common_name"], "legacy",
                 "{response}"
             );
+        }
+        certificates.run(UNUSUAL_CERTIFICATES)?;
+        for flags in ["--tls-max 1.2", "--tlsv1.3"] {
+            let response = certificates.curl_login(&node.url(), "card", flags)?;
+            assert_eq!(
+                response["auth"]["metadata"]["common_name"], "card",
+                "{response}"
+            );
+            // The handshake succeeds, but the certificate does not count.
+            let flags = format!("{flags} --ciphers DEFAULT@SECLEVEL=0");
+            let response = certificates.curl_login(&node.url(), "weak", &flags)?;
+            let errors = response["errors"].to_string();
+            assert!(errors.contains("no TLS client certificate"), "{response}");
         }
         for version in rustls::ALL_VERSIONS.iter().copied() {
             let log_in = |key_file| log_in_with_key(&certificates, node.api, version, key_file);

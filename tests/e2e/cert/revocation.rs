@@ -12,9 +12,10 @@ use crate::{run, single_node};
 
 const CRL: &str = "openssl ca -config ca.cnf -gencrl | openssl crl -outform DER";
 const OCSP: &str = "openssl ocsp -index index.txt -CA ca.crt -rsigner ca.crt -rkey ca.key \
-                    -reqin request.der -respout response.der >&2; cat response.der";
+                    -rmd sha1 -reqin request.der -respout response.der >&2; cat response.der";
 
-/// Responds to a GET request with the CA's current CRL, and to a POST request as its responder.
+/// Responds to a GET request with the CA's current CRL, and to a POST request as its responder,
+/// which signs with SHA-1. The file `padding`, if it exists, is appended.
 async fn respond(stream: TcpStream, dir: PathBuf) -> Outcome<()> {
     let (mut stream, mut body) = (BufReader::new(stream), Vec::new());
     loop {
@@ -28,7 +29,8 @@ async fn respond(stream: TcpStream, dir: PathBuf) -> Outcome<()> {
     }
     stream.read_exact(&mut body).await.map_err(text)?;
     std::fs::write(dir.join("request.der"), &body).map_err(text)?;
-    let document = shell(&dir, if body.is_empty() { CRL } else { OCSP })?;
+    let mut document = shell(&dir, if body.is_empty() { CRL } else { OCSP })?;
+    document.extend(std::fs::read(dir.join("padding")).unwrap_or_default());
     let length = document.len();
     let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
     let response = [head.into_bytes(), document].concat();
@@ -77,6 +79,30 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
         let token = login.await?.client;
         certificates.run("openssl ca -config ca.cnf -revoke orders.crt")?;
         expect_revoked(&token).await?;
+
+        // `ocsp_fail_open` covers an unreachable responder, but not an oversized response.
+        write(
+            &cluster,
+            "auth/cert/certs/app",
+            json!({"ocsp_fail_open": true}),
+        )
+        .await?;
+        expect_revoked(&token).await?;
+        certificates.run("head -c 70000 /dev/zero > padding")?;
+        wait_until("the response is too large", CALL_TIMEOUT, async || {
+            let message = log_in(&orders).await.err().ok_or("accepted")?.to_string();
+            ensure(message.contains("too large"), || message)
+        })
+        .await?;
+        certificates.run("rm padding")?;
+        let closed = format!("http://{}", free_address());
+        let outage = json!({"ocsp_servers_override": closed, "ocsp_max_retries": 0});
+        write(&cluster, "auth/cert/certs/app", outage).await?;
+        log_in(&orders).await.map_err(text)?;
+        cluster
+            .node(0)?
+            .wait_for_log("ocsp_fail_open accepted a certificate")
+            .await?;
 
         write(
             &cluster,

@@ -1,187 +1,186 @@
-//! A parsed X.509 certificate, and the verification of signed DER documents.
+//! A certificate with the values that logins need, and the verification of signatures.
 
-use der::{
-    AnyRef, Decode, Encode, Reader, SliceReader, Tag, Tagged, asn1::BitStringRef,
-    oid::ObjectIdentifier,
-};
-use rustls_pki_types::SubjectPublicKeyInfoDer;
+use der::{Decode, asn1::ObjectIdentifier, oid::db::rfc5280};
+use rustls_pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};
 use tenure_core::types::UnixMillis;
 use webpki::{ALL_VERIFICATION_ALGS, RawPublicKeyEntity};
-use x509_cert::{
-    TbsCertificate,
-    ext::{
-        Extension,
-        pkix::{
-            AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName,
-            SubjectKeyIdentifier, name::GeneralName,
-        },
-    },
+use x509_cert::ext::pkix::KeyUsage;
+
+use crate::x509::{
+    asn1::{self, Element, OID, SEQUENCE},
+    certificate::{self as x509, Signed},
+    name::{self, Attribute, DNS, EMAIL, URI},
+    pem,
 };
 
-pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 pub(super) const ORGANIZATION: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.10");
 pub(super) const ORGANIZATIONAL_UNIT: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.11");
-const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 const ANY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 
+/// The DER encodings of the certificates in a PEM text.
+#[derive(Default)]
+pub(super) struct Bundle(Vec<pem::Block>);
+
+impl Bundle {
+    /// Returns `None` if a block is malformed or cut off.
+    pub fn decode(text: &str) -> Option<Self> {
+        let mut blocks = pem::decode(text)?;
+        blocks.retain(|block| block.label == pem::CERTIFICATE);
+        Some(Self(blocks))
+    }
+
+    /// Returns `None` if a certificate is malformed.
+    pub fn parse(&self) -> Option<Vec<Certificate<'_>>> {
+        let blocks = self.0.iter();
+        blocks.map(|block| Certificate::parse(&block.der)).collect()
+    }
+}
+
 /// A certificate whose signature has not been verified.
-#[derive(Clone)]
-pub(super) struct Certificate {
-    pub der: Vec<u8>,
-    pub fields: TbsCertificate,
-    pub basic_constraints: Option<BasicConstraints>,
-    key_usage: Option<KeyUsage>,
-    pub extended_usages: Option<Vec<ObjectIdentifier>>,
+pub(super) struct Certificate<'a> {
+    pub der: &'a [u8],
+    pub fields: x509::Certificate<'a>,
+    attributes: Vec<Attribute<'a>>,
+    /// The content of each OID, or `None` if the usages are unrestricted.
+    extended_usages: Option<Vec<&'a [u8]>>,
     pub dns_names: Vec<String>,
     pub emails: Vec<String>,
     pub uris: Vec<String>,
 }
 
-impl Certificate {
-    pub fn parse(der: &[u8]) -> der::Result<Self> {
-        let fields = x509_cert::Certificate::from_der(der)?.tbs_certificate;
-        let (mut dns_names, mut emails, mut uris) = (Vec::new(), Vec::new(), Vec::new());
-        let alternative_names = fields.get::<SubjectAltName>()?;
-        for name in alternative_names.into_iter().flat_map(|(_, names)| names.0) {
-            match name {
-                GeneralName::DnsName(name) => dns_names.push(name.to_string()),
-                GeneralName::Rfc822Name(name) => emails.push(name.to_string()),
-                GeneralName::UniformResourceIdentifier(name) => uris.push(name.to_string()),
-                _ => {}
-            }
+impl<'a> Certificate<'a> {
+    /// Returns `None` if the certificate, its names or its usages are malformed.
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
+        let fields = x509::Certificate::parse(der)?;
+        let extension = |id| fields.extensions.get(&id);
+        if extension(rfc5280::ID_CE_BASIC_CONSTRAINTS).is_some() {
+            fields.extensions.basic_constraints()?;
         }
-        Ok(Self {
-            der: der.to_vec(),
-            basic_constraints: fields.get::<BasicConstraints>()?.map(|(_, value)| value),
-            key_usage: fields.get::<KeyUsage>()?.map(|(_, value)| value),
-            extended_usages: fields.get::<ExtendedKeyUsage>()?.map(|(_, value)| value.0),
-            dns_names,
-            emails,
-            uris,
+        if let Some(usage) = extension(rfc5280::ID_CE_KEY_USAGE) {
+            KeyUsage::from_der(usage).ok()?;
+        }
+        let extended_usages = match extension(rfc5280::ID_CE_EXT_KEY_USAGE) {
+            Some(list) => {
+                let ids = asn1::parse_sequence(list)?.into_iter();
+                Some(ids.map(|id| id.content_of(OID)).collect::<Option<_>>()?)
+            }
+            None => None,
+        };
+        let alt_names = fields.extensions.alt_names()?;
+        let names = |tag| {
+            let names = alt_names.iter().filter_map(|name| name.content_of(tag));
+            let texts = names.map(|name| str::from_utf8(name).ok().filter(|text| text.is_ascii()));
+            texts
+                .map(|text| text.map(str::to_owned))
+                .collect::<Option<Vec<_>>>()
+        };
+        Some(Self {
+            der,
+            attributes: name::parse(fields.subject)?.concat(),
+            extended_usages,
+            dns_names: names(DNS)?,
+            emails: names(EMAIL)?,
+            uris: names(URI)?,
             fields,
         })
     }
 
-    /// Parses the certificates in PEM text. Returns `None` if one is malformed.
-    pub fn parse_pem(text: &str) -> Option<Vec<Self>> {
-        pem_blocks(text, "CERTIFICATE")?
-            .iter()
-            .map(|block| Self::parse(block.contents()).ok())
-            .collect()
-    }
-
     pub fn is_ca(&self) -> bool {
-        self.basic_constraints
-            .as_ref()
-            .is_some_and(|constraints| constraints.ca)
+        self.fields.extensions.is_ca()
     }
 
     /// Returns whether this is a CA whose key usages let it issue client certificates.
     pub fn may_issue_to_clients(&self) -> bool {
         self.is_ca()
-            && self.key_usage.is_none_or(|usage| usage.key_cert_sign())
+            && (self.fields.extensions.key_usage()).is_none_or(|usage| usage.key_cert_sign())
             && self.allows_client_auth()
     }
 
     pub fn allows_client_auth(&self) -> bool {
-        let usages = self.extended_usages.as_ref();
-        usages.is_none_or(|usages| usages.contains(&CLIENT_AUTH) || usages.contains(&ANY_USAGE))
+        self.extended_usages.is_none()
+            || self.has_extended_usage(&rfc5280::ID_KP_CLIENT_AUTH)
+            || self.has_extended_usage(&ANY_USAGE)
+    }
+
+    pub fn has_extended_usage(&self, usage: &ObjectIdentifier) -> bool {
+        (self.extended_usages.iter().flatten()).any(|id| *id == usage.as_bytes())
     }
 
     pub fn is_valid_at(&self, now: UnixMillis) -> bool {
-        let validity = &self.fields.validity;
-        let [start, end] = [validity.not_before, validity.not_after];
-        (start.to_unix_duration().as_secs()..=end.to_unix_duration().as_secs())
-            .contains(&now.as_seconds())
+        let (start, end) = (self.fields.not_before, self.fields.not_after);
+        start.is_some_and(|start| (start..=end).contains(&now.as_seconds()))
     }
 
     /// Returns the serial number in big-endian form, without leading zeros.
     pub fn serial(&self) -> &[u8] {
-        without_leading_zeros(self.fields.serial_number.as_bytes())
+        without_leading_zeros(self.fields.encoded_serial.content)
     }
 
-    /// Returns the subject's values for one attribute type.
-    pub fn subject_values(&self, attribute: ObjectIdentifier) -> Vec<String> {
-        let all = self.fields.subject.0.iter().flat_map(|set| set.0.iter());
-        all.filter(|found| found.oid == attribute)
-            .filter_map(|found| decode_string((&found.value).into()))
+    /// Returns the subject's values for one attribute type. A value that is not text is `None`.
+    pub fn subject_values(&self, id: ObjectIdentifier) -> Vec<Option<String>> {
+        let found = (self.attributes.iter()).filter(|found| found.id.oid() == Some(id));
+        found
+            .map(|found| name::decode_string(found.value))
             .collect()
+    }
+
+    /// Returns whether every common name is text.
+    pub fn has_readable_common_name(&self) -> bool {
+        self.subject_values(COMMON_NAME).iter().all(Option::is_some)
     }
 
     /// Returns the common name, or an empty string. Of several, the last counts, as in Vault.
     pub fn common_name(&self) -> String {
-        self.subject_values(COMMON_NAME).pop().unwrap_or_default()
-    }
-
-    pub fn extensions(&self) -> &[Extension] {
-        self.fields.extensions.as_deref().unwrap_or_default()
+        let last = self.subject_values(COMMON_NAME).pop();
+        last.flatten().unwrap_or_default()
     }
 
     /// Returns the DER value of the extension with this dotted OID.
     pub fn extension(&self, oid: &str) -> Option<&[u8]> {
-        let found = (self.extensions().iter()).find(|found| found.extn_id.to_string() == oid);
-        found.map(|found| found.extn_value.as_bytes())
-    }
-
-    /// Returns an extension's value as text, which is empty unless it is an ASN.1 string.
-    pub fn extension_text(&self, oid: &str) -> Option<String> {
-        let value = AnyRef::from_der(self.extension(oid)?).ok();
-        Some(value.and_then(decode_string).unwrap_or_default())
-    }
-
-    pub fn subject_key_id(&self) -> Vec<u8> {
-        let id = self.fields.get::<SubjectKeyIdentifier>().ok().flatten();
-        id.map(|(_, id)| id.0.into_bytes()).unwrap_or_default()
-    }
-
-    pub fn authority_key_id(&self) -> Vec<u8> {
-        let id = self.fields.get::<AuthorityKeyIdentifier>().ok().flatten();
-        let id = id.and_then(|(_, id)| id.key_identifier);
-        id.map(|id| id.into_bytes()).unwrap_or_default()
+        let oid = asn1::parse_oid(oid)?;
+        let id = Element::parse(&oid)?.content;
+        let found = self.fields.extensions.0.iter().find(|one| one.id == id);
+        found.map(|found| found.value)
     }
 
     /// Returns whether `other` names this certificate as its issuer and is signed by its key.
-    pub fn has_issued(&self, other: &Self) -> bool {
-        self.fields.subject == other.fields.issuer && self.has_signed(&other.der)
+    pub fn has_issued(&self, other: &Certificate<'_>) -> bool {
+        let other = &other.fields;
+        self.fields.subject == other.issuer
+            && other.inner_algorithm == other.signed.algorithm
+            && self.has_signed(&other.signed)
     }
 
-    /// Returns whether this certificate's key signed a certificate, a CRL or a basic OCSP response.
-    pub fn has_signed(&self, document: &[u8]) -> bool {
-        let verify = || {
-            let [content, algorithm, signature, ..] = sequence(document).ok()?[..] else {
-                return None;
-            };
-            let algorithm = AnyRef::from_der(algorithm).ok()?.value();
-            let signature = BitStringRef::from_der(signature).ok()?.as_bytes()?;
-            let key = self.fields.subject_public_key_info.to_der().ok()?;
-            let key = SubjectPublicKeyInfoDer::from(key);
-            let key = RawPublicKeyEntity::try_from(&key).ok()?;
-            let is_valid = (ALL_VERIFICATION_ALGS.iter())
-                .filter(|known| known.signature_alg_id().as_ref() == algorithm)
-                .any(|known| key.verify_signature(*known, content, signature).is_ok());
-            Some(is_valid)
-        };
-        verify() == Some(true)
+    /// Returns whether this certificate's key made the signature, which must not use SHA-1.
+    pub fn has_signed(&self, signed: &Signed<'_>) -> bool {
+        let key = SubjectPublicKeyInfoDer::from(self.fields.public_key);
+        RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
+            let mut verifiers = verifiers(signed);
+            verifiers.any(|one| {
+                key.verify_signature(one, signed.body, signed.signature)
+                    .is_ok()
+            })
+        })
+    }
+
+    pub fn has_supported_signature(&self) -> bool {
+        verifiers(&self.fields.signed).next().is_some()
     }
 }
 
-/// Returns the PEM blocks with this tag, or `None` if any block is malformed or cut off.
-pub(super) fn pem_blocks(text: &str, tag: &str) -> Option<Vec<pem::Pem>> {
-    let mut blocks = pem::parse_many(text).ok()?;
-    let is_complete = blocks.len() == text.matches("-----BEGIN ").count();
-    blocks.retain(|block| block.tag() == tag);
-    is_complete.then_some(blocks)
+/// Returns the verifiers of a signature's algorithm. There is one for each type of key.
+fn verifiers(
+    signed: &Signed<'_>,
+) -> impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm> {
+    let id = Element::parse(signed.algorithm).and_then(|id| id.content_of(SEQUENCE));
+    let all = ALL_VERIFICATION_ALGS.iter().copied();
+    all.filter(move |known| Some(known.signature_alg_id().as_ref()) == id)
 }
 
-/// Splits a DER sequence into its encoded elements.
-pub(super) fn sequence(der: &[u8]) -> der::Result<Vec<&[u8]>> {
-    let whole = AnyRef::from_der(der)?;
-    whole.tag().assert_eq(Tag::Sequence)?;
-    let (mut reader, mut elements) = (SliceReader::new(whole.value())?, Vec::new());
-    while !reader.is_finished() {
-        elements.push(reader.tlv_bytes()?);
-    }
-    Ok(elements)
+/// Returns the text in an extension's DER value, if it is an ASN.1 string.
+pub(super) fn extension_text(value: &[u8]) -> Option<String> {
+    Element::parse(value).and_then(name::decode_string)
 }
 
 pub(super) fn without_leading_zeros(number: &[u8]) -> &[u8] {
@@ -208,22 +207,4 @@ pub(super) fn decimal(serial: &[u8]) -> String {
     digits
         .filter_map(|digit| char::from_digit(digit, 10))
         .collect()
-}
-
-fn decode_string(value: AnyRef<'_>) -> Option<String> {
-    let bytes = value.value();
-    match value.tag() {
-        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::NumericString => {
-            String::from_utf8(bytes.to_vec()).ok()
-        }
-        Tag::TeletexString => Some(bytes.iter().copied().map(char::from).collect()),
-        Tag::BmpString => {
-            let (units, []) = bytes.as_chunks::<2>() else {
-                return None;
-            };
-            let units = units.iter().copied().map(u16::from_be_bytes);
-            char::decode_utf16(units).map(Result::ok).collect()
-        }
-        _ => None,
-    }
 }

@@ -1,112 +1,124 @@
-//! Validates a client's certificate chain against the certificates that a role trusts.
+//! Validates a client's certificate chain (RFC 5280, section 6.1) against a CA that a role trusts.
+//! webpki verifies only the signatures: its path validation rejects policy extensions, large path
+//! lengths and most types of name constraints.
 
-use std::time::Duration;
-
-use der::oid::AssociatedOid;
-use rustls_pki_types::{CertificateDer, UnixTime};
+use der::{asn1::ObjectIdentifier, oid::db::rfc5280};
 use tenure_core::types::UnixMillis;
-use webpki::{
-    ALL_VERIFICATION_ALGS, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter,
-    VerifiedPath, anchor_from_trusted_cert,
-};
-use x509_cert::ext::pkix::{
-    BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName,
-};
 
-use super::certificate::Certificate;
+use super::{certificate::Certificate, policies};
+use crate::{limits::CERT_CHAIN_SIGNATURES_MAX, x509::name_constraints};
 
-/// Leaves extended key usages to [`Certificate::allows_client_auth`], which unlike webpki accepts
-/// `anyExtendedKeyUsage`.
-struct UsagesAlreadyChecked;
+/// The extensions that may be critical.
+const UNDERSTOOD: [ObjectIdentifier; 10] = [
+    rfc5280::ID_CE_BASIC_CONSTRAINTS,
+    rfc5280::ID_CE_KEY_USAGE,
+    rfc5280::ID_CE_EXT_KEY_USAGE,
+    rfc5280::ID_CE_SUBJECT_ALT_NAME,
+    rfc5280::ID_CE_NAME_CONSTRAINTS,
+    rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS,
+    rfc5280::ID_CE_CERTIFICATE_POLICIES,
+    rfc5280::ID_CE_POLICY_MAPPINGS,
+    rfc5280::ID_CE_POLICY_CONSTRAINTS,
+    rfc5280::ID_CE_INHIBIT_ANY_POLICY,
+];
 
-impl ExtendedKeyUsageValidator for UsagesAlreadyChecked {
-    fn validate(&self, _usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
-        Ok(())
-    }
-}
-
-/// Returns the issuers of `leaf`, from its own to `ca`, if they form a valid chain. The list is
-/// empty if `leaf` is `ca` itself. The caller checks the leaf's validity period and usage.
+/// Returns the issuers of `leaf`, from its own to `ca`, or why the chain is invalid. Returns `None`
+/// if no chain of signatures leads to `ca`. The list is empty if `leaf` is `ca` itself. The caller
+/// checks the leaf's validity period and usage.
 pub(super) fn issuers<'a>(
-    leaf: &Certificate,
-    intermediates: &[&'a Certificate],
-    ca: &'a Certificate,
+    leaf: &Certificate<'_>,
+    intermediates: &[&'a Certificate<'a>],
+    ca: &'a Certificate<'a>,
     now: UnixMillis,
-) -> Option<Vec<&'a Certificate>> {
+) -> Option<Result<Vec<&'a Certificate<'a>>, &'static str>> {
     if leaf.der == ca.der {
-        return Some(Vec::new());
+        return Some(Ok(Vec::new()));
     }
-    // webpki checks neither the key usages of an issuer nor the validity of a trust anchor.
-    if !ca.may_issue_to_clients() || !ca.is_valid_at(now) {
-        return None;
-    }
-    if needs_direct_issuer(leaf) {
-        return is_directly_issued(leaf, ca).then(|| vec![ca]);
-    }
-    let intermediates = descendants(ca, intermediates);
-    let encoded: Vec<_> = (intermediates.iter())
-        .map(|intermediate| CertificateDer::from(&intermediate.der[..]))
-        .collect();
-    let [leaf_der, ca_der] = [&leaf.der, &ca.der].map(|der| CertificateDer::from(&der[..]));
-    let anchors = [anchor_from_trusted_cert(&ca_der).ok()?];
-    let length_max = (ca.basic_constraints.as_ref()).and_then(|limit| limit.path_len_constraint);
-    let check_length = |path: &VerifiedPath<'_>| match length_max {
-        Some(max) if path.intermediate_certificates().count() > max.into() => {
-            Err(webpki::Error::PathLenConstraintViolated)
-        }
-        _ => Ok(()),
+    let mut signatures_left = CERT_CHAIN_SIGNATURES_MAX;
+    let mut has_issued = |issuer: &Certificate<'_>, subject: &Certificate<'_>| {
+        let is_candidate = signatures_left > 0 && issuer.fields.subject == subject.fields.issuer;
+        signatures_left -= usize::from(is_candidate);
+        is_candidate && issuer.has_issued(subject)
     };
-    let end_entity = EndEntityCert::try_from(&leaf_der).ok()?;
-    let path = end_entity.verify_for_usage(
-        ALL_VERIFICATION_ALGS,
-        &anchors,
-        &encoded,
-        UnixTime::since_unix_epoch(Duration::from_millis(now.get())),
-        UsagesAlreadyChecked,
-        None,
-        Some(&check_length),
-    );
-    let path = path.ok()?;
-    let used = path.intermediate_certificates().map(|used| {
-        let der = used.der();
-        intermediates
-            .iter()
-            .copied()
-            .find(|known| known.der[..] == der[..])
-    });
-    used.chain([Some(ca)]).collect()
-}
-
-/// Returns the intermediates that `ca` certified, directly or through one another. webpki would try
-/// every ordering of made-up ones, which anyone can send, before it checks a signature.
-fn descendants<'a>(ca: &'a Certificate, intermediates: &[&'a Certificate]) -> Vec<&'a Certificate> {
-    let mut unverified = intermediates.to_vec();
-    unverified.retain(|intermediate| intermediate.may_issue_to_clients());
-    let (mut verified, mut issuers) = (Vec::new(), vec![ca]);
-    while let Some(issuer) = issuers.pop() {
-        let issued: Vec<_>;
-        (issued, unverified) = (unverified.into_iter()).partition(|one| issuer.has_issued(one));
-        issuers.extend(&issued);
-        verified.extend(issued);
+    // Paths grow downwards from the CA, so made-up certificates, which anyone can send, are never
+    // combined with each other.
+    let (mut paths, mut problem) = (vec![vec![ca]], None);
+    while let Some(mut path) = paths.pop() {
+        let last = *path.last()?;
+        if has_issued(last, leaf) {
+            match validate(&path, leaf, now) {
+                Ok(()) => {
+                    path.reverse();
+                    return Some(Ok(path));
+                }
+                Err(found) => problem = Some(found),
+            }
+        }
+        for next in intermediates {
+            let is_loop = path.iter().any(|used| {
+                let (used, next) = (&used.fields, &next.fields);
+                (used.subject, used.public_key) == (next.subject, next.public_key)
+            });
+            if !is_loop && has_issued(last, next) {
+                paths.push([&path[..], &[*next]].concat());
+            }
+        }
     }
-    verified
+    problem.map(Err)
 }
 
-/// Returns whether webpki rejects this kind of leaf, although OpenSSL's defaults produce it: an
-/// X.509 version 1 certificate, or one that is marked as a CA.
-pub(super) fn needs_direct_issuer(leaf: &Certificate) -> bool {
-    leaf.fields.extensions.is_none() || leaf.is_ca()
+/// Returns whether a certificate has a critical extension that Tenure does not enforce.
+fn has_unknown_critical_extension(certificate: &Certificate<'_>) -> bool {
+    let mut critical = (certificate.fields.extensions.0.iter()).filter(|one| one.is_critical);
+    critical.any(|one| UNDERSTOOD.iter().all(|id| id.as_bytes() != one.id))
 }
 
-/// Returns whether `ca` issued `leaf`, with no constraint that only webpki could check.
-fn is_directly_issued(leaf: &Certificate, ca: &Certificate) -> bool {
-    let understood = [
-        BasicConstraints::OID,
-        KeyUsage::OID,
-        ExtendedKeyUsage::OID,
-        SubjectAltName::OID,
-    ];
-    (leaf.extensions().iter()).all(|found| !found.critical || understood.contains(&found.extn_id))
-        && (ca.extensions().iter()).all(|found| found.extn_id != NameConstraints::OID)
-        && ca.has_issued(leaf)
+/// Checks a chain whose signatures are verified. `issuers` starts with the trusted CA.
+fn validate(
+    issuers: &[&Certificate<'_>],
+    leaf: &Certificate<'_>,
+    now: UnixMillis,
+) -> Result<(), &'static str> {
+    let chain = [issuers, &[leaf]].concat();
+    if chain.iter().any(|one| has_unknown_critical_extension(one)) {
+        return Err("a certificate in its chain has an unsupported critical extension");
+    }
+    // OpenSSL's defaults produce such leaves, so the simplest chain accepts them.
+    let is_irregular = leaf.fields.extensions.0.is_empty() || leaf.is_ca();
+    let has_name_constraints = |ca: &Certificate<'_>| {
+        (ca.fields.extensions.get(&rfc5280::ID_CE_NAME_CONSTRAINTS)).is_some()
+    };
+    if is_irregular && !matches!(issuers, [ca] if !has_name_constraints(ca)) {
+        return Err(
+            "an X.509 version 1 or CA certificate must be issued directly by a CA that the role \
+             lists, and that has no name constraints",
+        );
+    }
+    for (index, issuer) in issuers.iter().enumerate() {
+        if !issuer.may_issue_to_clients() {
+            return Err("one of its issuers is not a CA that may issue client certificates");
+        }
+        if !issuer.is_valid_at(now) {
+            return Err("one of its issuers has expired or is not yet valid");
+        }
+        let cas_below = (issuers.len() - index - 1) as u64;
+        if (issuer.fields.extensions.path_length()).is_some_and(|max| cas_below > max) {
+            return Err("its chain exceeds the path length that an issuer allows");
+        }
+        let is_allowed = |below: &&Certificate<'_>| {
+            let names = name_constraints::constrained_names(&below.fields);
+            name_constraints::allow(&issuer.fields, names.as_deref())
+        };
+        if !chain.iter().skip(index + 1).all(is_allowed) {
+            return Err(
+                "a name in its chain is outside an issuer's name constraints, or cannot be \
+                 checked against them",
+            );
+        }
+    }
+    match policies::are_satisfied(&chain) {
+        Some(true) => Ok(()),
+        Some(false) => Err("its chain lacks a certificate policy, which an issuer requires"),
+        None => Err("a policy extension in its chain is malformed"),
+    }
 }

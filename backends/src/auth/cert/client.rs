@@ -2,37 +2,44 @@
 
 use std::fmt;
 
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, types::UnixMillis};
 
-use super::{certificate::Certificate, chain, crl::Crls, ocsp::Status, role::Role};
+use super::{certificate::Certificate, chain, crl::Crls, ocsp_response::Status, role::Role};
 use crate::{limits::CERT_CHAIN_MAX, request::Request};
 
-/// Why a client's certificates were rejected. Later variants are more specific. The last three
+/// Why a client's certificates were rejected. Later variants are more specific. All but the first
 /// arise only for a certificate that the role's CA issued, so other clients learn nothing about
 /// the roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rejection {
     /// The certificates are unacceptable to any role, for this reason.
     Invalid(&'static str),
+    /// The chain to the role's CA is invalid, for this reason.
+    Chain(&'static str),
     /// The role field with this name does not allow the certificate.
     Constraint(&'static str),
+    /// A CRL lists the certificate or one of its issuers.
+    Revoked,
     /// The OCSP status is unknown, for this reason.
     Ocsp(&'static str),
-    Revoked,
+    /// An OCSP responder reports the certificate as revoked.
+    OcspRevoked,
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // These two phrases are Vault's, and clients match them.
         f.write_str(match self {
-            Self::Invalid(_) => "invalid certificate or no client certificate supplied: ",
+            Self::Invalid(_) | Self::Chain(_) => {
+                "invalid certificate or no client certificate supplied: "
+            }
             _ => "no chain matching all constraints could be found for this login certificate: ",
         })?;
         match self {
-            Self::Invalid(problem) => f.write_str(problem),
+            Self::Invalid(problem) | Self::Chain(problem) => f.write_str(problem),
             Self::Constraint(field) => write!(f, "it does not match the role's {field}"),
             Self::Ocsp(problem) => write!(f, "failed to obtain its OCSP status: {problem}"),
-            Self::Revoked => f.write_str("it or one of its issuers is revoked"),
+            Self::Revoked | Self::OcspRevoked => f.write_str("it or one of its issuers is revoked"),
         }
     }
 }
@@ -42,37 +49,44 @@ impl Rejection {
     pub fn from_status(status: Status) -> Option<Self> {
         match status {
             Status::Good => None,
-            Status::Revoked => Some(Self::Revoked),
-            Status::Unknown(problem) => Some(Self::Ocsp(problem)),
+            Status::Outage => Some(Self::Ocsp("the responder is unreachable or failing")),
+            Status::Unverified(problem) => Some(Self::Ocsp(problem)),
+            Status::Revoked => Some(Self::OcspRevoked),
         }
     }
 }
 
 /// The certificates that a client presented.
-pub(super) struct Client {
+pub(super) struct Client<'a> {
     /// The certificate whose key the client holds.
-    pub leaf: Certificate,
-    intermediates: Vec<Certificate>,
+    pub leaf: Certificate<'a>,
+    intermediates: Vec<Certificate<'a>>,
 }
 
-/// A client's issuers, its own first, or why they are not acceptable.
-pub(super) type Verdict = Result<Vec<Certificate>, Rejection>;
+/// The values of an accepted chain that a renewal needs.
+pub(super) struct Accepted {
+    /// The serial numbers of the leaf and its issuers.
+    pub serials: Vec<Vec<u8>>,
+    /// The leaf's issuer, if the role checks OCSP.
+    pub ocsp_issuer: Option<Vec<u8>>,
+}
 
-impl Client {
+impl<'a> Client<'a> {
     /// Parses the request's certificates, and makes the checks that depend on no role.
-    pub fn from_request(request: &Request<'_>) -> Result<Self, Rejection> {
+    pub fn from_request(request: &Request<'a>) -> Result<Self, Rejection> {
         let invalid = |problem| Err(Rejection::Invalid(problem));
         let Some((leaf, others)) = request.context.client_certificates.split_first() else {
             return invalid(
                 "the connection has no TLS client certificate; check that the client sends one, \
-                 that no proxy terminates TLS, and that the listener does not set \
-                 tls_disable_client_certs",
+                 that an RSA key has at least 2048 bits, that no proxy terminates TLS, and that \
+                 the listener does not set tls_disable_client_certs",
             );
         };
         if others.len() >= CERT_CHAIN_MAX {
             return invalid("the client sent too many certificates");
         }
-        let Ok(leaf) = Certificate::parse(leaf) else {
+        let Some(leaf) = Certificate::parse(leaf).filter(Certificate::has_readable_common_name)
+        else {
             return invalid("the certificate is malformed");
         };
         if !leaf.is_valid_at(request.context.now) {
@@ -81,7 +95,7 @@ impl Client {
         if !leaf.allows_client_auth() {
             return invalid("its extended key usages do not include client authentication");
         }
-        let intermediates = others.iter().filter_map(|der| Certificate::parse(der).ok());
+        let intermediates = others.iter().filter_map(|der| Certificate::parse(der));
         Ok(Self {
             leaf,
             intermediates: intermediates.collect(),
@@ -90,15 +104,12 @@ impl Client {
 
     /// Returns the rejection for a client that no role trusts.
     pub fn untrusted(&self) -> Rejection {
-        Rejection::Invalid(match chain::needs_direct_issuer(&self.leaf) {
+        Rejection::Invalid(match self.leaf.has_supported_signature() {
             true => {
-                "no role trusts the certificate or its direct issuer; an X.509 version 1 or CA \
-                 certificate cannot log in through an intermediate CA that the role does not list"
-            }
-            false => {
                 "there is no valid chain to a role's certificate; check the role name, and that \
                  the client sends its intermediate CAs"
             }
+            false => "the certificate is signed with an unsupported algorithm, such as SHA-1",
         })
     }
 
@@ -108,19 +119,10 @@ impl Client {
         request: &Request<'_>,
         role: &Role,
         crls: &Crls,
-    ) -> Result<Verdict, RequestError> {
-        let (trusted, now) = (role.trusted(), request.context.now);
-        let is_revoked = |certificate: &Certificate| crls.contains(request, certificate.serial());
-        let chains = |intermediates: &[&Certificate]| -> Vec<Vec<Certificate>> {
-            match trusted.split_first() {
-                Some((first, _)) if first.is_ca() => (trusted.iter())
-                    .filter_map(|ca| chain::issuers(&self.leaf, intermediates, ca, now))
-                    .map(|issuers| issuers.into_iter().cloned().collect())
-                    .collect(),
-                Some((first, issuers)) if first.der == self.leaf.der => vec![issuers.to_vec()],
-                _ => Vec::new(),
-            }
-        };
+    ) -> Result<Result<Accepted, Rejection>, RequestError> {
+        let (bundle, now) = (role.trusted(), request.context.now);
+        let trusted = bundle.parse().unwrap_or_default();
+        let is_revoked = |one: &Certificate<'_>| crls.contains(request, one.serial());
         let mut intermediates = Vec::new();
         for intermediate in &self.intermediates {
             // Without a revoked intermediate, a cross-signed copy of it may still form a chain.
@@ -128,40 +130,70 @@ impl Client {
                 intermediates.push(intermediate);
             }
         }
-        let candidates = chains(&intermediates);
-        let needs_revoked = || {
-            let all: Vec<_> = self.intermediates.iter().collect();
-            all.len() > intermediates.len() && !chains(&all).is_empty()
+        let candidates = match self.chains(&trusted, &intermediates, now) {
+            Ok(candidates) => candidates,
+            Err(rejection) if intermediates.len() == self.intermediates.len() => {
+                return Ok(Err(rejection));
+            }
+            Err(_) => match self.chains(&trusted, &Vec::from_iter(&self.intermediates), now) {
+                Ok(with_revoked) => with_revoked,
+                Err(rejection) => return Ok(Err(rejection)),
+            },
         };
-        if candidates.is_empty() && !needs_revoked() {
-            return Ok(Err(self.untrusted()));
-        }
         if let Some(field) = role.constraints.first_violation(&self.leaf) {
             return Ok(Err(Rejection::Constraint(field)));
         }
         'chains: for issuers in candidates {
-            for certificate in [&self.leaf].into_iter().chain(&issuers) {
+            let mut serials = Vec::new();
+            for certificate in [&self.leaf].iter().chain(&issuers) {
                 if is_revoked(certificate)? {
                     continue 'chains;
                 }
+                serials.push(certificate.serial().to_vec());
             }
-            let issuer = self.ocsp_issuer(role, &issuers);
-            let status = role.ocsp.status(request, &self.leaf, issuer.as_ref())?;
-            return Ok(Rejection::from_status(status).map_or(Ok(issuers), Err));
+            let bundle = role.ocsp.trusted();
+            let configured = bundle.parse().unwrap_or_default();
+            // A role that trusts only the leaf need not list its issuer.
+            let mut known = (issuers.into_iter().chain(&configured))
+                .chain([&self.leaf])
+                .chain(&self.intermediates);
+            let issuer = known.find(|issuer| role.ocsp.enabled && issuer.has_issued(&self.leaf));
+            let status = role.ocsp.status(request, &self.leaf, issuer)?;
+            let accepted = Accepted {
+                serials,
+                ocsp_issuer: issuer.map(|issuer| issuer.der.to_vec()),
+            };
+            return Ok(Rejection::from_status(status).map_or(Ok(accepted), Err));
         }
         Ok(Err(Rejection::Revoked))
     }
 
-    /// Returns the leaf's issuer, if the role checks OCSP. A role that trusts only the leaf need
-    /// not list it.
-    pub fn ocsp_issuer(&self, role: &Role, issuers: &[Certificate]) -> Option<Certificate> {
-        if !role.ocsp.enabled {
-            return None;
+    /// Returns the leaf's issuers in each valid chain to a role's certificates.
+    fn chains<'c>(
+        &self,
+        trusted: &'c [Certificate<'c>],
+        intermediates: &[&'c Certificate<'c>],
+        now: UnixMillis,
+    ) -> Result<Vec<Vec<&'c Certificate<'c>>>, Rejection> {
+        let (mut chains, mut rejection) = (Vec::new(), self.untrusted());
+        match trusted.split_first() {
+            Some((first, _)) if first.is_ca() => {
+                for ca in trusted {
+                    match chain::issuers(&self.leaf, intermediates, ca, now) {
+                        Some(Ok(issuers)) => chains.push(issuers),
+                        Some(Err(problem)) => rejection = Rejection::Chain(problem),
+                        None => {}
+                    }
+                }
+            }
+            Some((first, issuers)) if first.der == self.leaf.der => {
+                chains.push(issuers.iter().collect());
+            }
+            _ => {}
         }
-        let configured = role.ocsp.trusted();
-        let mut known = (issuers.iter().chain(&configured))
-            .chain([&self.leaf])
-            .chain(&self.intermediates);
-        known.find(|issuer| issuer.has_issued(&self.leaf)).cloned()
+        match chains.is_empty() {
+            true => Err(rejection),
+            false => Ok(chains),
+        }
     }
 }

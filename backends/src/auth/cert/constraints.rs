@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, token::matches_glob};
 
-use super::certificate::{Certificate, ORGANIZATION, ORGANIZATIONAL_UNIT};
+use super::certificate::{Certificate, ORGANIZATION, ORGANIZATIONAL_UNIT, extension_text};
 use crate::{
     fields::{Field, FieldKind},
     request::Request,
+    x509::asn1,
 };
 
 const fn list(name: &'static str, help: &'static str) -> Field {
@@ -112,11 +113,11 @@ impl Constraints {
     }
 
     /// Returns the name of the first field that does not allow this certificate.
-    pub fn first_violation(&self, leaf: &Certificate) -> Option<&'static str> {
+    pub fn first_violation(&self, leaf: &Certificate<'_>) -> Option<&'static str> {
         let common_name = [leaf.common_name()];
         let any_name = [&common_name[..], &leaf.dns_names, &leaf.emails].concat();
-        let units = leaf.subject_values(ORGANIZATIONAL_UNIT);
-        let organizations = leaf.subject_values(ORGANIZATION);
+        let [units, organizations] = [ORGANIZATIONAL_UNIT, ORGANIZATION]
+            .map(|id| Vec::from_iter(leaf.subject_values(id).into_iter().flatten()));
         let checks: [(Field, &[String], &[String]); 7] = [
             (NAMES, &self.names, &any_name),
             (COMMON_NAMES, &self.common_names, &common_name),
@@ -127,8 +128,11 @@ impl Constraints {
             (ORGANIZATIONS, &self.organizations, &organizations),
         ];
         for (field, patterns, values) in checks {
-            let matches =
-                |pattern: &String| values.iter().any(|value| matches_glob(pattern, value));
+            // A blank entry matches nothing, not even a missing common name.
+            let matches = |pattern: &String| {
+                !pattern.trim().is_empty()
+                    && values.iter().any(|value| matches_glob(pattern, value))
+            };
             if !patterns.is_empty() && !patterns.iter().any(matches) {
                 return Some(field.name);
             }
@@ -157,22 +161,19 @@ impl<'a> RequiredExtension<'a> {
         })
     }
 
-    fn is_met(&self, leaf: &Certificate) -> bool {
-        match self.is_hex {
-            true => leaf.extension(self.oid).is_some_and(|value| {
-                matches_glob(&self.pattern.to_ascii_lowercase(), &hex::encode(value))
-            }),
-            false => (leaf.extension_text(self.oid))
-                .is_some_and(|value| matches_glob(self.pattern, &value)),
+    fn is_met(&self, leaf: &Certificate<'_>) -> bool {
+        let Some(value) = leaf.extension(self.oid) else {
+            return false;
+        };
+        match (self.is_hex, extension_text(value)) {
+            (true, _) => matches_glob(&self.pattern.to_ascii_lowercase(), &hex::encode(value)),
+            (false, Some(text)) => matches_glob(self.pattern, &text),
+            (false, None) => self.pattern == "*",
         }
     }
 }
 
 /// Returns whether `text` is an OID in dotted form.
 pub(super) fn is_oid(text: &str) -> bool {
-    let is_arc = |arc: &str| {
-        arc.parse::<u32>()
-            .is_ok_and(|number| number.to_string() == arc)
-    };
-    text.contains('.') && text.split('.').all(is_arc)
+    asn1::parse_oid(text).is_some()
 }

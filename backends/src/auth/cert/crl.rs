@@ -4,8 +4,9 @@
 //! The serial numbers are spread over buckets by their hash, so a login reads one small record per
 //! CRL and certificate.
 //!
-//! **Invariant:** a refresh over plain HTTP removes a serial number only if a trusted CA signed the
-//! new CRL, so nobody on the network can undo a revocation.
+//! **Invariant:** a refresh removes a serial number only if the download is a later version of the
+//! same CA's CRL, so rotating a CA undoes no revocation. Over plain HTTP, a trusted CA must also
+//! have signed it, so nobody on the network can undo one.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message;
@@ -41,8 +42,9 @@ const URL: Field = Field::new(
 
 pub(super) const FIELDS: &[Field] = &[CRL, URL];
 
-const SERIALS_KEPT: &str = "the download lacks serial numbers, which stay revoked; over plain HTTP, \
-     only a newer CRL from the same CA can remove them, and a role must list that CA";
+const SERIALS_KEPT: &str = "the download lacks serial numbers, which stay revoked; only a newer CRL \
+     from the same CA can remove them, and over plain HTTP a role must list that CA; if the CA was \
+     rotated, add a CRL with each issuer's own URL";
 
 /// A stored CRL, without its serial numbers.
 #[derive(prost::Message)]
@@ -64,9 +66,9 @@ struct Crl {
     /// Why the last refresh failed. Empty if it succeeded.
     #[prost(string, tag = "7")]
     refresh_problem: String,
-    /// See [`ParsedCrl::scope`].
+    /// See [`ParsedCrl::identity`]. It lacks the signer if that was not known or not recorded.
     #[prost(bytes = "vec", tag = "8")]
-    scope: Vec<u8>,
+    identity: Vec<u8>,
 }
 
 impl Record for Crl {
@@ -116,15 +118,11 @@ impl Crl {
         !self.url.is_empty() && (is_outdated || is_old)
     }
 
-    /// Returns whether a download is known to be this CRL's successor.
-    fn may_be_replaced_by(&self, new: &ParsedCrl) -> bool {
-        is_https(&self.url)
-            || (new.is_verified && new.scope == self.scope && new.this_update > self.this_update_s)
+    /// Returns whether a download comes from the CA, and is not a replay.
+    fn is_authentic(&self, new: &ParsedCrl) -> bool {
+        HttpUrl::parse(&self.url).is_ok_and(|url| url.is_tls())
+            || new.is_verified && new.this_update > self.this_update_s
     }
-}
-
-fn is_https(url: &str) -> bool {
-    HttpUrl::parse(url).is_ok_and(|url| url.is_tls())
 }
 
 fn bucket_index(serial: &[u8], bucket_count: u32) -> u32 {
@@ -197,7 +195,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let file = request.text(&CRL)?.unwrap_or_default();
     let url = request.text(&URL)?.unwrap_or_default();
     let (field, parsed) = match (file.is_empty(), url.is_empty()) {
-        (false, true) => (CRL, parse(request, file.as_bytes(), Vec::new())?),
+        (false, true) => (CRL, parse(request, file.as_bytes())?),
         (true, false) => {
             HttpUrl::parse(&url).map_err(|problem| RequestError::argument(URL.name, problem))?;
             (URL, download(request, &url)?)
@@ -237,18 +235,13 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let old_problem = std::mem::take(&mut crl.refresh_problem);
     let parsed = match download(request, &crl.url)? {
         // An outdated copy, from a cache or an attacker, must not undo revocations.
-        Ok(parsed) if parsed.this_update < crl.this_update_s => {
+        Ok(parsed)
+            if parsed.identity() == crl.identity && parsed.this_update < crl.this_update_s =>
+        {
             Err("the downloaded CRL is older than the stored one".to_owned())
         }
-        Ok(parsed) if crl.may_be_replaced_by(&parsed) => Ok(parsed),
-        Ok(parsed) => {
-            let downloaded_count = parsed.serials.len();
-            let merged = merge(request, &name, &crl, parsed)?;
-            if merged.serials.len() > downloaded_count {
-                crl.refresh_problem = SERIALS_KEPT.to_owned();
-            }
-            Ok(merged)
-        }
+        Ok(parsed) if parsed.identity() == crl.identity && crl.is_authentic(&parsed) => Ok(parsed),
+        Ok(parsed) => Ok(merge(request, &name, &mut crl, parsed)?),
         Err(problem) => Err(problem),
     };
     match parsed.and_then(check_size) {
@@ -265,22 +258,31 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     })
 }
 
-/// Returns the stored CRL with the serial numbers of `new` added.
+/// Returns the stored CRL with the serial numbers of `new` added, and notes in `stored` if `new`
+/// lacks some.
 fn merge(
     request: &Request<'_>,
     name: &str,
-    stored: &Crl,
+    stored: &mut Crl,
     mut new: ParsedCrl,
 ) -> Result<ParsedCrl, RequestError> {
+    let downloaded_count = new.serials.len();
     for index in 0..stored.bucket_count {
         let bucket = bucket(request, name, index)?;
         new.serials.extend(bucket.serials().map(<[u8]>::to_vec));
     }
     new.serials.sort_unstable();
     new.serials.dedup();
+    if new.serials.len() > downloaded_count {
+        stored.refresh_problem = SERIALS_KEPT.to_owned();
+    } else if new.scope == stored.identity && stored.is_authentic(&new) {
+        // The stored CRL's signer was unknown. This one has confirmed all its serial numbers.
+        return Ok(new);
+    }
     Ok(ParsedCrl {
         this_update: stored.this_update_s,
-        scope: stored.scope.clone(),
+        scope: stored.identity.clone(),
+        signer: Vec::new(),
         ..new
     })
 }
@@ -296,25 +298,18 @@ fn download(request: &Request<'_>, url: &str) -> Result<Result<ParsedCrl, String
         time_limit_ms: CERT_CRL_DOWNLOAD_MS_MAX,
     });
     match downloaded? {
-        Ok(file) if is_https(url) => parse(request, file, Vec::new()),
-        Ok(file) => {
-            let roles = request.all_records::<Role>()?.into_iter();
-            parse(
-                request,
-                file,
-                roles.map(|(_, role)| role.certificate).collect(),
-            )
-        }
-        Err(problem) => Ok(Err(format!("failed to download the CRL: {problem}"))),
+        Ok(file) => parse(request, file),
+        Err(error) => Ok(Err(format!(
+            "failed to download the CRL: {}",
+            error.problem
+        ))),
     }
 }
 
 /// Parses a CRL. The inner error says why it is unusable.
-fn parse(
-    request: &Request<'_>,
-    content: &[u8],
-    trusted: Vec<String>,
-) -> Result<Result<ParsedCrl, String>, RequestError> {
+fn parse(request: &Request<'_>, content: &[u8]) -> Result<Result<ParsedCrl, String>, RequestError> {
+    let roles = request.all_records::<Role>()?.into_iter();
+    let trusted = roles.map(|(_, role)| role.certificate).collect();
     let content = content.to_vec();
     let input = CrlFile { content, trusted }.encode_to_vec();
     let encoded = request.compute(PARSE_CRL, Zeroizing::new(input))?;
@@ -353,7 +348,7 @@ fn store(
         next_update_s: parsed.next_update,
         stored_at_ms: now.get(),
         refresh_problem: old.refresh_problem,
-        scope: parsed.scope,
+        identity: parsed.identity(),
     };
     if (crl.bucket_count, &crl.serials_hash) != (old.bucket_count, &old.serials_hash) {
         let mut buckets = vec![Vec::new(); bucket_count];

@@ -1,13 +1,19 @@
 //! Extracts the serial numbers and dates from a CRL, and checks its signature. `x509-cert` cannot
 //! read version 1 CRLs, which `openssl ca -gencrl` writes by default.
 
-use der::{AnyRef, Decode, Encode, Tag, Tagged};
 use prost::Message;
-use x509_cert::{ext::Extension, time::Time};
 use zeroize::Zeroizing;
 
-use super::certificate::{Certificate, pem_blocks, sequence, without_leading_zeros};
-use crate::{external_call::Computation, limits::CERT_SERIAL_BYTES_MAX};
+use super::certificate::{Bundle, Certificate, without_leading_zeros};
+use crate::{
+    external_call::Computation,
+    limits::CERT_SERIAL_BYTES_MAX,
+    x509::{
+        asn1::{self, Element, GENERALIZED_TIME, INTEGER, SEQUENCE, UTC_TIME, constructed},
+        certificate::{Extensions, Signed},
+        pem,
+    },
+};
 
 /// Parses an encoded [`CrlFile`] into an encoded [`ParsedCrl`], or into nothing if it is malformed.
 /// A large CRL takes too long to parse in a handler.
@@ -48,67 +54,83 @@ pub(super) struct ParsedCrl {
     /// Whether the file has one CRL, and a trusted CA signed it.
     #[prost(bool, tag = "5")]
     pub is_verified: bool,
+    /// Tells CAs with the same name apart: the authority key identifier, or else the key of the
+    /// trusted CA that signed the CRL. Empty if there is neither.
+    #[prost(bytes = "vec", tag = "6")]
+    pub signer: Vec<u8>,
+}
+
+impl ParsedCrl {
+    /// Returns the value that all successive versions of one CRL share.
+    pub fn identity(&self) -> Vec<u8> {
+        [&self.scope[..], &self.signer].concat()
+    }
 }
 
 fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
-    let crls = match AnyRef::from_der(&file.content) {
-        Ok(_) => vec![file.content.clone()],
-        Err(_) => {
-            let blocks = pem_blocks(&String::from_utf8_lossy(&file.content), "X509 CRL")?;
-            blocks.into_iter().map(pem::Pem::into_contents).collect()
+    let (text, blocks);
+    let crls = match Element::parse(&file.content) {
+        Some(crl) => vec![crl.der],
+        None => {
+            text = String::from_utf8_lossy(&file.content);
+            blocks = pem::decode(&text)?;
+            // A block whose start is cut off may be a CRL.
+            if blocks.len() != text.matches("-----END ").count() {
+                return None;
+            }
+            let crls = blocks.iter().filter(|block| block.label.ends_with("CRL"));
+            crls.map(|block| block.der.as_slice()).collect()
         }
     };
-    let mut all = ParsedCrl::default();
-    for crl in &crls {
-        add_crl(crl, &mut all)?;
-    }
-    let first = crls.first()?;
-    let is_signer = |ca: Certificate| {
-        let name = ca.fields.subject.to_der();
-        ca.is_ca() && name.is_ok_and(|name| all.scope.starts_with(&name)) && ca.has_signed(first)
+    let bundles: Vec<_> = (file.trusted.iter())
+        .filter_map(|text| Bundle::decode(text))
+        .collect();
+    let trusted: Vec<_> = bundles.iter().filter_map(Bundle::parse).flatten().collect();
+    let mut all = ParsedCrl {
+        is_verified: crls.len() == 1,
+        ..ParsedCrl::default()
     };
-    let bundles = (file.trusted.iter()).filter_map(|text| Certificate::parse_pem(text));
-    let is_verified = crls.len() == 1 && bundles.flatten().any(is_signer);
-    all.is_verified = is_verified;
+    for crl in &crls {
+        add_crl(crl, &trusted, &mut all)?;
+    }
     all.serials.sort_unstable();
     all.serials.dedup();
-    Some(all)
+    (!crls.is_empty()).then_some(all)
 }
 
 /// Adds a `CertificateList`, as defined in section 5.1 of RFC 5280.
-fn add_crl(der: &[u8], all: &mut ParsedCrl) -> Option<()> {
-    let has_tag = |element: &[u8], tag| AnyRef::from_der(element).is_ok_and(|any| any.tag() == tag);
-    let seconds = |element: &[u8]| Some(Time::from_der(element).ok()?.to_unix_duration().as_secs());
-    let [content, _algorithm, _signature] = sequence(der).ok()?[..] else {
-        return None;
-    };
-    let mut fields = sequence(content).ok()?.into_iter().peekable();
-    let _version = fields.next_if(|field| has_tag(field, Tag::Integer));
+fn add_crl(der: &[u8], trusted: &[Certificate<'_>], all: &mut ParsedCrl) -> Option<()> {
+    let signed = Signed::parse(der)?;
+    let mut fields = asn1::parse_sequence(signed.body)?.into_iter().peekable();
+    let _version = fields.next_if(|field| field.tag == INTEGER);
     let (_algorithm, issuer) = (fields.next()?, fields.next()?);
-    all.this_update = all.this_update.max(seconds(fields.next()?)?);
-    let is_time =
-        |field: &&[u8]| has_tag(field, Tag::UtcTime) || has_tag(field, Tag::GeneralizedTime);
-    let next_update = fields.next_if(is_time).and_then(seconds);
-    all.next_update = all.next_update.into_iter().chain(next_update).min();
-    let entries = fields.next_if(|field| has_tag(field, Tag::Sequence));
-    all.scope.extend(issuer);
-    if let Some(extensions) = fields.next() {
-        for extension in sequence(AnyRef::from_der(extensions).ok()?.value()).ok()? {
-            if Extension::from_der(extension).is_ok_and(|parsed| parsed.critical) {
-                all.scope.extend(extension);
-            }
-        }
+    all.this_update = all.this_update.max(fields.next()?.time()?);
+    if let Some(time) = fields.next_if(|field| matches!(field.tag, UTC_TIME | GENERALIZED_TIME)) {
+        all.next_update = all.next_update.into_iter().chain([time.time()?]).min();
     }
-    let Some(entries) = entries else {
-        return Some(());
+    let entries = match fields.next_if(|field| field.tag == SEQUENCE) {
+        Some(list) => list.children(SEQUENCE)?,
+        None => Vec::new(),
     };
-    for entry in sequence(entries).ok()? {
-        let serial = AnyRef::from_der(sequence(entry).ok()?.first()?).ok()?;
-        if serial.tag() != Tag::Integer || serial.value().len() > CERT_SERIAL_BYTES_MAX {
+    let extensions = match fields.collect::<Vec<_>>()[..] {
+        [] => Extensions::default(),
+        [list] => Extensions::parse(list.content_of(constructed(0))?)?,
+        _ => return None,
+    };
+    all.scope.extend(issuer.der);
+    let critical = extensions.0.iter().filter(|one| one.is_critical);
+    all.scope.extend(critical.flat_map(|one| one.der));
+    let signer = (trusted.iter())
+        .find(|ca| ca.is_ca() && ca.fields.subject == issuer.der && ca.has_signed(&signed));
+    all.is_verified &= signer.is_some();
+    let key = (extensions.authority_key_id()).or(signer.map(|ca| ca.fields.public_key));
+    all.signer.extend(key.unwrap_or_default());
+    for entry in entries {
+        let serial = entry.children(SEQUENCE)?.first()?.content_of(INTEGER)?;
+        if serial.len() > CERT_SERIAL_BYTES_MAX {
             return None;
         }
-        all.serials
-            .push(without_leading_zeros(serial.value()).to_vec());
+        all.serials.push(without_leading_zeros(serial).to_vec());
     }
     Some(())
 }

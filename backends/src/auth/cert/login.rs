@@ -9,8 +9,8 @@ use tenure_core::{
 };
 
 use super::{
-    certificate::{Certificate, decimal},
-    client::{Client, Rejection},
+    certificate::{Certificate, decimal, extension_text},
+    client::{Accepted, Client, Rejection},
     config::Config,
     crl::Crls,
     role::{METADATA_EXTENSIONS, Role},
@@ -20,6 +20,7 @@ use crate::{
     errors::UNREACHABLE,
     fields::{Field, FieldKind},
     request::Request,
+    x509::serial::colon_hex,
 };
 
 pub(super) const NAME: Field = Field::new(
@@ -62,11 +63,15 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut most_specific = client.untrusted();
     for (name, role) in roles {
         match client.verify(request, &role, &crls)? {
-            Ok(issuers) => {
+            Ok(accepted) => {
                 return Ok(Reply {
-                    login: Some(new_login(&config, name, &role, &client, &issuers)?),
+                    login: Some(new_login(&config, name, &role, &client.leaf, accepted)?),
                     ..Reply::default()
                 });
+            }
+            // A later role that does not check OCSP must not override this one.
+            Err(rejection @ (Rejection::Ocsp(_) | Rejection::OcspRevoked)) => {
+                return Err(rejected(rejection));
             }
             Err(rejection) => most_specific = most_specific.max(rejection),
         }
@@ -77,7 +82,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn login_error(request: &Request<'_>, config: &Config, rejection: Rejection) -> RequestError {
     let leaf = request.context.client_certificates.first();
     let leaf = leaf.filter(|_| config.failure_metadata);
-    RequestError::invalid(match leaf.and_then(|der| Certificate::parse(der).ok()) {
+    RequestError::invalid(match leaf.and_then(|der| Certificate::parse(der)) {
         Some(leaf) => format!(
             "{rejection} (common_name {:?}, serial_number {})",
             leaf.common_name()
@@ -94,24 +99,22 @@ fn new_login(
     config: &Config,
     role_name: String,
     role: &Role,
-    client: &Client,
-    issuers: &[Certificate],
+    leaf: &Certificate<'_>,
+    accepted: Accepted,
 ) -> Result<Login, RequestError> {
-    let leaf = &client.leaf;
     let mut token_params = role.token.to_params()?;
     token_params.display_name.clone_from(&role.display_name);
     token_params.meta = metadata(&role_name, role, leaf)?;
     if config.alias_metadata {
         token_params.alias_meta = token_params.meta.clone();
     }
-    let chain = [leaf].into_iter().chain(issuers);
     let renewal = Renewal {
         role: role_name,
         alias: alias(leaf)?,
-        fingerprint: fingerprint(&leaf.der),
-        serials: chain.map(|one| one.serial().to_vec()).collect(),
-        ocsp_chain: match client.ocsp_issuer(role, issuers) {
-            Some(issuer) => vec![leaf.der.clone(), issuer.der],
+        fingerprint: fingerprint(leaf.der),
+        serials: accepted.serials,
+        ocsp_chain: match accepted.ocsp_issuer {
+            Some(issuer) => vec![leaf.der.to_vec(), issuer],
             None => Vec::new(),
         },
     };
@@ -124,7 +127,7 @@ fn new_login(
 
 /// Returns the name of the entity alias: the common name or, as SPIFFE certificates often have
 /// none, the first subject alternative name.
-fn alias(leaf: &Certificate) -> Result<String, RequestError> {
+fn alias(leaf: &Certificate<'_>) -> Result<String, RequestError> {
     let common_name = leaf.common_name();
     let names = [&common_name].into_iter().chain(&leaf.uris);
     let mut names = names.chain(&leaf.dns_names).chain(&leaf.emails);
@@ -133,21 +136,23 @@ fn alias(leaf: &Certificate) -> Result<String, RequestError> {
     (names.find(|name| !name.is_empty()).cloned()).ok_or_else(|| RequestError::invalid(problem))
 }
 
-fn metadata(role_name: &str, role: &Role, leaf: &Certificate) -> Result<Meta, RequestError> {
-    let colon_hex = |bytes: Vec<u8>| {
-        let pairs: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        pairs.join(":")
-    };
+fn metadata(role_name: &str, role: &Role, leaf: &Certificate<'_>) -> Result<Meta, RequestError> {
+    let key_id = |id: Option<&[u8]>| colon_hex(id.unwrap_or_default());
     let standard = [
         ("cert_name", role_name.to_owned()),
         ("common_name", leaf.common_name()),
         ("serial_number", decimal(leaf.serial())),
-        ("subject_key_id", colon_hex(leaf.subject_key_id())),
-        ("authority_key_id", colon_hex(leaf.authority_key_id())),
+        ("subject_key_id", key_id(leaf.fields.extensions.key_id())),
+        (
+            "authority_key_id",
+            key_id(leaf.fields.extensions.authority_key_id()),
+        ),
     ];
     let standard = standard.map(|(key, value)| (key.to_owned(), value));
-    let extensions = (role.metadata_extensions.iter())
-        .filter_map(|oid| Some((oid.replace('.', "-"), leaf.extension_text(oid)?)));
+    let extensions = (role.metadata_extensions.iter()).filter_map(|oid| {
+        let text = extension_text(leaf.extension(oid)?).unwrap_or_default();
+        Some((oid.replace('.', "-"), text))
+    });
     Meta::new(standard.into_iter().chain(extensions)).map_err(|error| {
         let field = METADATA_EXTENSIONS.name;
         RequestError::invalid(format!(
@@ -210,12 +215,11 @@ fn check_revocation(
             return Ok(Some(Rejection::Revoked));
         }
     }
-    let mut chain = stored
-        .ocsp_chain
-        .iter()
-        .filter_map(|der| Certificate::parse(der).ok());
-    let status = match chain.next() {
-        Some(leaf) => role.ocsp.status(request, &leaf, chain.next().as_ref())?,
+    let mut chain = stored.ocsp_chain.iter().map(|der| Certificate::parse(der));
+    let status = match chain.next().flatten() {
+        Some(leaf) => role
+            .ocsp
+            .status(request, &leaf, chain.next().flatten().as_ref())?,
         None if role.ocsp.enabled => {
             let problem = "the token was issued without an OCSP check; log in again";
             return Ok(Some(Rejection::Invalid(problem)));

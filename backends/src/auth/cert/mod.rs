@@ -10,6 +10,8 @@ mod crl;
 mod crl_parser;
 mod login;
 mod ocsp;
+mod ocsp_response;
+mod policies;
 mod role;
 
 #[cfg(test)]

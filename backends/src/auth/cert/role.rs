@@ -4,7 +4,7 @@ use serde_json::json;
 use tenure_core::request_error::RequestError;
 
 use super::{
-    certificate::Certificate,
+    certificate::Bundle,
     constraints::{self, Constraints, is_oid},
     ocsp::{self, OcspSettings},
 };
@@ -95,14 +95,13 @@ impl Record for Role {
 impl Role {
     /// Returns the trusted certificates. Unless the first is a CA, it is the only one that may log
     /// in, and the others are its issuers.
-    pub fn trusted(&self) -> Vec<Certificate> {
-        Certificate::parse_pem(&self.certificate).unwrap_or_default()
+    pub fn trusted(&self) -> Bundle {
+        Bundle::decode(&self.certificate).unwrap_or_default()
     }
 
     fn check(&self) -> Result<(), RequestError> {
-        let trusted = parse_certificates(&CERTIFICATE, &self.certificate)?;
-        if trusted
-            .iter()
+        check_certificates(&CERTIFICATE, &self.certificate)?;
+        if (self.trusted().parse().iter().flatten())
             .take(1)
             .any(|first| !first.is_ca() && !first.allows_client_auth())
         {
@@ -122,18 +121,16 @@ impl Role {
     }
 }
 
-/// Parses a field that must hold at least one PEM certificate.
-pub(super) fn parse_certificates(
-    field: &Field,
-    text: &str,
-) -> Result<Vec<Certificate>, RequestError> {
-    let problem = match Certificate::parse_pem(text) {
+/// Checks a field that must hold at least one PEM certificate.
+pub(super) fn check_certificates(field: &Field, text: &str) -> Result<(), RequestError> {
+    let bundle = Bundle::decode(text).unwrap_or_default();
+    let problem = match bundle.parse() {
         // Reads return the field.
         _ if text.contains("PRIVATE KEY-----") => "must not contain a private key".to_owned(),
         Some(all) if all.len() > CERT_TRUSTED_MAX => {
             format!("must contain at most {CERT_TRUSTED_MAX} certificates")
         }
-        Some(all) if !all.is_empty() => return Ok(all),
+        Some(all) if !all.is_empty() => return Ok(()),
         _ => "failed to parse certificate: it must be a PEM-encoded X.509 certificate".to_owned(),
     };
     Err(RequestError::argument(field.name, problem))

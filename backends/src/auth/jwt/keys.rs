@@ -7,13 +7,15 @@ use aws_lc_rs::{
     signature::{self, ParsedPublicKey, UnparsedPublicKey, VerificationAlgorithm},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use der::{Decode, Encode, asn1::UintRef};
+use der::{Encode, asn1::UintRef};
 use serde_json::Value;
 use tenure_core::request_error::RequestError;
-use x509_cert::Certificate;
 
 use super::claims::{Claims, invalid_token};
-use crate::limits::JWT_KEYS_MAX;
+use crate::{
+    limits::JWT_KEYS_MAX,
+    x509::{certificate::Certificate, pem},
+};
 
 /// The supported signature algorithms. All are asymmetric, and each accepts only its own type of
 /// key, so a token's header cannot change how a key is interpreted.
@@ -42,14 +44,10 @@ impl PublicKey {
     /// Returns the keys in PEM-encoded public keys and certificates, or `None` if the text has no
     /// PEM block, or one of another kind.
     pub fn from_pem(text: &str) -> Option<Vec<Self>> {
-        let blocks = pem::parse_many(text).ok().filter(|all| !all.is_empty())?;
-        let keys = blocks.iter().map(|block| match block.tag() {
-            "PUBLIC KEY" | "RSA PUBLIC KEY" => Some(Self(block.contents().to_vec())),
-            "CERTIFICATE" => {
-                let certificate = Certificate::from_der(block.contents()).ok()?;
-                let key = certificate.tbs_certificate.subject_public_key_info;
-                key.to_der().ok().map(Self)
-            }
+        let blocks = pem::decode(text).filter(|all| !all.is_empty())?;
+        let keys = blocks.iter().map(|block| match block.label.as_str() {
+            "PUBLIC KEY" | "RSA PUBLIC KEY" => Some(Self(block.der.to_vec())),
+            "CERTIFICATE" => Some(Self(Certificate::parse(&block.der)?.public_key.to_vec())),
             _ => None,
         });
         keys.collect()

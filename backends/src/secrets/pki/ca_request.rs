@@ -116,7 +116,7 @@ pub(super) fn subject(
 /// leaves.
 pub(super) fn add_constraints(
     request: &Request<'_>,
-    inherited: Option<u8>,
+    inherited: Option<u64>,
     extensions: &mut ExtensionList,
 ) -> Result<(), RequestError> {
     let invalid = |problem: &str| RequestError::argument(MAX_PATH_LENGTH.name, problem);
@@ -124,7 +124,7 @@ pub(super) fn add_constraints(
         "" | "-1" => inherited,
         text => Some(
             text.parse()
-                .map_err(|_| invalid("must be a number from -1 to 255"))?,
+                .map_err(|_| invalid("must be a number, or -1 for no limit"))?,
         ),
     };
     if let Some(max) = inherited.filter(|_| length > inherited) {

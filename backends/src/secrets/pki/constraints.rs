@@ -1,24 +1,25 @@
 //! Name constraints, which limit the names that a CA can certify.
 
-use std::net::IpAddr;
-
 use der::oid::db::rfc5280;
 use tenure_core::request_error::RequestError;
 
 use super::{
-    asn1::{self, SEQUENCE, constructed, element, sequence},
+    asn1::{element, sequence},
     certificate::Certificate,
     extensions::ExtensionList,
-    names::{AltNames, DNS, EMAIL, IP, URI, ip_bytes, parse_list},
+    names::{Names, ip_bytes, parse_list},
+    store::{Issuer, MALFORMED},
     syntax,
 };
 use crate::{
     fields::{Field, FieldKind},
-    request::Request,
+    request::{Request, Scope},
+    x509::{
+        name::{DNS, EMAIL, IP, URI},
+        name_constraints::{self, EXCLUDED, GeneralName, PERMITTED},
+    },
 };
 
-const PERMITTED: u8 = constructed(0);
-const EXCLUDED: u8 = constructed(1);
 /// The type of name that each field constrains, in the order of [`FIELDS`].
 const TAGS: [u8; 4] = [DNS, IP, EMAIL, URI];
 
@@ -87,7 +88,9 @@ fn domain(tag: u8, text: &str) -> Option<Vec<u8>> {
         return syntax::email(text).map(String::into_bytes);
     }
     let text = syntax::to_ascii(text)?;
-    let is_valid = syntax::is_host(text.strip_prefix('.').unwrap_or(&text)) && !text.contains('*');
+    let is_valid = syntax::is_host(text.strip_prefix('.').unwrap_or(&text))
+        && !text.contains('*')
+        && !text.ends_with('.');
     is_valid.then(|| text.as_bytes().to_vec())
 }
 
@@ -104,48 +107,62 @@ fn address_and_mask(block: &str) -> Option<Vec<u8>> {
     (length <= address.len() * 8).then(|| network.chain(mask.iter().copied()).collect())
 }
 
-/// Rejects DNS names and IP addresses that the issuer's constraints forbid, because clients would
-/// reject the certificate.
-pub(super) fn check(issuer: &Certificate<'_>, names: &AltNames) -> Result<(), RequestError> {
-    let lists = issuer.extensions.get(&rfc5280::ID_CE_NAME_CONSTRAINTS);
-    let Some(lists) = lists.and_then(asn1::parse_sequence) else {
-        return Ok(());
-    };
-    let bases = |list_tag: u8, tag: u8| -> Vec<&[u8]> {
-        let subtrees = lists
-            .iter()
-            .filter_map(|list| list.children(list_tag))
-            .flatten();
-        subtrees
-            .filter_map(|subtree| subtree.children(SEQUENCE)?.first()?.content_of(tag))
-            .collect()
-    };
-    let allows = |tag: u8, is_within: &dyn Fn(&[u8]) -> bool| {
-        let permitted = bases(PERMITTED, tag);
-        (permitted.is_empty() || permitted.into_iter().any(is_within))
-            && !bases(EXCLUDED, tag).into_iter().any(is_within)
-    };
-    let allows_dns = |name: &String| allows(DNS, &|base| is_in_domain(name, base));
-    let allows_ip = |ip: &IpAddr| allows(IP, &|base| is_in_range(*ip, base));
-    if names.dns.iter().all(allows_dns) && names.ips.iter().all(allows_ip) {
-        return Ok(());
+/// Rejects a new certificate whose names the constraints of its issuer, or of a CA above it, forbid.
+pub(super) fn check(scope: &Scope<'_>, issuer: &Issuer, der: &[u8]) -> Result<(), RequestError> {
+    let certificate = Certificate::parse(der).ok_or(MALFORMED)?;
+    let common_name = Names::from_subject(certificate.subject).map(|names| names.common_name);
+    let mut names = name_constraints::constrained_names(&certificate);
+    // Clients take a leaf's common name for its host name if it has no DNS name.
+    if let (Some(names), Some(name)) = (&mut names, &common_name)
+        && !certificate.extensions.is_ca()
+        && names.iter().all(|(tag, _)| *tag != DNS)
+        && resembles_host(name)
+    {
+        names.push((DNS, name.as_bytes()));
     }
-    let message = "a DNS name or IP address is outside the issuer's name constraints";
-    Err(RequestError::invalid(message))
+    match has_allowing_path(scope, issuer, names.as_deref())? {
+        true => Ok(()),
+        false => Err(RequestError::invalid(
+            "a name is outside the name constraints of the issuer or of a CA above it, or cannot \
+             be checked against them",
+        )),
+    }
 }
 
-fn is_in_domain(name: &str, domain: &[u8]) -> bool {
-    let (name, domain) = (
-        name.as_bytes().to_ascii_lowercase(),
-        domain.to_ascii_lowercase(),
-    );
-    name.strip_suffix(domain.as_slice()).is_some_and(|left| {
-        matches!(domain[..], [] | [b'.', ..]) || matches!(left, [] | [.., b'.'])
-    })
+fn resembles_host(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '*');
+    name.contains('.') && name.chars().all(is_allowed)
 }
 
-fn is_in_range(ip: IpAddr, range: &[u8]) -> bool {
-    let (address, (network, mask)) = (ip_bytes(ip), range.split_at(range.len() / 2));
-    let mut bytes = address.iter().zip(network).zip(mask);
-    address.len() == network.len() && bytes.all(|((one, other), mask)| (one ^ other) & mask == 0)
+/// Returns whether all CAs on some path upwards from `issuer` allow the names. A cross-signed or
+/// reissued CA has several paths, and a client needs only one.
+fn has_allowing_path(
+    scope: &Scope<'_>,
+    issuer: &Issuer,
+    names: Option<&[GeneralName<'_>]>,
+) -> Result<bool, RequestError> {
+    let (mut pending, mut seen) = (vec![issuer.clone()], vec![issuer.id.clone()]);
+    let mut is_forbidden = false;
+    while let Some(ca) = pending.pop() {
+        let certificate = ca.parse()?;
+        if !name_constraints::allow(&certificate, names) {
+            is_forbidden = true;
+            continue;
+        }
+        let is_usable =
+            ca.revoked_at_ms == 0 && certificate.not_after > scope.context.now.as_seconds();
+        if !is_usable {
+            continue;
+        }
+        if certificate.is_root() || ca.parents.is_empty() {
+            return Ok(true);
+        }
+        for id in &ca.parents {
+            if !seen.contains(id) {
+                seen.push(id.clone());
+                pending.push(Issuer::load(scope, id)?);
+            }
+        }
+    }
+    Ok(!is_forbidden)
 }

@@ -5,7 +5,7 @@ use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
 use super::{
-    asn1,
+    asn1::{self, Element},
     certificate::Csr,
     extensions::ExtensionList,
     names::{AltNames, Names, OtherName},
@@ -16,6 +16,7 @@ use crate::{
     fields::{Field, FieldKind},
     limits::{PKI_CERTIFICATE_BYTES_MAX, PKI_NAMES_MAX},
     request::Request,
+    x509::{name::URI, uri},
 };
 
 // Secret, because a PEM bundle has the private key next to the CSR.
@@ -91,10 +92,10 @@ impl Csr<'_> {
     ) -> Result<(), RequestError> {
         self.subject_names()?;
         extensions.copy(&self.extensions, &rfc5280::ID_CE_BASIC_CONSTRAINTS);
-        let own = match self.extensions.get(&rfc5280::ID_CE_SUBJECT_ALT_NAME) {
-            Some(value) => asn1::parse_sequence(value),
-            None => Some(Vec::new()),
+        let is_valid = |name: &Element<'_>| {
+            name.tag != URI || str::from_utf8(name.content).is_ok_and(uri::is_valid)
         };
+        let own = (self.extensions.alt_names()).filter(|own| own.iter().all(is_valid));
         let own = own.ok_or_else(|| invalid("its subject alternative names are malformed"))?;
         let mut names: Vec<_> = OtherName::read(request)?
             .iter()

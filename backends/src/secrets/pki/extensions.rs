@@ -6,12 +6,13 @@ use tenure_core::request_error::RequestError;
 use super::{
     asn1::{self, BIT_STRING, OCTET_STRING, SEQUENCE, TRUE, constructed, element, sequence},
     certificate::Extensions,
-    names::{URI, parse_entries},
+    names::parse_entries,
     store::Urls,
 };
 use crate::{
     fields::{Field, FieldKind},
     request::Request,
+    x509::name::URI,
 };
 
 pub(super) const DEFAULT_KEY_USAGE: [&str; 3] =
@@ -203,8 +204,8 @@ impl ExtensionList {
         self.set(&rfc5280::ID_CE_BASIC_CONSTRAINTS, true, &sequence(&[]));
     }
 
-    pub fn set_ca(&mut self, path_length: Option<u8>) {
-        let length = path_length.map(|length| asn1::integer(&[length]));
+    pub fn set_ca(&mut self, path_length: Option<u64>) {
+        let length = path_length.map(|length| asn1::integer(&length.to_be_bytes()));
         let value = sequence(&[TRUE, &length.unwrap_or_default()]);
         self.set(&rfc5280::ID_CE_BASIC_CONSTRAINTS, true, &value);
     }
@@ -249,11 +250,7 @@ impl ExtensionList {
                 &urls.delta_crl_distribution_points,
             ),
         ] {
-            let points = urls.iter().map(|url| {
-                let full_name = element(constructed(0), &[element(URI, &[url])]);
-                sequence(&[&element(constructed(0), &[full_name])])
-            });
-            self.set_list(&id, false, &points.collect::<Vec<_>>());
+            self.set_list(&id, false, &distribution_points(urls));
         }
     }
 
@@ -262,4 +259,13 @@ impl ExtensionList {
         let encoded: Vec<_> = self.entries.iter().map(|(_, der)| der).collect();
         (!encoded.is_empty()).then(|| element(SEQUENCE, &encoded))
     }
+}
+
+/// Encodes a DistributionPoint for each URL.
+pub(super) fn distribution_points(urls: &[String]) -> Vec<Vec<u8>> {
+    let points = urls.iter().map(|url| {
+        let full_name = element(constructed(0), &[element(URI, &[url])]);
+        sequence(&[&element(constructed(0), &[full_name])])
+    });
+    points.collect()
 }

@@ -13,7 +13,7 @@ use super::{
         },
     },
     serial::Serial,
-    store::{Config, DEFAULT, Issuer, StoredCertificate},
+    store::{Config, DEFAULT, Issuer, NO_SUCH_ISSUER, StoredCertificate},
 };
 use crate::{
     backend::{Endpoint, EndpointAuth, EndpointHandler, Reply, Verb},
@@ -252,9 +252,17 @@ fn pem_file(label: &str, der: &[u8]) -> String {
     pem::encode(label, der) + "\n"
 }
 
+/// Returns the issuer in the path. Terraform recognizes a deleted one by [`NO_SUCH_ISSUER`].
+fn issuer_in_path(request: &Request<'_>, config: &Config) -> Result<Issuer, RequestError> {
+    match request.segment("issuer_ref") {
+        DEFAULT => config.issuer(request, DEFAULT),
+        reference => Issuer::load(request, config.issuer_id(reference).ok_or(NO_SUCH_ISSUER)?),
+    }
+}
+
 fn issuer(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
-    let issuer = config.issuer(request, request.segment("issuer_ref"))?;
+    let issuer = issuer_in_path(request, &config)?;
     let text = pem_file(CERTIFICATE, &issuer.certificate);
     Ok(match format {
         Der => Reply::raw(CERTIFICATE_DER, issuer.certificate),
@@ -296,7 +304,7 @@ fn issuer_crl(
     format: Format,
 ) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
-    let issuer = config.issuer(request, request.segment("issuer_ref"))?;
+    let issuer = issuer_in_path(request, &config)?;
     let der = crl::fetch(request, &config, &issuer, kind)?;
     Ok(match format {
         Der => Reply::raw(CRL_DER, der),

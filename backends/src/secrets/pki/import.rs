@@ -50,6 +50,9 @@ const CERTIFICATE: Field = Field::new(
 .required()
 .secret();
 
+const CRL_IGNORED: &str = "the CRL in the bundle was not imported, so this mount does not report its \
+     certificates as revoked; send each of them to the revoke endpoint";
+
 const fn endpoint(
     path: &'static str,
     run: EndpointHandler,
@@ -101,6 +104,7 @@ pub(super) struct Bundle {
     /// DER encodings of CA certificates.
     pub certificates: Vec<Vec<u8>>,
     keys: Vec<Zeroizing<Vec<u8>>>,
+    has_crl: bool,
 }
 
 impl Bundle {
@@ -129,7 +133,8 @@ impl Bundle {
                     None => return Err(invalid("is not a valid certificate")),
                 },
                 label if label.ends_with("PRIVATE KEY") => bundle.keys.push(block.der),
-                "EC PARAMETERS" | "X509 CRL" | "CRL" => {}
+                "X509 CRL" | "CRL" => bundle.has_crl = true,
+                "EC PARAMETERS" => {}
                 _ => return Err(invalid("is neither a certificate nor a private key")),
             }
         }
@@ -207,6 +212,7 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
     if !issuers.is_empty() && !issuers.iter().any(|added| has_key(&added)) {
         warnings.push("the mount has no private key for these certificates, so they cannot sign");
     }
+    warnings.extend(bundle.has_crl.then_some(CRL_IGNORED));
     set.save(request)?;
     // Vault reports an empty list as null.
     let ids = |all: &[Added], is_new: bool| {
@@ -244,6 +250,7 @@ fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     } else {
         warnings.push("the mount already has this key, and its name was not changed".to_owned());
     }
+    warnings.extend(bundle.has_crl.then(|| CRL_IGNORED.to_owned()));
     set.save(request)?;
     Ok(output::reply(
         keys::describe(&set.config, &id, key)?,

@@ -6,14 +6,13 @@ use tenure_core::request_error::RequestError;
 
 use super::{
     certificate::{Certificate, Csr},
-    constraints,
     csr::{self, CSR},
     extensions::{DEFAULT_KEY_USAGE, ExtensionList, USAGE_FIELDS, Usages},
     issuers::{self, ISSUER_REF},
     join::joined,
     keys::{KEY_BITS, KEY_TYPE, key_kind},
     name_rules::NameRules,
-    names::{self, AltNames, Names, OTHER_SANS},
+    names::{self, Names, OTHER_SANS},
     output::{self, Output},
     policies,
     private_key::KeyPair,
@@ -219,9 +218,6 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let der = csr::read(request)?;
     let (csr, key) = csr::verify(&der)?;
-    if let Some((names, _)) = AltNames::decode(&csr.extensions) {
-        constraints::check(&leaf.signer.certificate, &names)?;
-    }
     let mut extensions = ExtensionList::default();
     extensions.set_usages(&Usages::read(request, &DEFAULT_KEY_USAGE)?);
     extensions.set_key_id(&key.id());
@@ -240,7 +236,8 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Rejects a CSR's key unless it has the role's type and at least its size.
 fn check_key(role: &Role, kind: KeyKind) -> Result<(), RequestError> {
-    let is_large_enough = usize::try_from(role.key_bits).is_ok_and(|bits| kind.bits() >= bits);
+    let is_large_enough = kind == KeyKind::Ed25519
+        || usize::try_from(role.key_bits).is_ok_and(|bits| kind.bits() >= bits);
     let problem = match role.key_type.as_str() {
         "any" => return Ok(()),
         name if name != kind.name() => format!("the role requires keys of type {name}"),
@@ -300,7 +297,7 @@ impl<'a> Leaf<'a> {
         key_kind(&role.key_type, role.key_bits)
     }
 
-    /// Returns the requested names, if the role and the issuer allow all of them.
+    /// Returns the requested names, if the role allows all of them.
     fn allowed_names(
         &mut self,
         request: &Request<'_>,
@@ -313,7 +310,6 @@ impl<'a> Leaf<'a> {
         }
         names.complete(request)?;
         NameRules::for_caller(request, self.role).check(&names)?;
-        constraints::check(&self.signer.certificate, &names.alt)?;
         Ok(names)
     }
 

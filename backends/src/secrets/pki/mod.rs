@@ -1,8 +1,6 @@
 //! The PKI secrets engine: an X.509 certificate authority.
 
-mod asn1;
 mod ca_request;
-mod certificate;
 mod constraints;
 mod csr;
 mod extensions;
@@ -18,13 +16,10 @@ mod keys;
 mod name_rules;
 mod names;
 mod output;
-mod pem;
 mod policies;
 mod private_key;
-mod public_key;
 mod revocation;
 mod role;
-mod serial;
 mod sign_ca;
 mod signer;
 mod store;
@@ -40,6 +35,7 @@ use tenure_core::types::ClusterVersion;
 use crate::{
     backend::{Backend, Endpoint, MountKind},
     errors::NO_SUCH_PATH,
+    x509::{asn1, certificate, pem, public_key, serial},
 };
 
 /// The endpoints of each module.

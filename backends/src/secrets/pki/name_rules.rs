@@ -12,7 +12,7 @@ use super::{
     store::MALFORMED,
     syntax,
 };
-use crate::request::Scope;
+use crate::{request::Scope, x509::uri};
 
 /// A role's rules, with identity templates filled for the caller.
 pub(super) struct NameRules<'a> {
@@ -33,13 +33,20 @@ impl<'a> NameRules<'a> {
     }
 
     pub fn new(role: &'a Role, identity: Option<&Identity>) -> Self {
-        // An entry whose template cannot be filled allows nothing.
+        // A blank entry, or one whose template cannot be filled, allows nothing.
         let fill = |entry: &'a String, is_template: bool| {
+            if entry.trim().is_empty() {
+                return None;
+            }
             if !is_template || !entry.contains("{{") {
                 return Some(Cow::from(entry));
             }
             let accept =
                 |value: &str| role.allow_globs_in_identity_templates || !value.contains('*');
+            // A value within a URI's host must not end the host, or turn it into a user name.
+            if let Some(authority) = uri::authority(entry).filter(|part| !is_directive(part)) {
+                identity?.fill(authority, |value| !value.contains(['/', '?', '#', '@']))?;
+            }
             identity?.fill(entry, accept).map(Cow::from)
         };
         let (domains, uris) = (role.allowed_domains.iter(), role.allowed_uri_sans.iter());
@@ -72,7 +79,8 @@ impl<'a> NameRules<'a> {
         check_each("other SAN", &alt.others, |name| self.allows_other(name))?;
         check_each("user ID", &names.user_ids, |id| {
             let allowed = &role.allowed_user_ids;
-            allowed.iter().any(|one| one.eq_ignore_ascii_case(id)) || matches_any(allowed, id)
+            let is_listed = |one: &String| !one.trim().is_empty() && one.eq_ignore_ascii_case(id);
+            allowed.iter().any(is_listed) || matches_any(allowed, id)
         })?;
         let networks = role.allowed_ip_sans_cidr.iter().map(String::as_str);
         let networks = Cidrs::parse(networks).map_err(|_| MALFORMED)?;
@@ -130,15 +138,18 @@ impl<'a> NameRules<'a> {
             || self.domains.iter().any(is_allowed_by)
     }
 
-    fn allows_uri(&self, uri: &str) -> bool {
+    fn allows_uri(&self, name: &str) -> bool {
         let is_match = |pattern: &Cow<'_, str>| {
-            // A pattern for hosts must not be satisfied by the path.
-            let is_host_match = syntax::authority(pattern).is_none_or(|hosts| {
-                syntax::authority(uri).is_some_and(|host| matches_glob(hosts, host))
+            // A pattern for hosts must not be satisfied by the user name or the path.
+            let is_host_match = uri::authority(pattern).is_none_or(|allowed| {
+                uri::authority(name).is_some_and(|found| {
+                    matches_glob(allowed, found)
+                        && matches_glob(uri::without_user(allowed), uri::without_user(found))
+                })
             });
-            is_host_match && matches_glob(pattern, uri)
+            is_host_match && matches_glob(pattern, name)
         };
-        !syntax::has_dot_segment(uri) && self.uris.iter().any(is_match)
+        !uri::has_dot_segment(name) && self.uris.iter().any(is_match)
     }
 
     fn allows_other(&self, name: &OtherName) -> bool {
@@ -159,8 +170,14 @@ fn comparable(name: &str) -> String {
     name
 }
 
+/// Returns whether a template consists of one directive.
+fn is_directive(template: &str) -> bool {
+    template.rfind("{{") == Some(0) && template.ends_with("}}")
+}
+
 fn matches_any(patterns: &[String], value: &str) -> bool {
-    patterns.iter().any(|pattern| matches_glob(pattern, value))
+    let is_match = |pattern: &String| !pattern.trim().is_empty() && matches_glob(pattern, value);
+    patterns.iter().any(is_match)
 }
 
 fn not_allowed(what: &str) -> RequestError {

@@ -3,16 +3,12 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use der::{
-    asn1::ObjectIdentifier,
-    oid::db::{rfc4519, rfc5280},
-};
+use der::{asn1::ObjectIdentifier, oid::db::rfc4519};
 use tenure_core::request_error::RequestError;
 
 use super::{
     asn1::{
-        self, Element, IA5_STRING, PRINTABLE_STRING, SEQUENCE, SET, UTF8_STRING, constructed,
-        element, primitive, sequence,
+        self, Element, PRINTABLE_STRING, SEQUENCE, SET, UTF8_STRING, constructed, element, sequence,
     },
     certificate::Extensions,
     syntax,
@@ -21,17 +17,11 @@ use crate::{
     fields::{Field, FieldKind},
     limits::{PKI_NAME_BYTES_MAX, PKI_NAMES_MAX},
     request::Request,
+    x509::{
+        name::{self, Attribute, DNS, EMAIL, IP, OTHER_NAME, URI, decode_string},
+        uri,
+    },
 };
-
-// The tags of a GeneralName.
-const OTHER_NAME: u8 = constructed(0);
-pub(super) const EMAIL: u8 = primitive(1);
-pub(super) const DNS: u8 = primitive(2);
-pub(super) const URI: u8 = primitive(6);
-pub(super) const IP: u8 = primitive(7);
-
-const TELETEX_STRING: u8 = 0x14;
-const BMP_STRING: u8 = 0x1e;
 
 pub(super) const COMMON_NAME: Field =
     Field::new("common_name", FieldKind::Text, "The subject's common name.");
@@ -131,7 +121,7 @@ impl AltNames {
     /// Reads the SANs in the request's fields.
     pub fn read(request: &Request<'_>) -> Result<Self, RequestError> {
         let ip = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
-        let uri = |text: &str| syntax::is_uri(text).then(|| text.to_owned());
+        let uri = |text: &str| uri::is_valid(text).then(|| text.to_owned());
         let names = parse_list(
             request,
             &ALT_NAMES,
@@ -152,10 +142,7 @@ impl AltNames {
     /// out. Returns `None` if a name is malformed.
     pub fn decode(extensions: &Extensions<'_>) -> Option<(Self, bool)> {
         let (mut names, mut has_unsupported) = (Self::default(), false);
-        let Some(value) = extensions.get(&rfc5280::ID_CE_SUBJECT_ALT_NAME) else {
-            return Some((names, false));
-        };
-        for name in asn1::parse_sequence(value)? {
+        for name in extensions.alt_names()? {
             let text = |is_valid: fn(&str) -> bool| {
                 let text = std::str::from_utf8(name.content).ok();
                 text.filter(|text| syntax::is_visible_ascii(text) && is_valid(text))
@@ -166,7 +153,7 @@ impl AltNames {
                 EMAIL => names
                     .emails
                     .push(text(|name| syntax::email(name).is_some())?),
-                URI => names.uris.push(text(syntax::is_uri)?),
+                URI => names.uris.push(text(uri::is_valid)?),
                 IP => names.ips.push(decode_ip(name.content)?.to_canonical()),
                 OTHER_NAME => names.others.push(OtherName::decode(name)?),
                 _ => has_unsupported = true,
@@ -270,17 +257,12 @@ impl Names {
     /// Decodes the attributes of an encoded subject. Of several common names, the last one counts.
     pub fn from_subject(subject: &[u8]) -> Option<Self> {
         let mut names = Self::default();
-        for set in asn1::parse_sequence(subject)? {
-            for attribute in set.children(SET)? {
-                let [id, value] = attribute.children(SEQUENCE)?[..] else {
-                    return None;
-                };
-                match id.oid() {
-                    Some(rfc4519::CN) => names.common_name = decode_string(value)?,
-                    Some(rfc4519::SERIAL_NUMBER) => names.serial_number = decode_string(value)?,
-                    Some(rfc4519::UID) => names.user_ids.push(decode_string(value)?),
-                    _ => {}
-                }
+        for Attribute { id, value } in name::parse(subject)?.concat() {
+            match id.oid() {
+                Some(rfc4519::CN) => names.common_name = decode_string(value)?,
+                Some(rfc4519::SERIAL_NUMBER) => names.serial_number = decode_string(value)?,
+                Some(rfc4519::UID) => names.user_ids.push(decode_string(value)?),
+                _ => {}
             }
         }
         Some(names)
@@ -360,18 +342,4 @@ fn attribute_set(id: &ObjectIdentifier, values: &[String]) -> Option<Vec<u8>> {
     attributes.sort_unstable();
     attributes.dedup();
     (!attributes.is_empty()).then(|| element(SET, &attributes))
-}
-
-fn decode_string(value: Element<'_>) -> Option<String> {
-    match (value.tag, value.content.as_chunks()) {
-        (UTF8_STRING | PRINTABLE_STRING | IA5_STRING, _) => {
-            String::from_utf8(value.content.to_vec()).ok()
-        }
-        (TELETEX_STRING, _) => Some(value.content.iter().copied().map(char::from).collect()),
-        (BMP_STRING, (pairs, [])) => {
-            let units = pairs.iter().copied().map(u16::from_be_bytes);
-            char::decode_utf16(units).map(Result::ok).collect()
-        }
-        _ => None,
-    }
 }

@@ -7,8 +7,8 @@ use tenure_core::request_error::RequestError;
 use super::{
     asn1::{self, IA5_STRING, SEQUENCE, UTF8_STRING, element, sequence},
     names::parse_entries,
-    syntax,
 };
+use crate::x509::uri;
 
 const FIELD: &str = "policy_identifiers";
 const KEYS: [&str; 3] = ["oid", "cps", "notice"];
@@ -58,7 +58,7 @@ fn encode_entry(entry: &str) -> Option<Vec<u8>> {
     let policy: Value = serde_json::from_str(entry).ok()?;
     let mut qualifiers = Vec::new();
     if let Some(url) = policy["cps"].as_str() {
-        let url = syntax::is_uri(url).then(|| element(IA5_STRING, &[url]))?;
+        let url = uri::has_valid_characters(url).then(|| element(IA5_STRING, &[url]))?;
         qualifiers.push(sequence(&[&asn1::oid(&rfc5280::ID_QT_CPS), &url]));
     }
     if let Some(notice) = policy["notice"].as_str() {

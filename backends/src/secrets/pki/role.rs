@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tenure_core::{
+    cluster_version::{self, ClusterVersion},
     request_error::RequestError,
     types::{Cidrs, Ttl},
 };
@@ -314,7 +315,15 @@ fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError
     if role.key_type != key_type && !request.is_given(&super::keys::KEY_BITS) {
         role.key_bits = 0;
     }
+    let requested_bits = role.key_bits;
     role.validate()?;
+    // Ed25519 has one size, but Terraform expects to read back the size that it wrote. Nodes of
+    // earlier versions would require that size of a CSR's key.
+    if role.key_type == "ed25519"
+        && cluster_version::is_at_least(request.context.view, ClusterVersion::V5)
+    {
+        role.key_bits = requested_bits;
+    }
     let mut warnings = Vec::new();
     if role.no_store && std::mem::take(&mut role.generate_lease) {
         warnings.push("generate_lease was ignored, because no_store is set".to_owned());

@@ -7,13 +7,12 @@ use tenure_core::request_error::RequestError;
 use super::{
     ca_request::{self, CERTIFICATE_FIELDS},
     certificate::Certificate,
-    constraints,
     csr::{self, CSR},
     extensions::{ExtensionList, Usages},
     import::Bundle,
     issuers::{ISSUER_REF, requested_reference},
     join::joined,
-    names::{AltNames, Names},
+    names::Names,
     output::{self, Output},
     public_key::PublicKey,
     signer::{SignatureOptions, Signer, Template, new_serial},
@@ -105,9 +104,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 ];
 
 /// Returns the longest path length that the signer's CA certificates can have, if it is limited.
-fn remaining_path_length(signer: &Signer<'_>) -> Result<Option<u8>, RequestError> {
-    let constraints = signer.certificate.extensions.basic_constraints();
-    match constraints.and_then(|constraints| constraints.path_len_constraint) {
+fn remaining_path_length(signer: &Signer<'_>) -> Result<Option<u64>, RequestError> {
+    match signer.certificate.extensions.path_length() {
         Some(0) => Err(RequestError::invalid(
             "the issuer cannot sign other CAs, because its max_path_length is 0",
         )),
@@ -163,10 +161,6 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         extensions,
     };
     let signed = signer.sign(request, &mut template, SignatureOptions::read(request)?)?;
-    let extensions = Certificate::parse(&signed).ok_or(MALFORMED)?.extensions;
-    if let Some((names, _)) = AltNames::decode(&extensions) {
-        constraints::check(&signer.certificate, &names)?;
-    }
     template.store(request, &issuer.id, &signed)?;
 
     let output = Output::read(request)?;
@@ -214,7 +208,8 @@ fn sign_self_issued(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         subject: original.subject,
         public_key: original.public_key,
         validity: Validity {
-            not_before: original.not_before,
+            not_before: (original.not_before)
+                .ok_or_else(|| invalid("has a malformed start time"))?,
             not_after: original.not_after,
         },
         extensions,

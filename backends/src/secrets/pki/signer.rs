@@ -5,6 +5,7 @@ use tenure_core::{random, request_error::RequestError};
 use super::{
     asn1::{self, constructed, element, sequence},
     certificate::Certificate,
+    constraints,
     extensions::ExtensionList,
     private_key::KeyPair,
     public_key::{Algorithm, Hash},
@@ -207,7 +208,8 @@ impl<'a> Signer<'a> {
         })
     }
 
-    /// Adds the issuer's extensions to the template, and returns the DER certificate.
+    /// Adds the issuer's extensions to the template, and returns the DER certificate. Fails if name
+    /// constraints forbid it.
     pub fn sign(
         &self,
         request: &Request<'_>,
@@ -219,6 +221,8 @@ impl<'a> Signer<'a> {
             .set_authority_key_id(self.certificate.extensions.key_id());
         template.extensions.set_urls(&self.urls);
         let algorithm = options.algorithm(&self.key)?;
-        template.sign(request, self.certificate.subject, &self.key, algorithm)
+        let der = template.sign(request, self.certificate.subject, &self.key, algorithm)?;
+        constraints::check(request, self.issuer, &der)?;
+        Ok(der)
     }
 }

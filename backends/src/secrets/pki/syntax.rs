@@ -1,4 +1,4 @@
-//! The syntax of host names, e-mail addresses and URIs.
+//! The syntax of host names and e-mail addresses.
 
 use std::borrow::Cow;
 
@@ -32,8 +32,10 @@ pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
     Some(labels.collect::<Option<Vec<_>>>()?.join(".").into())
 }
 
-/// Returns whether an ASCII name is a host name. Its first label may contain one wildcard.
+/// Returns whether an ASCII name is a host name. Its first label may contain one wildcard, and
+/// it may end with a dot.
 pub(super) fn is_host(name: &str) -> bool {
+    let name = name.strip_suffix('.').unwrap_or(name);
     let is_label = |(index, label): (usize, &str)| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '*' && index == 0;
         (1..=LABEL_BYTES_MAX).contains(&label.len())
@@ -57,23 +59,4 @@ pub(super) fn email(address: &str) -> Option<String> {
     let domain = to_ascii(domain)?;
     let is_valid = is_visible_ascii(local) && is_visible_ascii(&domain) && !domain.contains('@');
     is_valid.then(|| format!("{local}@{domain}"))
-}
-
-/// Returns whether a URI has only the characters of RFC 3986.
-pub(super) fn is_uri(uri: &str) -> bool {
-    is_visible_ascii(uri) && !uri.contains(['"', '<', '>', '\\', '^', '`', '{', '|', '}'])
-}
-
-/// Returns whether a URI has a `.` or `..` segment, with which it could leave an allowed path.
-pub(super) fn has_dot_segment(uri: &str) -> bool {
-    let decoded = percent_encoding::percent_decode_str(uri).decode_utf8_lossy();
-    let mut segments = decoded.split(['/', '?', '#']);
-    segments.any(|segment| matches!(segment, "." | ".."))
-}
-
-/// Returns the part of a URI between `://` and its path.
-pub(super) fn authority(uri: &str) -> Option<&str> {
-    let (scheme, rest) = uri.split_once("://")?;
-    let is_scheme = !scheme.contains([':', '/', '?', '#']);
-    rest.split(['/', '?', '#']).next().filter(|_| is_scheme)
 }

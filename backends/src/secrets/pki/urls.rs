@@ -8,12 +8,12 @@ use super::{
     names::parse_entries,
     output,
     store::{Config, Issuer, Urls},
-    syntax,
 };
 use crate::{
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
     request::Request,
+    x509::uri,
 };
 
 /// The lists, in the order of [`Urls::lists`].
@@ -94,7 +94,7 @@ fn is_url(text: &str) -> bool {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
         !scheme.is_empty() && scheme.chars().all(is_allowed) && !rest.is_empty()
     });
-    has_scheme && syntax::is_uri(text)
+    has_scheme && uri::has_valid_characters(text)
 }
 
 /// Fills a URL template. Returns `None` if a value is empty or the result is not a URL.

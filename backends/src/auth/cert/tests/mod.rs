@@ -1,5 +1,7 @@
 //! Tests of cert logins: chains, constraints, metadata and renewal.
 
+mod chains;
+mod ocsp;
 mod revocation;
 
 use rcgen::{
@@ -123,6 +125,7 @@ fn a_login_needs_a_valid_chain_to_the_role() {
         let forged = Identity::new("orders", Some(&namesake), edit);
         assert_fails(log_in(&mut cluster, &[&forged, &namesake]), UNTRUSTED);
     }
+    assert_fails(log_in(&mut cluster, &[&team, &prod]), "issued directly");
     let delegated = Identity::client("admin", &orders);
     assert_fails(
         log_in(&mut cluster, &[&delegated, &orders, &prod]),

@@ -24,9 +24,11 @@ use crate::{
     request::{Request, Scope},
     secrets::pki::{
         asn1::{self, SEQUENCE, constructed, element, primitive, sequence},
+        extensions::distribution_points,
         private_key::KeyPair,
         public_key::Algorithm,
         store::{Config, Issuer, MALFORMED},
+        urls,
     },
 };
 
@@ -190,6 +192,8 @@ struct Builder<'a> {
     settings: &'a CrlConfig,
     authority: Authority,
     signer: CrlSigner,
+    /// The encoded extension with which the complete CRL names the delta CRL, if it has a URL.
+    freshest_crl: Vec<u8>,
     entries: Vec<Entry>,
     signatures: CrlSignatures,
     /// Unix seconds.
@@ -203,7 +207,7 @@ struct Builder<'a> {
 impl<'a> Builder<'a> {
     fn new(
         request: &Request<'_>,
-        settings: &'a CrlConfig,
+        (config, settings): (&Config, &'a CrlConfig),
         signer: &Issuer,
     ) -> Result<Self, RequestError> {
         let authority = Authority::of(&signer.parse()?);
@@ -212,8 +216,19 @@ impl<'a> Builder<'a> {
             false => entries::load(request, &authority)?,
         };
         let revision = entries.last().map_or(0, |entry| entry.revision);
+        // A URL template that cannot be filled yet must not keep revocations from being published.
+        let urls = urls::for_issuer(config, signer).unwrap_or_default();
+        let freshest_crl = match &distribution_points(&urls.delta_crl_distribution_points)[..] {
+            [] => Vec::new(),
+            points => asn1::extension(
+                &rfc5280::ID_CE_FRESHEST_CRL,
+                false,
+                &element(SEQUENCE, points),
+            ),
+        };
         Ok(Self {
             settings,
+            freshest_crl,
             signer: CrlSigner::new(request, signer)?,
             entries,
             signatures: request.get(&authority.id)?.unwrap_or_default(),
@@ -239,7 +254,10 @@ impl<'a> Builder<'a> {
             base_number: base.map(|base| base.number),
             this_update: crl.this_update,
             next_update: crl.this_update + self.settings.expiry.seconds,
-            extensions: Vec::new(),
+            extensions: match kind {
+                CrlKind::Complete => self.freshest_crl.clone(),
+                CrlKind::Delta => Vec::new(),
+            },
         };
         self.signer.encode(&header, &entries)
     }
@@ -328,7 +346,7 @@ pub(in crate::secrets::pki) fn fetch(
     let (settings, issuers) = (CrlConfig::load(request)?, config.all_issuers(request)?);
     let signer = signing_issuer(config, &issuers, &Authority::of(&issuer.parse()?));
     // Without a signer, the builder reports why this issuer cannot sign.
-    let mut builder = Builder::new(request, &settings, signer.unwrap_or(issuer))?;
+    let mut builder = Builder::new(request, (config, &settings), signer.unwrap_or(issuer))?;
     // Only the revocations acknowledged before the request began are required. Concurrent fetches
     // can therefore share one new CRL, even while revocations keep arriving.
     builder.required_revision = request.confirmed_revision().unwrap_or(builder.revision);
@@ -358,7 +376,10 @@ fn for_each_authority(
         .map(|one| one.parse().map(|one| Authority::of(&one)));
     for authority in authorities.collect::<Result<BTreeSet<_>, _>>()? {
         if let Some(signer) = signing_issuer(&config, &issuers, &authority) {
-            action(&mut Builder::new(request, settings, signer)?, request)?;
+            action(
+                &mut Builder::new(request, (&config, settings), signer)?,
+                request,
+            )?;
         }
     }
     Ok(())

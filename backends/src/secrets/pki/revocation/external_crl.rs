@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use der::{Decode, asn1::ObjectIdentifier, oid::db::rfc5280};
+use der::{asn1::ObjectIdentifier, oid::db::rfc5280};
 use serde_json::json;
 use tenure_core::{request_error::RequestError, types::UnixMillis};
-use x509_cert::time::Time;
 
 use super::crl::{CrlHeader, CrlSigner, PEM_LABEL};
 use crate::{
@@ -132,8 +131,11 @@ fn sign(
     Ok(Reply::json(json!({ "crl": crl }).to_string()))
 }
 
-/// Returns the serial number, revocation time and encoding of each entry in a CRL's signed part.
-fn parse_entries(body: &[u8]) -> Option<Vec<(Serial, u64, &[u8])>> {
+/// An entry's encoded serial number, which keeps its sign, its revocation time and its encoding.
+type ParsedEntry<'a> = (&'a [u8], u64, &'a [u8]);
+
+/// Returns the entries in a CRL's signed part.
+fn parse_entries(body: &[u8]) -> Option<Vec<ParsedEntry<'_>>> {
     let is_time = |field: &Element<'_>| matches!(field.tag, UTC_TIME | GENERALIZED_TIME);
     let fields = asn1::parse_sequence(body)?;
     // Anything else that the issuer has signed, such as a certificate, has no time at this level.
@@ -146,8 +148,11 @@ fn parse_entries(body: &[u8]) -> Option<Vec<(Serial, u64, &[u8])>> {
         let [serial, time, ..] = entry.children(SEQUENCE)?[..] else {
             return None;
         };
-        let time = Time::from_der(time.der).ok()?.to_unix_duration().as_secs();
-        Some((Serial::new(serial.content_of(INTEGER)?), time, entry.der))
+        Some((
+            serial.content_of(INTEGER).map(|_| serial.der)?,
+            time.time()?,
+            entry.der,
+        ))
     });
     entries.collect()
 }

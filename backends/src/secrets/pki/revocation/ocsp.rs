@@ -2,12 +2,7 @@
 
 use std::time::Duration;
 
-use aws_lc_rs::digest;
-use der::{
-    Encode,
-    asn1::GeneralizedTime,
-    oid::db::{rfc5912, rfc6960},
-};
+use der::{Encode, asn1::GeneralizedTime, oid::db::rfc6960};
 use tenure_core::request_error::RequestError;
 
 use super::{Authority, Revocation, config::CrlConfig};
@@ -18,14 +13,13 @@ use crate::{
     request::Request,
     secrets::pki::{
         asn1::{
-            self, Element, INTEGER, OCTET_STRING, SEQUENCE, constructed, element, primitive,
-            sequence,
+            self, ENUMERATED, OCTET_STRING, SEQUENCE, constructed, element, primitive, sequence,
         },
         certificate::Certificate,
-        public_key::{Algorithm, PublicKey},
-        serial::Serial,
+        public_key::Algorithm,
         store::{Config, Issuer, MALFORMED},
     },
+    x509::cert_id::CertId,
 };
 
 const CONTENT_TYPE: &str = "application/ocsp-response";
@@ -33,7 +27,6 @@ const CONTENT_TYPE: &str = "application/ocsp-response";
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The longest nonce that RFC 9654 allows, with its header.
 const NONCE_BYTES_MAX: usize = 128 + 3;
-const ENUMERATED: u8 = 0x0a;
 
 /// The values of OCSPResponseStatus.
 const SUCCESSFUL: u8 = 0;
@@ -62,44 +55,6 @@ pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
     endpoint(Verb::Write, "ocsp", &[REQUEST]),
     endpoint(Verb::Read, "ocsp/{request...}", &[]),
 ];
-
-/// Identifies a certificate by its serial number and the hashes of its issuer's name and key.
-struct CertId<'a> {
-    /// The encoding, which the response repeats.
-    der: &'a [u8],
-    hash: &'static digest::Algorithm,
-    name_hash: &'a [u8],
-    key_hash: &'a [u8],
-    serial: Serial,
-}
-
-impl<'a> CertId<'a> {
-    fn parse(id: Element<'a>) -> Option<Self> {
-        let [algorithm, name_hash, key_hash, serial] = id.children(SEQUENCE)?[..] else {
-            return None;
-        };
-        Some(Self {
-            der: id.der,
-            hash: match algorithm.children(SEQUENCE)?.first()?.oid()? {
-                rfc5912::ID_SHA_1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
-                rfc5912::ID_SHA_256 => &digest::SHA256,
-                rfc5912::ID_SHA_384 => &digest::SHA384,
-                rfc5912::ID_SHA_512 => &digest::SHA512,
-                _ => return None,
-            },
-            name_hash: name_hash.content_of(OCTET_STRING)?,
-            key_hash: key_hash.content_of(OCTET_STRING)?,
-            serial: Serial::new(serial.content_of(INTEGER)?),
-        })
-    }
-
-    fn names(&self, issuer: &Certificate<'_>) -> bool {
-        let hash = |bytes| digest::digest(self.hash, bytes);
-        let key = PublicKey::parse(issuer.public_key);
-        hash(issuer.subject).as_ref() == self.name_hash
-            && key.is_some_and(|key| hash(key.bytes).as_ref() == self.key_hash)
-    }
-}
 
 struct OcspRequest<'a> {
     certificates: Vec<CertId<'a>>,

@@ -120,12 +120,18 @@ impl Issuers {
 }
 
 impl Revocation {
-    /// Describes the revocation of a certificate now.
+    /// Describes the revocation of a certificate now. Fails if no CRL could list it.
     fn new(
         request: &Request<'_>,
         certificate: &Certificate<'_>,
         issuer: Option<&Issuer>,
     ) -> Result<Self, RequestError> {
+        if certificate.has_negative_serial() && !certificate.is_root() {
+            return Err(RequestError::invalid(
+                "the certificate cannot be revoked, because its serial number is negative, which \
+                 RFC 5280 does not allow in a CRL; revoke or replace its issuer instead",
+            ));
+        }
         Ok(Self {
             revoked_at_ms: request.context.now.get(),
             not_after: certificate.not_after,

@@ -314,7 +314,12 @@ fn root_is_rotated_replaced_and_deleted() {
         "no default issuer",
     );
     pki.0.delete("pki/root").unwrap();
-    for path in ["pki/issuer/root", "pki/key/root"] {
+    for path in [
+        "pki/issuer/root",
+        "pki/issuer/root/pem",
+        "pki/issuer/root/crl",
+        "pki/key/root",
+    ] {
         assert_eq!(reason(pki.0.read(path)), "PKI_REFERENCE_NOT_FOUND");
     }
     assert_eq!(reason(pki.0.list("pki/keys")), "SECRET_NOT_FOUND");
@@ -332,4 +337,37 @@ fn cross_signing_keeps_the_signature_algorithm() {
     assert_eq!(signed.issuer.to_string(), "CN=Old");
     assert_eq!(signed.signature.oid, der::oid::db::rfc5912::ID_RSASSA_PSS);
     assert_eq!(signed.signature, decode(&new).signature);
+}
+
+#[test]
+fn an_imported_ca_can_have_a_large_path_length_and_a_crl() {
+    let (key, mut params) = (
+        rcgen::KeyPair::generate().unwrap(),
+        rcgen::CertificateParams::default(),
+    );
+    let constraints = |length: u32| sequence(&[asn1::TRUE, &asn1::integer(&length.to_be_bytes())]);
+    let extension =
+        rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], constraints(0x7fff_ffff));
+    params.custom_extensions.push(extension);
+    let crl = crate::x509::pem::encode("X509 CRL", &sequence(&[]));
+    let bundle = params.self_signed(&key).unwrap().pem() + &key.serialize_pem() + &crl;
+    let data = json!({"pem_bundle": bundle.replace("-----END", "\n-----END")}).to_string();
+    let (mut pki, request) = (Pki::empty(), TestRequest::Write(data.as_bytes()));
+    let imported = pki.0.request("pki/issuers/import/bundle", request).unwrap();
+    assert!(
+        imported
+            .warnings
+            .concat()
+            .contains("CRL in the bundle was not imported")
+    );
+
+    let csr = csr(&name(&[("2.5.4.3", "Team")]), &[]);
+    let signed = pki.post("root/sign-intermediate", json!({"csr": csr}));
+    let extensions = decode(&signed["certificate"]).extensions.unwrap();
+    let inherited = constraints(0x7fff_fffe);
+    assert!(
+        extensions
+            .iter()
+            .any(|one| one.extn_value.as_bytes() == inherited)
+    );
 }

@@ -3,6 +3,7 @@
 
 mod authorities;
 mod leaves;
+mod name_constraints;
 mod role_limits;
 
 use std::{net::IpAddr, time::Duration};

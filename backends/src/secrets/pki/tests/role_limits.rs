@@ -7,10 +7,13 @@ use tenure_core::policy::Identity;
 use x509_cert::ext::pkix::{ExtendedKeyUsage, KeyUsage, KeyUsages};
 
 use super::*;
-use crate::secrets::pki::{
-    name_rules::NameRules,
-    names::{AltNames, DNS, EMAIL, IP, Names, OtherName, URI, ip_bytes},
-    role::Role,
+use crate::{
+    secrets::pki::{
+        name_rules::NameRules,
+        names::{AltNames, Names, OtherName, ip_bytes},
+        role::Role,
+    },
+    x509::name::{DNS, EMAIL, IP, URI},
 };
 
 const FLAGS: [&str; 10] = [
@@ -343,8 +346,8 @@ fn names_follow_the_role() {
         ),
         (
             "allow_any_name",
-            "anything.test * 10.0.0.1",
-            "-a.test a.test. a..test a@b@c \u{212a}.test",
+            "anything.test a.test. * 10.0.0.1",
+            "-a.test a.test.. . a..test a@b@c \u{212a}.test",
         ),
     ] {
         pki.role(json!({"allowed_domains": "shop.test,bücher.test,pr-*.ci.test", flags: true}));
@@ -423,6 +426,50 @@ fn identity_values_are_never_patterns() {
             );
         }
     }
+}
+
+#[test]
+fn blank_entries_and_values_that_change_the_host_allow_nothing() {
+    let role = Role {
+        allowed_domains: vec![String::new()],
+        allowed_user_ids: vec![String::new()],
+        allowed_uri_sans: vec!["https://{{identity.entity.name}}.shop.test/id".to_owned()],
+        allowed_uri_sans_template: true,
+        allow_subdomains: true,
+        require_cn: false,
+        ..Role::new()
+    };
+    let allows = |entity: &str, edit: &dyn Fn(&mut Names)| {
+        let (mut names, mut identity) = (Names::default(), Identity::default());
+        entity.clone_into(&mut identity.name);
+        edit(&mut names);
+        NameRules::new(&role, Some(&identity)).check(&names).is_ok()
+    };
+    assert!(!allows("ann", &|names| names
+        .alt
+        .dns
+        .push("bank.test.".to_owned())));
+    assert!(!allows("ann", &|names| names.user_ids.push(String::new())));
+    for (entity, is_allowed) in [("ann", true), ("bank.test/", false), ("bank.test#", false)] {
+        let uri = format!("https://{entity}.shop.test/id");
+        assert_eq!(
+            allows(entity, &|names| names.alt.uris.push(uri.clone())),
+            is_allowed
+        );
+    }
+}
+
+#[test]
+fn an_ed25519_role_keeps_its_key_bits() {
+    let (mut pki, _) = Pki::with_root();
+    pki.role(json!({"key_type": "ed25519", "key_bits": 2048, "require_cn": false}));
+    assert_eq!(pki.get("roles/r")["key_bits"], 2048);
+    pki.post("issue/r", json!({}));
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    let csr = params.serialize_request(&key).unwrap().pem().unwrap();
+    pki.post("sign/r", json!({"csr": csr}));
 }
 
 #[test]

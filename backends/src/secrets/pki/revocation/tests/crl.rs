@@ -261,3 +261,26 @@ fn supplied_entries_are_signed_and_combined() {
     let foreign = error_of(cluster.write("pki/issuer/b/resign-crls", request));
     assert!(foreign.contains("not signed by this issuer"), "{foreign}");
 }
+
+#[test]
+fn only_the_complete_crl_names_the_delta_crl() {
+    let cluster = &mut cluster();
+    let freshest = |cluster: &mut TestCluster, path| {
+        let list = CertificateList::from_der(&download(cluster, path).body).unwrap();
+        let mut extensions = list.tbs_cert_list.crl_extensions.unwrap().into_iter();
+        let found = extensions.find(|one| one.extn_id == rfc5280::ID_CE_FRESHEST_CRL)?;
+        x509_cert::ext::pkix::FreshestCrl::from_der(found.extn_value.as_bytes()).unwrap();
+        Some(found.extn_value.into_bytes())
+    };
+    let urls = json!({"delta_crl_distribution_points": "{{cluster_path}}/delta", "enable_templating": true});
+    cluster.write("pki/config/urls", urls).unwrap();
+    assert_eq!(freshest(cluster, "crl"), None);
+    let path = json!({"path": "http://pki.test"});
+    cluster.write("pki/config/cluster", path).unwrap();
+    assert!(
+        freshest(cluster, "crl")
+            .unwrap()
+            .ends_with(b"http://pki.test/delta")
+    );
+    assert_eq!(freshest(cluster, "crl/delta"), None);
+}

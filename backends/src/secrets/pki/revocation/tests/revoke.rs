@@ -180,3 +180,35 @@ fn mounting_needs_cluster_version_4() {
     assert_eq!(check(ClusterVersion::V3, "kv"), "OK");
     assert_eq!(check(ClusterVersion::V4, "pki"), "OK");
 }
+
+#[test]
+fn a_negative_serial_number_is_not_reported_as_revoked() {
+    use rcgen::SigningKey;
+
+    use crate::x509::asn1::{self, sequence};
+
+    let (cluster, key) = (&mut cluster(), rcgen::KeyPair::generate().unwrap());
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = params.self_signed(&key).unwrap();
+    let bundle = json!({"pem_bundle": ca.pem() + &key.serialize_pem()});
+    let imported = cluster.write("pki/issuers/import/bundle", bundle).unwrap();
+    let issuer = imported["imported_issuers"][0].as_str().unwrap();
+    let leaf = der_of(
+        &issue_with(cluster, &format!("issuer/{issuer}/issue/unstored"), "1h")["certificate"],
+    );
+    let signed = Signed::parse(&leaf).unwrap();
+    let fields = asn1::parse_sequence(signed.body).unwrap();
+    let mut fields: Vec<_> = fields.iter().map(|field| field.der).collect();
+    fields[1] = &[asn1::INTEGER, 2, 0xe3, 0xfb];
+    let body = sequence(&fields);
+    let signature = asn1::bit_string(&key.sign(&body).unwrap());
+    let negative = pem::encode(
+        pem::CERTIFICATE,
+        &sequence(&[&body, signed.algorithm, &signature]),
+    );
+    let revoked = cluster.write("pki/revoke", json!({"certificate": negative}));
+    assert!(error_of(revoked).contains("negative"));
+    assert!(listed(cluster, issuer).is_empty());
+    assert_eq!(Serial::parse("-1c05"), None);
+}

@@ -1,10 +1,7 @@
 //! Parses certificates and certificate signing requests into slices of their encoding.
 
 use der::{Decode, asn1::ObjectIdentifier, oid::db::rfc5280};
-use x509_cert::{
-    ext::pkix::{BasicConstraints, KeyUsage},
-    time::Time,
-};
+use x509_cert::ext::pkix::KeyUsage;
 
 use super::{
     asn1::{self, BOOLEAN, Element, INTEGER, OCTET_STRING, SEQUENCE, SET, constructed},
@@ -13,12 +10,12 @@ use super::{
 };
 
 /// The attribute of a CSR that holds the requested extensions.
-pub(super) const EXTENSION_REQUEST: ObjectIdentifier =
+pub(crate) const EXTENSION_REQUEST: ObjectIdentifier =
     ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.14");
 
 /// The outer structure of a certificate, CSR or CRL.
 #[derive(Clone, Copy)]
-pub(super) struct Signed<'a> {
+pub(crate) struct Signed<'a> {
     /// The encoded structure that the signature covers.
     pub body: &'a [u8],
     /// The encoded algorithm identifier.
@@ -28,7 +25,11 @@ pub(super) struct Signed<'a> {
 
 impl<'a> Signed<'a> {
     pub fn parse(der: &'a [u8]) -> Option<Self> {
-        let [body, algorithm, signature] = asn1::parse_sequence(der)?[..] else {
+        Self::from_fields(&asn1::parse_sequence(der)?)
+    }
+
+    pub fn from_fields(fields: &[Element<'a>]) -> Option<Self> {
+        let [body, algorithm, signature] = *fields else {
             return None;
         };
         Some(Self {
@@ -45,29 +46,32 @@ impl<'a> Signed<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Extension<'a> {
+pub(crate) struct Extension<'a> {
     /// The content of the object identifier.
     pub id: &'a [u8],
+    pub is_critical: bool,
     /// The encoded value.
     pub value: &'a [u8],
     /// The encoding of the whole extension.
     pub der: &'a [u8],
 }
 
-/// The extensions of a certificate or CSR. No type occurs twice.
+/// The extensions of a certificate, CSR, CRL or OCSP response. No type occurs twice.
 #[derive(Default)]
-pub(super) struct Extensions<'a>(pub Vec<Extension<'a>>);
+pub(crate) struct Extensions<'a>(pub Vec<Extension<'a>>);
 
 impl<'a> Extensions<'a> {
-    fn parse(der: &'a [u8]) -> Option<Self> {
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
         let mut extensions = Vec::new();
         for extension in asn1::parse_sequence(der)? {
-            let (id, value) = match extension.children(SEQUENCE)?[..] {
-                [id, value] | [id, Element { tag: BOOLEAN, .. }, value] => (id, value),
+            let (id, is_critical, value) = match extension.children(SEQUENCE)?[..] {
+                [id, value] => (id, false, value),
+                [id, flag, value] => (id, flag.content_of(BOOLEAN)? != [0], value),
                 _ => return None,
             };
             extensions.push(Extension {
                 id: id.content_of(asn1::OID)?,
+                is_critical,
                 value: value.content_of(OCTET_STRING)?,
                 der: extension.der,
             });
@@ -84,12 +88,41 @@ impl<'a> Extensions<'a> {
         found.map(|extension| extension.value)
     }
 
-    pub fn basic_constraints(&self) -> Option<BasicConstraints> {
-        BasicConstraints::from_der(self.get(&rfc5280::ID_CE_BASIC_CONSTRAINTS)?).ok()
+    /// Returns the items of an extension whose value is a sequence. There are none if it is absent.
+    /// Returns `None` if it is malformed.
+    pub fn list(&self, id: &ObjectIdentifier) -> Option<Vec<Element<'a>>> {
+        self.get(id).map_or(Some(Vec::new()), asn1::parse_sequence)
+    }
+
+    /// Returns the subject alternative names, or `None` if they are malformed.
+    pub fn alt_names(&self) -> Option<Vec<Element<'a>>> {
+        self.list(&rfc5280::ID_CE_SUBJECT_ALT_NAME)
+    }
+
+    /// Returns whether the subject is a CA, and its path length. Returns `None` if the basic
+    /// constraints are malformed.
+    pub fn basic_constraints(&self) -> Option<(bool, Option<u64>)> {
+        let fields = self.list(&rfc5280::ID_CE_BASIC_CONSTRAINTS)?;
+        let (is_ca, rest) = match &fields[..] {
+            [flag, rest @ ..] if flag.der == asn1::TRUE => (true, rest),
+            [flag, rest @ ..] if flag.der == [BOOLEAN, 1, 0] => (false, rest),
+            rest => (false, rest),
+        };
+        match rest {
+            [] => Some((is_ca, None)),
+            [length] => Some((is_ca, Some(asn1::parse_count(length.content_of(INTEGER)?)?))),
+            _ => None,
+        }
     }
 
     pub fn is_ca(&self) -> bool {
-        self.basic_constraints().is_some_and(|found| found.ca)
+        matches!(self.basic_constraints(), Some((true, _)))
+    }
+
+    /// Returns how many levels of CAs may follow this one, or `None` if there is no limit.
+    pub fn path_length(&self) -> Option<u64> {
+        self.basic_constraints()
+            .map_or(Some(0), |(_, length)| length)
     }
 
     /// Returns the key usage, or `None` if it is unrestricted.
@@ -113,13 +146,17 @@ impl<'a> Extensions<'a> {
     }
 }
 
-pub(super) struct Certificate<'a> {
+pub(crate) struct Certificate<'a> {
     pub signed: Signed<'a>,
+    /// The serial number, whose sign is ignored.
     pub serial: Serial,
+    pub encoded_serial: Element<'a>,
+    /// The encoded signature algorithm within the signed part.
+    pub inner_algorithm: &'a [u8],
     /// The issuer's encoded name.
     pub issuer: &'a [u8],
-    /// Unix seconds.
-    pub not_before: u64,
+    /// Unix seconds, or `None` if the time is malformed.
+    pub not_before: Option<u64>,
     /// Unix seconds.
     pub not_after: u64,
     /// The subject's encoded name.
@@ -134,26 +171,30 @@ impl<'a> Certificate<'a> {
         let signed = Signed::parse(der)?;
         let fields = asn1::parse_sequence(signed.body)?;
         let has_version = fields.first()?.tag == constructed(0);
-        let [serial, _, issuer, validity, subject, key, ref rest @ ..] =
-            *fields.get(usize::from(has_version)..)?
+        let [
+            serial,
+            algorithm,
+            issuer,
+            validity,
+            subject,
+            key,
+            ref rest @ ..,
+        ] = *fields.get(usize::from(has_version)..)?
         else {
             return None;
         };
         let [not_before, not_after] = validity.children(SEQUENCE)?[..] else {
             return None;
         };
-        let seconds = |time: Element<'_>| {
-            let time = Time::from_der(time.der).ok()?;
-            Some(time.to_unix_duration().as_secs())
-        };
         let extensions = rest.iter().find(|field| field.tag == constructed(3));
         Some(Self {
             signed,
             serial: Serial::new(serial.content_of(INTEGER)?),
+            encoded_serial: serial,
+            inner_algorithm: algorithm.der,
             issuer: issuer.der,
-            // Times before 1970 are valid, but cannot be decoded.
-            not_before: seconds(not_before).unwrap_or(0),
-            not_after: seconds(not_after)?,
+            not_before: not_before.time(),
+            not_after: not_after.time()?,
             subject: subject.der,
             public_key: key.der,
             extensions: match extensions {
@@ -170,6 +211,10 @@ impl<'a> Certificate<'a> {
             && authority.is_none_or(|id| self.extensions.key_id() == Some(id))
     }
 
+    pub fn has_negative_serial(&self) -> bool {
+        matches!(self.encoded_serial.content, [0x80..=0xff, ..])
+    }
+
     pub fn may_sign_crls(&self) -> bool {
         self.extensions
             .key_usage()
@@ -183,7 +228,7 @@ impl<'a> Certificate<'a> {
 }
 
 /// A certificate signing request (RFC 2986).
-pub(super) struct Csr<'a> {
+pub(crate) struct Csr<'a> {
     pub signed: Signed<'a>,
     /// The subject's encoded name.
     pub subject: &'a [u8],

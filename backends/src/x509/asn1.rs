@@ -5,34 +5,35 @@ use std::time::Duration;
 
 use der::{DateTime, Decode, Length, Reader, SliceReader, asn1::ObjectIdentifier};
 
-pub(super) const BOOLEAN: u8 = 0x01;
-pub(super) const INTEGER: u8 = 0x02;
-pub(super) const BIT_STRING: u8 = 0x03;
-pub(super) const OCTET_STRING: u8 = 0x04;
-pub(super) const OID: u8 = 0x06;
-pub(super) const UTF8_STRING: u8 = 0x0c;
-pub(super) const PRINTABLE_STRING: u8 = 0x13;
-pub(super) const IA5_STRING: u8 = 0x16;
-pub(super) const UTC_TIME: u8 = 0x17;
-pub(super) const GENERALIZED_TIME: u8 = 0x18;
-pub(super) const SEQUENCE: u8 = 0x30;
-pub(super) const SET: u8 = 0x31;
-pub(super) const NULL: &[u8] = &[0x05, 0];
-pub(super) const TRUE: &[u8] = &[BOOLEAN, 1, 0xff];
+pub(crate) const BOOLEAN: u8 = 0x01;
+pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const OID: u8 = 0x06;
+pub(crate) const ENUMERATED: u8 = 0x0a;
+pub(crate) const UTF8_STRING: u8 = 0x0c;
+pub(crate) const PRINTABLE_STRING: u8 = 0x13;
+pub(crate) const IA5_STRING: u8 = 0x16;
+pub(crate) const UTC_TIME: u8 = 0x17;
+pub(crate) const GENERALIZED_TIME: u8 = 0x18;
+pub(crate) const SEQUENCE: u8 = 0x30;
+pub(crate) const SET: u8 = 0x31;
+pub(crate) const NULL: &[u8] = &[0x05, 0];
+pub(crate) const TRUE: &[u8] = &[BOOLEAN, 1, 0xff];
 
 /// Returns the tag of the context-specific primitive element `[number]`.
-pub(super) const fn primitive(number: u8) -> u8 {
+pub(crate) const fn primitive(number: u8) -> u8 {
     0x80 | number
 }
 
 /// Returns the tag of the context-specific constructed element `[number]`.
-pub(super) const fn constructed(number: u8) -> u8 {
+pub(crate) const fn constructed(number: u8) -> u8 {
     0xa0 | number
 }
 
 /// One element of a DER structure.
 #[derive(Clone, Copy)]
-pub(super) struct Element<'a> {
+pub(crate) struct Element<'a> {
     pub tag: u8,
     pub content: &'a [u8],
     /// The whole encoding: tag, length and content.
@@ -45,7 +46,8 @@ impl<'a> Element<'a> {
         Self::split(der).and_then(|(element, rest)| rest.is_empty().then_some(element))
     }
 
-    fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+    /// Parses the first element, and returns the bytes after it too.
+    pub fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut reader = SliceReader::new(bytes).ok()?;
         // X.509 has no tags of more than one byte.
         let tag = reader.read_byte().ok().filter(|tag| tag & 0x1f != 0x1f)?;
@@ -79,15 +81,44 @@ impl<'a> Element<'a> {
     pub fn oid(self) -> Option<ObjectIdentifier> {
         ObjectIdentifier::from_bytes(self.content_of(OID)?).ok()
     }
+
+    /// Decodes a UTCTime or GeneralizedTime as Unix seconds. Times before 1970 become 0.
+    pub fn time(self) -> Option<u64> {
+        let text = str::from_utf8(self.content).ok()?.strip_suffix('Z')?;
+        // Some OCSP responders add a fraction of a second.
+        let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
+        if !(text.bytes().chain(fraction.bytes())).all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let text = match (self.tag, text.len()) {
+            (UTC_TIME, 12) if text < "50" => format!("20{text}"),
+            (UTC_TIME, 12) => format!("19{text}"),
+            (GENERALIZED_TIME, 14) => text.to_owned(),
+            _ => return None,
+        };
+        let year: u16 = text.get(..4)?.parse().ok()?;
+        if year < 1970 {
+            return Some(0);
+        }
+        let pair = |at: usize| text.get(at..at + 2)?.parse::<u8>().ok();
+        let time = DateTime::new(year, pair(4)?, pair(6)?, pair(8)?, pair(10)?, pair(12)?);
+        Some(time.ok()?.unix_duration().as_secs())
+    }
+}
+
+/// Decodes the content of an integer that must not be negative. A large one becomes `u64::MAX`.
+pub(crate) fn parse_count(content: &[u8]) -> Option<u64> {
+    let append = |count: u64, byte: &u8| count.saturating_mul(256).saturating_add((*byte).into());
+    matches!(content, [..0x80, ..]).then(|| content.iter().fold(0, append))
 }
 
 /// Returns the elements of the sequence that `der` encodes.
-pub(super) fn parse_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
+pub(crate) fn parse_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
     Element::parse(der)?.children(SEQUENCE)
 }
 
 /// Encodes an element whose content is the concatenation of `parts`.
-pub(super) fn element(tag: u8, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
+pub(crate) fn element(tag: u8, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.as_ref().len()).sum();
     let bytes = length.to_be_bytes();
     let digits = without_leading_zeros(&bytes);
@@ -104,12 +135,12 @@ pub(super) fn element(tag: u8, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
 }
 
 /// Encodes a sequence of encoded elements. An empty part stands for an absent optional element.
-pub(super) fn sequence(parts: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn sequence(parts: &[&[u8]]) -> Vec<u8> {
     element(SEQUENCE, parts)
 }
 
 /// Returns a big-endian number without leading zeros. Zero keeps one byte.
-pub(super) fn without_leading_zeros(mut number: &[u8]) -> &[u8] {
+pub(crate) fn without_leading_zeros(mut number: &[u8]) -> &[u8] {
     while let [0, rest @ ..] = number
         && !rest.is_empty()
     {
@@ -119,24 +150,24 @@ pub(super) fn without_leading_zeros(mut number: &[u8]) -> &[u8] {
 }
 
 /// Encodes an unsigned big-endian number.
-pub(super) fn integer(number: &[u8]) -> Vec<u8> {
+pub(crate) fn integer(number: &[u8]) -> Vec<u8> {
     match without_leading_zeros(number) {
         digits @ [..0x80, ..] => element(INTEGER, &[digits]),
         digits => element(INTEGER, &[&[0], digits]),
     }
 }
 
-pub(super) fn bit_string(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn bit_string(bytes: &[u8]) -> Vec<u8> {
     element(BIT_STRING, &[&[0], bytes])
 }
 
-pub(super) fn oid(oid: &ObjectIdentifier) -> Vec<u8> {
+pub(crate) fn oid(oid: &ObjectIdentifier) -> Vec<u8> {
     element(OID, &[oid.as_bytes()])
 }
 
 /// Encodes Unix seconds as RFC 5280 requires: UTCTime before 2050, and GeneralizedTime from then
 /// on. Returns `None` after the year 9999.
-pub(super) fn time(seconds: u64) -> Option<Vec<u8>> {
+pub(crate) fn time(seconds: u64) -> Option<Vec<u8>> {
     let time = DateTime::from_unix_duration(Duration::from_secs(seconds)).ok()?;
     let (year, month, day) = (time.year(), time.month(), time.day());
     let (hour, minutes, seconds) = (time.hour(), time.minutes(), time.seconds());
@@ -148,14 +179,14 @@ pub(super) fn time(seconds: u64) -> Option<Vec<u8>> {
 }
 
 /// Encodes an X.509 extension with the given encoded value.
-pub(super) fn extension(id: &ObjectIdentifier, is_critical: bool, value: &[u8]) -> Vec<u8> {
+pub(crate) fn extension(id: &ObjectIdentifier, is_critical: bool, value: &[u8]) -> Vec<u8> {
     let critical = if is_critical { TRUE } else { &[] };
     sequence(&[&oid(id), critical, &element(OCTET_STRING, &[value])])
 }
 
 /// Encodes an object identifier given in dotted form. Unlike [`ObjectIdentifier`], this accepts any
 /// length, and arcs as large as a UUID.
-pub(super) fn parse_oid(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn parse_oid(text: &str) -> Option<Vec<u8>> {
     let arcs = text.split('.').map(|arc| {
         let is_number = arc.bytes().all(|byte| byte.is_ascii_digit());
         arc.parse::<u128>().ok().filter(|_| is_number)

@@ -6,7 +6,7 @@ use super::asn1;
 
 /// A serial number: unsigned, big-endian and without leading zeros.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Serial(Vec<u8>);
+pub(crate) struct Serial(Vec<u8>);
 
 impl Serial {
     /// The size of a generated serial number, and the limit of RFC 5280.
@@ -22,10 +22,11 @@ impl Serial {
         Self::new(&bytes)
     }
 
-    /// Parses hexadecimal bytes in either case, separated by colons, hyphens or nothing.
+    /// Parses hexadecimal bytes in either case, separated by colons, hyphens or nothing. A
+    /// negative number is rejected.
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = hex::decode(text.trim().replace([':', '-'], "")).ok()?;
-        (!bytes.is_empty()).then(|| Self::new(&bytes))
+        (!bytes.is_empty() && !text.trim().starts_with('-')).then(|| Self::new(&bytes))
     }
 
     pub fn as_bytes(&self) -> &[u8] {
@@ -41,7 +42,7 @@ impl fmt::Display for Serial {
 }
 
 /// Formats bytes as lower-case hexadecimal, separated by colons.
-pub(super) fn colon_hex(bytes: &[u8]) -> String {
+pub(crate) fn colon_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 3);
     for byte in bytes {
         let digits = [byte >> 4, byte & 0xf].map(|digit| char::from_digit(digit.into(), 16));

@@ -18,7 +18,7 @@ const ECDSA_WITH_SHA_1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840
 
 /// The algorithm and size of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KeyKind {
+pub(crate) enum KeyKind {
     /// An RSA key with this number of bits.
     Rsa(usize),
     P256,
@@ -55,7 +55,7 @@ impl KeyKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hash {
+pub(crate) enum Hash {
     Sha256,
     Sha384,
     Sha512,
@@ -82,7 +82,7 @@ impl Hash {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Algorithm {
+pub(crate) enum Algorithm {
     RsaPkcs1(Hash),
     RsaPss(Hash),
     Ecdsa(Hash),
@@ -177,7 +177,7 @@ impl Algorithm {
 
 /// A parsed SubjectPublicKeyInfo of a supported type.
 #[derive(Clone, Copy)]
-pub(super) struct PublicKey<'a> {
+pub(crate) struct PublicKey<'a> {
     pub kind: KeyKind,
     /// The content of the key's bit string.
     pub bytes: &'a [u8],
