@@ -53,7 +53,7 @@ fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "issuer": Name::from_der(certificate.issuer).unwrap_or_default().to_string(),
             "key_type": kind.map(|kind| kind.name()),
             "key_bits": kind.map(|kind| kind.bits()),
-            "not_before": format_time(certificate.not_before),
+            "not_before": format_time(certificate.not_before.unwrap_or(0)),
             "not_after": format_time(certificate.not_after),
         });
         reply.key_info.insert(serial.clone(), info.to_string());

@@ -7,7 +7,7 @@ use x509_cert::ext::pkix::{
 };
 
 use super::*;
-use crate::{Target, secrets::pki::names::DNS};
+use crate::{Target, x509::name::DNS};
 
 #[test]
 fn post_resets_a_role_and_patch_merges() {
