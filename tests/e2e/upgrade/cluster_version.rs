@@ -1,5 +1,5 @@
-//! Raises the cluster version, which gates new features and storage formats, of a cluster that the
-//! last release created.
+//! Raises the cluster version, which gates new features and storage formats, of a cluster that an
+//! earlier release created.
 
 use std::io::Cursor;
 
@@ -84,12 +84,12 @@ fn a_newer_snapshot_needs_the_raise_and_an_older_one_does_not_undo_it() {
         expect_version(&cluster, CURRENT, 0).await?;
         cluster.node_mut(0)?.kill();
 
-        let fixture = Fixture::load("82242ea-static");
+        let fixture = Fixture::load("b3874eb5-static");
         let cluster = fixture.open_data_directory(scenario).await?;
         let restored = restore(&cluster.client()?, newer).await;
         let error = expect_error(restored, "CLUSTER_VERSION_TOO_LOW")?;
         ensure(error.contains(RAISE_COMMAND), || error)?;
-        expect_version(&cluster, 1, CURRENT).await
+        expect_version(&cluster, 4, CURRENT).await
     });
 }
 
