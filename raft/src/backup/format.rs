@@ -3,6 +3,9 @@
 //!
 //! The decoder treats input as untrusted: lengths are bounded, all data is checksummed, records
 //! must be in key order, and a file is complete only with its end frame.
+//!
+//! Released CLIs verify the checksums of files from later releases. The preamble, the framing, the
+//! frame size limit and the end frame must therefore never change.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -89,6 +92,15 @@ impl Encoder {
         bytes.into()
     }
 
+    /// Encodes a frame of a kind that only a later release knows.
+    #[cfg(test)]
+    pub fn unknown_frame(&mut self) -> Bytes {
+        let mut bytes = Vec::new();
+        put_frame(&mut bytes, u8::MAX, &"payload".to_owned());
+        self.digest.update(&bytes);
+        bytes.into()
+    }
+
     /// Encodes the end frame.
     pub fn end(self) -> Bytes {
         let end = BackupEnd {
@@ -151,8 +163,17 @@ pub struct Summary {
     pub sha256: [u8; 32],
 }
 
+impl Summary {
+    /// Returns whether this build does not support the file's cluster version. Only the checksums
+    /// of such a file have been verified.
+    pub fn is_newer(&self) -> bool {
+        self.cluster_version > CLUSTER_VERSION
+    }
+}
+
 /// Decodes a file from chunks of any size.
 pub struct Decoder {
+    accepts_newer: bool,
     buffer: BytesMut,
     digest: Context,
     /// 0 until the preamble is read.
@@ -167,6 +188,7 @@ pub struct Decoder {
 impl Default for Decoder {
     fn default() -> Self {
         Self {
+            accepts_newer: false,
             buffer: BytesMut::new(),
             digest: Context::new(&SHA256),
             cluster_version: 0,
@@ -180,6 +202,15 @@ impl Default for Decoder {
 }
 
 impl Decoder {
+    /// Returns a decoder that also accepts a file of a newer cluster version. It verifies only the
+    /// checksums of such a file and returns none of its records, so it must not feed a restore.
+    pub fn accepting_newer() -> Self {
+        Self {
+            accepts_newer: true,
+            ..Self::default()
+        }
+    }
+
     /// Appends input. Drain complete frames with [`Self::next_frame`] before pushing more.
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len() as u64;
@@ -217,8 +248,9 @@ impl Decoder {
         frame.advance(FRAME_HEADER_BYTES);
         let decoded = match kind {
             KIND_HEADER => self.decode_header(frame)?,
-            KIND_RECORDS => self.decode_records(frame)?,
             KIND_END => return self.decode_end(frame).map(Some),
+            _ if self.is_newer() => BackupFrame::Records(Vec::new()),
+            KIND_RECORDS => self.decode_records(frame)?,
             _ => return Err(FormatError::Malformed("unknown frame type")),
         };
         self.digest.update(&raw_frame);
@@ -237,6 +269,10 @@ impl Decoder {
         }
     }
 
+    fn is_newer(&self) -> bool {
+        self.cluster_version > CLUSTER_VERSION
+    }
+
     fn read_preamble(&mut self) -> Result<bool, FormatError> {
         let seen = self.buffer.len().min(MAGIC.len());
         if !self.buffer.starts_with(&MAGIC[..seen]) {
@@ -249,8 +285,8 @@ impl Decoder {
         self.digest.update(&preamble);
         let mut version = &preamble[MAGIC.len()..];
         match version.get_u32() {
-            found @ 1..=CLUSTER_VERSION => self.cluster_version = found,
             0 => return Err(FormatError::NotASnapshot),
+            found if found <= CLUSTER_VERSION || self.accepts_newer => self.cluster_version = found,
             found => return Err(FormatError::Newer { found }),
         }
         Ok(true)
@@ -294,7 +330,8 @@ impl Decoder {
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
         let end: BackupEnd = decode("backup end frame", payload)?;
         let digest = self.digest.clone().finish();
-        if end.sha256.as_ref() != digest.as_ref() || end.records != self.records {
+        let is_count_valid = self.is_newer() || end.records == self.records;
+        if end.sha256.as_ref() != digest.as_ref() || !is_count_valid {
             return Err(FormatError::Checksum);
         }
         let mut sha256 = [0; 32];
@@ -305,7 +342,7 @@ impl Decoder {
             time_ms: header.time_ms,
             version: header.version,
             cluster_version: self.cluster_version,
-            records: self.records,
+            records: end.records,
             bytes: self.bytes,
             sha256,
         };

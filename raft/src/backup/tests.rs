@@ -41,7 +41,14 @@ fn frames(count: u64, per_frame: usize) -> Vec<Bytes> {
 }
 
 fn read(bytes: &[u8], chunk_size: usize) -> Result<(Vec<BackupRecord>, Summary), FormatError> {
-    let mut decoder = Decoder::default();
+    read_with(Decoder::default(), bytes, chunk_size)
+}
+
+fn read_with(
+    mut decoder: Decoder,
+    bytes: &[u8],
+    chunk_size: usize,
+) -> Result<(Vec<BackupRecord>, Summary), FormatError> {
     let mut records = Vec::new();
     for chunk in bytes.chunks(chunk_size) {
         decoder.push(chunk);
@@ -152,6 +159,35 @@ fn foreign_and_newer_files_get_distinct_errors() {
         read(&version_zero, 9).unwrap_err(),
         FormatError::NotASnapshot
     );
+}
+
+#[test]
+fn a_newer_file_can_be_verified_by_its_checksums_only() {
+    let verify = |file: &[u8]| read_with(Decoder::accepting_newer(), file, 50);
+    let frames = |version| {
+        let (mut encoder, first) = Encoder::begin(version, &header());
+        let unordered = encoder.records(vec![record(2), record(1)]);
+        vec![first, unordered, encoder.unknown_frame(), encoder.end()]
+    };
+    assert!(verify(&frames(CLUSTER_VERSION).concat()).is_err());
+
+    let frames = frames(CLUSTER_VERSION + 1);
+    let file = frames.concat();
+    let (records, summary) = verify(&file).unwrap();
+    assert!(records.is_empty() && summary.is_newer());
+    assert_eq!((summary.records, summary.revision), (2, 900));
+    assert!(matches!(read(&file, 50), Err(FormatError::Newer { .. })));
+    for at in 0..file.len() {
+        assert!(verify(&file[..at]).is_err(), "{at} bytes");
+        let mut flipped = file.clone();
+        flipped[at] ^= 0x10;
+        assert!(verify(&flipped).is_err(), "byte {at}");
+    }
+    for omitted in 0..frames.len() {
+        let mut altered = frames.clone();
+        altered.remove(omitted);
+        assert!(verify(&altered.concat()).is_err(), "frame {omitted}");
+    }
 }
 
 /// Valid frames whose records could not come from a real state.

@@ -4,6 +4,7 @@
 mod cluster_version;
 mod fixture;
 mod interfaces;
+mod newer_snapshot;
 mod released_sdk;
 mod stored_data;
 mod tables;

@@ -1,7 +1,8 @@
 //! `tenure operator raft snapshot` and `tenure operator expiration`.
 //!
 //! A saved snapshot gets its final name only after it is verified and synced, so a file with that
-//! name is always complete.
+//! name is always complete. The CLI may be older than the cluster, so it accepts snapshots of any
+//! cluster version, and leaves it to the server to reject one that it cannot restore.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -93,6 +94,7 @@ pub(crate) async fn run(
 async fn save(args: SaveArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = args.connection.client(context.env, context.console)?;
     let summary = save_to(&client, &args.file).await?;
+    warn_if_newer(&summary, context);
     context.console.line(&format!(
         "Success! Saved {} records in {} bytes, revision {}, to {}",
         summary.records,
@@ -100,6 +102,16 @@ async fn save(args: SaveArgs, context: &mut Context<'_>) -> Result<(), Failure> 
         summary.revision,
         args.file.display()
     ))
+}
+
+fn warn_if_newer(summary: &Summary, context: &mut Context<'_>) {
+    if summary.is_newer() {
+        context.console.error(&format!(
+            "WARNING! The snapshot has cluster version {}, which is newer than this CLI. Only its \
+             checksums were verified; upgrade the CLI to verify its records too.",
+            summary.cluster_version
+        ));
+    }
 }
 
 async fn save_to(client: &Client, path: &Path) -> Result<Summary, Failure> {
@@ -114,7 +126,7 @@ async fn save_to(client: &Client, path: &Path) -> Result<Summary, Failure> {
         .save_snapshot()
         .await
         .map_err(|e| request_failed(&e))?;
-    let mut decoder = Decoder::default();
+    let mut decoder = Decoder::accepting_newer();
     while let Some(chunk) = snapshot
         .next_chunk()
         .await
@@ -255,6 +267,7 @@ struct InspectBody {
 
 fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let summary = verify_file(&args.file)?;
+    warn_if_newer(&summary, context);
     let body = InspectBody {
         cluster_id: hex::encode(&summary.cluster_id),
         revision: summary.revision,
@@ -300,7 +313,7 @@ fn verify_file(path: &Path) -> Result<Summary, Failure> {
     };
     let progress = Progress::start("Verifying snapshot", file_progress_unit(path));
     let mut file = progress.counter().track(File::open(path).map_err(failed)?);
-    let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
+    let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::accepting_newer());
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let length = file.read(&mut buffer).map_err(failed)?;
