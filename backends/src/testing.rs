@@ -345,13 +345,15 @@ impl TestCluster {
 
     /// Fetches a document from the HTTPS mock. Nothing is cached.
     fn document(&self, request: &DocumentRequest) -> DocumentResult {
-        match (self.https_mock)(&request.to_https()) {
-            Some((200, body)) => Ok(Document {
-                body: body.to_string().into_bytes().into(),
-                is_cached: false,
-            }),
-            _ => Err("connection refused".to_owned()),
-        }
+        let Some((200, json)) = (self.https_mock)(&request.to_https()) else {
+            return Err("connection refused".to_owned());
+        };
+        let body = json.to_string().into_bytes();
+        request.check(&body)?;
+        Ok(Document {
+            body: body.into(),
+            is_cached: false,
+        })
     }
 
     /// Runs the mount's periodic task to completion.

@@ -175,9 +175,12 @@ pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
 pub use tenure_outbound::limits::OUTBOUND_REQUEST_MS_MAX;
 /// Retries of an auth method's HTTPS request after a transient failure.
 pub const HTTPS_RETRIES: u32 = 3;
-/// How long a cached document, such as an issuer's keys, is used before it is fetched again.
+/// How long a cached document, such as an issuer's keys, is used while its server is reachable.
 pub const DOCUMENT_FRESH_MS: u64 = 5 * 60_000;
-/// How long a cached document is used if it cannot be fetched again.
+/// The age at which a cached document is fetched again in the background. It leaves time for that
+/// fetch to succeed or fail while the document is still fresh.
+pub const DOCUMENT_REFRESH_MS: u64 = DOCUMENT_FRESH_MS - 4 * OUTBOUND_REQUEST_MS_MAX;
+/// How long a cached document is used if it cannot be fetched again, and kept if nothing reads it.
 pub const DOCUMENT_USABLE_MS: u64 = 60 * 60_000;
 /// Number of times that a cached document can be fetched in quick succession.
 pub const DOCUMENT_FETCH_BURST: u32 = 3;

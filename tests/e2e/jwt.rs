@@ -63,6 +63,8 @@ struct ProviderState {
     key: IssuerKey,
     key_requests: u64,
     token_requests: u64,
+    /// Replaces the next discovery document.
+    bad_discovery: Option<Value>,
 }
 
 /// A provider whose authorization code is the login's nonce. It accepts a code repeatedly.
@@ -78,6 +80,7 @@ impl FakeProvider {
             key: IssuerKey::generate("1")?,
             key_requests: 0,
             token_requests: 0,
+            bad_discovery: None,
         }));
         let shared = Arc::clone(&state);
         let handler = move |head: &str, body: &str| {
@@ -93,12 +96,12 @@ impl FakeProvider {
                     let claims = json!({"iss": issuer, "nonce": parameter(body, "code")});
                     json!({"id_token": state.key.sign(claims).ok()})
                 }
-                _ => json!({
+                _ => state.bad_discovery.take().unwrap_or(json!({
                     "issuer": issuer,
                     "jwks_uri": format!("{issuer}/keys"),
                     "authorization_endpoint": format!("{issuer}/authorize"),
                     "token_endpoint": format!("{issuer}/token"),
-                }),
+                })),
             };
             ("200 OK", response)
         };
@@ -210,6 +213,32 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
         shell.run_ok_with_input(&login, &third)?;
         let lookup = shell.run_ok(&["token", "lookup"])?;
         ensure(lookup.contains("oidc-ann"), || lookup)
+    });
+}
+
+#[test]
+fn logins_recover_from_one_bad_discovery_document() {
+    run("jwt::one_bad_discovery_document", async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let provider = FakeProvider::start(&cluster, scenario).await?;
+        let mut http = Http::connect(&cluster, 0, "").await?;
+        let jwt = provider.rotate("1")?;
+        let issuer = format!("https://{}", provider.stub.address);
+        let without_endpoints = json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")});
+        for bad in [
+            json!({"message": "down for maintenance"}),
+            json!({"issuer": issuer, "jwks_uri": format!("{issuer}/moved")}),
+            without_endpoints,
+        ] {
+            provider.configure(&cluster).await?;
+            provider.state().bad_discovery = Some(bad);
+            log_in(&mut http, &jwt).await?;
+            log_in(&mut http, &jwt).await?.must_be(200)?;
+            let request = json!({"redirect_uri": REDIRECT_URI}).to_string();
+            let started = http.request("POST", "auth/oidc/oidc/auth_url", &request);
+            started.await?.must_be(200)?;
+        }
+        Ok(())
     });
 }
 

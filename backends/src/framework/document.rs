@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
 use tenure_core::{request_error::RequestError, types::MountId};
 
 use super::{
@@ -11,9 +12,29 @@ use super::{
     request::Request,
 };
 
+/// A kind of document. A response that is not of the expected kind counts as a failed fetch, so it
+/// never replaces a cached copy.
+#[derive(Clone, Copy)]
+pub struct DocumentKind {
+    /// The name, which must be unique. Logs and errors show it.
+    pub name: &'static str,
+    /// Checks the JSON that a URL returned, and describes what is wrong with it.
+    pub check: fn(json: &Value, url: &str) -> Result<(), String>,
+}
+
+impl PartialEq for DocumentKind {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for DocumentKind {}
+
 /// A request for a document.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DocumentRequest {
+    /// What the URL must return.
+    pub kind: DocumentKind,
     /// The URL, which must come from the mount's configuration and not from the caller.
     pub url: String,
     /// PEM-encoded CA certificates for verifying the server. If empty, the system's trust store is
@@ -39,6 +60,15 @@ impl DocumentRequest {
             ca_certs: self.ca_certs.clone(),
         }
     }
+
+    /// Checks that a response body is the requested document.
+    ///
+    /// # Errors
+    /// Describes what is wrong with the body.
+    pub fn check(&self, body: &[u8]) -> Result<(), String> {
+        let json = serde_json::from_slice(body).map_err(|_| "the response is not JSON")?;
+        (self.kind.check)(&json, &self.url)
+    }
 }
 
 /// The part of the cache that belongs to one configuration of a mount.
@@ -53,7 +83,7 @@ pub struct CacheScope {
 /// A fetched document.
 #[derive(Clone, Debug)]
 pub struct Document {
-    /// The JSON text.
+    /// The JSON text, which has passed [`DocumentRequest::check`].
     pub body: Arc<[u8]>,
     /// Whether this copy is older than the request.
     pub is_cached: bool,

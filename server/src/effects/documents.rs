@@ -2,35 +2,40 @@
 //!
 //! Unauthenticated callers trigger these fetches. Each cached document therefore has at most one
 //! fetch in progress and a budget of fetches, which failed ones also spend.
+//!
+//! A copy that is no longer fresh may hold a withdrawn key, so it is returned only after an attempt
+//! to replace it has failed. A background task makes that attempt before the copy gets so old, which
+//! spares callers the wait for a server that hangs.
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
-use serde::de::IgnoredAny;
-use tenure_backends::{
-    document::{CacheScope, Document, DocumentRequest, DocumentResult},
-    external_call::HttpsRequest,
-};
-use tokio::time::{Instant, timeout_at};
+use futures_util::{FutureExt, future::BoxFuture};
+use tenure_backends::document::{CacheScope, Document, DocumentRequest, DocumentResult};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::https::{self, Delivery, EgressPolicy};
 use crate::limits::{
-    DOCUMENT_FETCH_BURST, DOCUMENT_FETCH_INTERVAL_MS, DOCUMENT_FRESH_MS, DOCUMENT_USABLE_MS,
-    DOCUMENTS_PER_MOUNT_MAX, OUTBOUND_REQUEST_MS_MAX,
+    DOCUMENT_FETCH_BURST, DOCUMENT_FETCH_INTERVAL_MS, DOCUMENT_FRESH_MS, DOCUMENT_REFRESH_MS,
+    DOCUMENT_USABLE_MS, DOCUMENTS_PER_MOUNT_MAX, OUTBOUND_REQUEST_MS_MAX,
 };
 
 #[cfg(test)]
 mod tests;
 
 const FRESH: Duration = Duration::from_millis(DOCUMENT_FRESH_MS);
+const REFRESH: Duration = Duration::from_millis(DOCUMENT_REFRESH_MS);
 const USABLE: Duration = Duration::from_millis(DOCUMENT_USABLE_MS);
 const FETCH_INTERVAL: Duration = Duration::from_millis(DOCUMENT_FETCH_INTERVAL_MS);
 
 /// A document's text, or why it could not be fetched.
 type Fetched = Result<Arc<[u8]>, String>;
+
+/// Starts a fetch of one document.
+type Fetch = Box<dyn Fn() -> BoxFuture<'static, Fetched> + Send + Sync>;
 
 /// A node's cache of documents.
 #[derive(Default)]
@@ -41,17 +46,19 @@ pub struct DocumentCache {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct CacheKey {
     scope: CacheScope,
+    kind: &'static str,
     url: String,
 }
 
 struct Entry {
+    fetch: Fetch,
     status: Mutex<Status>,
     /// Held during a fetch.
     fetching: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct Status {
-    /// The last copy, and when it arrived.
+    /// The last copy, and when it was requested.
     copy: Option<(Arc<[u8]>, Instant)>,
     /// Why the last fetch failed, if it did.
     problem: Option<String>,
@@ -59,6 +66,8 @@ struct Status {
     fetches: u64,
     /// When the budget is full again. Each fetch moves this one interval ahead.
     budget_full_at: Instant,
+    /// When a caller last read the entry.
+    used_at: Instant,
 }
 
 impl Status {
@@ -66,6 +75,11 @@ impl Status {
     fn copy_within(&self, age_max: Duration) -> Option<Arc<[u8]>> {
         let (body, fetched_at) = self.copy.as_ref()?;
         (fetched_at.elapsed() < age_max).then(|| Arc::clone(body))
+    }
+
+    /// Returns whether the entry has not been read for so long that it is no longer kept fresh.
+    fn is_idle(&self) -> bool {
+        self.used_at.elapsed() >= USABLE
     }
 
     /// Spends one fetch of the budget. Returns false if none is left.
@@ -91,39 +105,38 @@ impl DocumentCache {
     /// No usable copy is cached, and the document could not be fetched by the deadline. After a
     /// failure, only a refresh fetches it again.
     pub async fn get(&self, request: &DocumentRequest, deadline: Instant) -> DocumentResult {
-        self.get_with(request, deadline, || fetch(request.to_https()))
-            .await
+        let owned = request.clone();
+        let fetch = Box::new(move || fetch(owned.clone()).boxed());
+        self.get_with(request, deadline, fetch).await
     }
 
-    async fn get_with<F>(
+    async fn get_with(
         &self,
         request: &DocumentRequest,
         deadline: Instant,
-        fetch: impl FnOnce() -> F,
-    ) -> DocumentResult
-    where
-        F: Future<Output = Fetched> + Send + 'static,
-    {
+        fetch: Fetch,
+    ) -> DocumentResult {
         let timed_out = || "the request timed out".to_owned();
         let document = |body, is_cached| Document { body, is_cached };
         let Some(scope) = request.cache else {
             let fetched = timeout_at(deadline, fetch()).await;
             return Ok(document(fetched.map_err(|_| timed_out())??, false));
         };
-        let entry = self.entry(scope, &request.url);
+        let key = CacheKey {
+            scope,
+            kind: request.kind.name,
+            url: request.url.clone(),
+        };
+        let entry = self.entry(key, fetch);
         let fetches_before = {
             let status = lock(&entry.status);
-            // The caller may have other documents to try before it waits for a failing server.
-            if let Some(problem) = &status.problem
-                && !request.refresh
-                && status.copy_within(USABLE).is_none()
-            {
-                return Err(problem.clone());
-            }
-            // During an outage, only one caller at a time waits for the server.
-            let is_retrying = status.problem.is_some() && entry.fetching.try_lock().is_err();
-            let copy = status.copy_within(if is_retrying { USABLE } else { FRESH });
-            match copy.filter(|_| !request.refresh) {
+            let cached = match &status.problem {
+                _ if request.refresh => None,
+                // The caller may have other documents to try before it waits for a failing server.
+                Some(problem) => Some(status.copy_within(USABLE).ok_or_else(|| problem.clone())?),
+                None => status.copy_within(FRESH),
+            };
+            match cached {
                 Some(body) => return Ok(document(body, true)),
                 None => status.fetches,
             }
@@ -132,59 +145,84 @@ impl DocumentCache {
         let now = Instant::now();
         let halfway = now + deadline.saturating_duration_since(now) / 2;
         let has_copy = lock(&entry.status).copy_within(USABLE).is_some();
-        let update = Arc::clone(&entry).update(fetches_before, fetch);
+        let update = Arc::clone(&entry).update(fetches_before);
         let _ = timeout_at(if has_copy { halfway } else { deadline }, update).await;
 
         let status = lock(&entry.status);
         let is_new = status.fetches != fetches_before && status.problem.is_none();
-        match status.copy_within(USABLE) {
+        let age_max = status.problem.as_ref().map_or(FRESH, |_| USABLE);
+        match status.copy_within(age_max) {
             Some(body) => Ok(document(body, !is_new)),
             None => Err(status.problem.clone().unwrap_or_else(timed_out)),
         }
     }
 
     /// Returns a document's entry. Adding one drops the entries that are no longer needed.
-    fn entry(&self, scope: CacheScope, url: &str) -> Arc<Entry> {
-        let url = url.to_owned();
-        let key = CacheKey { scope, url };
+    fn entry(&self, key: CacheKey, fetch: Fetch) -> Arc<Entry> {
+        let scope = key.scope;
         let mut entries = lock(&self.entries);
         if let Some(entry) = entries.get(&key) {
-            return Arc::clone(entry);
+            let mut status = lock(&entry.status);
+            if !status.is_idle() {
+                status.used_at = Instant::now();
+                return Arc::clone(entry);
+            }
         }
-        // The budget is full again shortly after an entry's last fetch.
-        let last_fetch = |entry: &Entry| lock(&entry.status).budget_full_at;
         entries.retain(|other, entry| {
             let is_superseded = other.scope.mount == scope.mount && other.scope != scope;
-            !is_superseded && last_fetch(entry).elapsed() < USABLE
+            !is_superseded && !lock(&entry.status).is_idle()
         });
         let in_scope = || entries.iter().filter(|(other, _)| other.scope == scope);
         if in_scope().count() >= DOCUMENTS_PER_MOUNT_MAX
-            && let Some((oldest, _)) = in_scope().min_by_key(|(_, entry)| last_fetch(entry))
+            && let Some((oldest, _)) = in_scope().min_by_key(|(_, one)| lock(&one.status).used_at)
         {
             let oldest = oldest.clone();
             entries.remove(&oldest);
         }
         let entry = Arc::new(Entry {
+            fetch,
             status: Mutex::new(Status {
                 copy: None,
                 problem: None,
                 fetches: 0,
                 budget_full_at: Instant::now(),
+                used_at: Instant::now(),
             }),
             fetching: Arc::default(),
         });
+        tokio::spawn(keep_fresh(Arc::downgrade(&entry)));
         entries.insert(key, Arc::clone(&entry));
         entry
+    }
+}
+
+/// Replaces an entry's copy when it gets old, until the entry is dropped or idle. A failed fetch is
+/// retried for as long as the copy is usable.
+async fn keep_fresh(entry: Weak<Entry>) {
+    loop {
+        sleep(FETCH_INTERVAL).await;
+        let Some(entry) = entry.upgrade() else {
+            return;
+        };
+        let (is_due, fetches) = {
+            let status = lock(&entry.status);
+            if status.is_idle() {
+                return;
+            }
+            let is_old = status.copy_within(REFRESH).is_none();
+            let is_due = is_old && status.copy_within(USABLE).is_some();
+            (is_due, status.fetches)
+        };
+        if is_due {
+            entry.update(fetches).await;
+        }
     }
 }
 
 impl Entry {
     /// Fetches the document, unless another caller has done so since `fetches_before` or the budget
     /// is spent.
-    async fn update<F>(self: Arc<Self>, fetches_before: u64, fetch: impl FnOnce() -> F)
-    where
-        F: Future<Output = Fetched> + Send + 'static,
-    {
+    async fn update(self: Arc<Self>, fetches_before: u64) {
         let guard = Arc::clone(&self.fetching).lock_owned().await;
         {
             let mut status = lock(&self.status);
@@ -194,19 +232,21 @@ impl Entry {
         }
         // The fetch has its own task. Otherwise callers could spend the budget and disconnect, and
         // no fetch would ever finish.
-        let fetch = fetch();
         let task = tokio::spawn(async move {
             let _guard = guard;
-            let fetched = fetch.await;
+            let requested_at = Instant::now();
+            let fetched = (self.fetch)().await;
             let mut status = lock(&self.status);
             status.fetches += 1;
             status.problem = match fetched {
                 Ok(body) => {
-                    status.copy = Some((body, Instant::now()));
+                    status.copy = Some((body, requested_at));
                     None
                 }
                 Err(problem) => {
-                    tracing::warn!(problem, "failed to fetch a document for an auth method");
+                    if status.problem.as_ref() != Some(&problem) {
+                        tracing::warn!(problem, "failed to fetch a document for an auth method");
+                    }
                     Some(problem)
                 }
             };
@@ -215,16 +255,16 @@ impl Entry {
     }
 }
 
-async fn fetch(outgoing: HttpsRequest) -> Fetched {
+async fn fetch(request: DocumentRequest) -> Fetched {
     let timeout = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-    let policy = EgressPolicy::AllowHttp;
+    let (outgoing, policy) = (request.to_https(), EgressPolicy::AllowHttp);
     let response = https::request(&outgoing, policy, Delivery::Repeatable, timeout).await;
     match response.map_err(|error| error.problem)? {
-        // An error page with the status 200 must not replace a good copy.
-        (200, body) if serde_json::from_slice::<IgnoredAny>(&body).is_err() => {
-            Err("the response is not JSON".to_owned())
+        (200, body) => {
+            let body = https::decompress(body)?;
+            request.check(&body)?;
+            Ok(body.as_slice().into())
         }
-        (200, body) => Ok(body.as_slice().into()),
         (300..400, _) => Err("the server responded with a redirect, which is not followed".into()),
         (status, _) => Err(format!("the server responded {status}")),
     }

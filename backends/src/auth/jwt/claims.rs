@@ -39,6 +39,14 @@ pub(super) fn items(value: &Value) -> &[Value] {
     }
 }
 
+/// Returns a whole number, whether it is written as `3` or as `3.0`. Returns `None` for a number so
+/// large that parsing may have rounded it.
+fn integer(value: &Value) -> Option<i64> {
+    let exact_max = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+    let number = value.as_f64()?;
+    (number.fract() == 0.0 && number.abs() < exact_max).then_some(number as i64)
+}
+
 /// Returns a role's leeway in seconds: 0 selects the default, and a negative value means none.
 fn leeway(seconds: i64, default: i64) -> f64 {
     match seconds {
@@ -96,6 +104,18 @@ impl Claims {
     /// Checks that the token is valid at `now`. As in Vault, the expiration and not-before leeways
     /// only stand in for a missing claim.
     pub fn check_times(&self, role: &Role, now: UnixMillis) -> Result<(), RequestError> {
+        let lead = leeway(role.not_before_leeway_s, JWT_LEEWAY_SECONDS_DEFAULT);
+        self.check_validity(role, now, lead)
+    }
+
+    /// Like [`Self::check_times`], for an ID token. Its nonce proves that it has been issued, so it
+    /// needs no start time.
+    pub fn check_id_token_times(&self, role: &Role, now: UnixMillis) -> Result<(), RequestError> {
+        self.check_validity(role, now, f64::INFINITY)
+    }
+
+    /// A token without a start time is valid for `lead` seconds before it expires.
+    fn check_validity(&self, role: &Role, now: UnixMillis, lead: f64) -> Result<(), RequestError> {
         let (issued, not_before) = (self.time("iat")?, self.time("nbf")?);
         let start = issued.into_iter().chain(not_before).reduce(f64::max);
         let lifetime = leeway(role.expiration_leeway_s, JWT_LEEWAY_SECONDS_DEFAULT);
@@ -103,8 +123,7 @@ impl Claims {
         let end = end.ok_or_else(|| {
             invalid_token("no issued at (iat), not before (nbf) or expiration time (exp) claim")
         })?;
-        let start =
-            start.unwrap_or(end - leeway(role.not_before_leeway_s, JWT_LEEWAY_SECONDS_DEFAULT));
+        let start = start.unwrap_or(end - lead);
         let skew = leeway(role.clock_skew_leeway_s, JWT_CLOCK_SKEW_SECONDS_DEFAULT);
         let now = now.get() as f64 / 1_000.0;
         if now + skew < start {
@@ -168,7 +187,7 @@ impl Claims {
             (Value::String(glob), Value::String(text)) if role.uses_globs => {
                 matches_glob(glob, text)
             }
-            _ => bound == actual,
+            _ => bound == actual || integer(bound).is_some_and(|one| Some(one) == integer(actual)),
         };
         for (name, bound) in &role.bound_claims()? {
             let actual = self.select(name);

@@ -6,7 +6,7 @@ use tenure_url::HttpUrl;
 
 use super::{
     keys::{PublicKey, algorithm_names},
-    provider::{DISCOVERY_PATH, Provider},
+    provider::{AUTHORIZATION_ENDPOINT, DISCOVERY_PATH, Provider, TOKEN_ENDPOINT},
 };
 use crate::{
     backend::Reply,
@@ -337,8 +337,13 @@ fn check_provider(request: &Request<'_>, config: &Config) -> Result<Vec<String>,
         };
         let discovery = provider.checked_discovery()?;
         let discovery = discovery.map_err(|problem| invalid(&problem))?;
-        if !config.client_id.is_empty() && discovery.authorization_endpoint.is_none() {
-            return Err(invalid("the provider publishes no authorization_endpoint"));
+        if !config.client_id.is_empty() {
+            let url = discovery.required_url(AUTHORIZATION_ENDPOINT);
+            url.map_err(|problem| invalid(&problem))?;
+            if !config.uses_implicit_flow() {
+                let url = discovery.url(TOKEN_ENDPOINT);
+                url.map_err(|problem| invalid(&problem))?;
+            }
         }
     }
     let mut warnings = Vec::new();

@@ -2,6 +2,7 @@
 //! jsonwebtoken lacks ES512 and would check times against the local clock.
 
 use aws_lc_rs::{
+    digest::{SHA256, SHA384, SHA512, digest},
     encoding::AsDer,
     rsa::PublicEncryptingKey,
     signature::{self, ParsedPublicKey, UnparsedPublicKey, VerificationAlgorithm},
@@ -55,7 +56,8 @@ impl PublicKey {
 
     /// Returns the key in a JSON Web Key, or `None` if it is not a supported signing key.
     pub fn from_jwk(jwk: &Value) -> Option<Self> {
-        if jwk["use"].as_str().is_some_and(|usage| usage != "sig") {
+        // SPIFFE bundles mark the keys that sign JWTs with `jwt-svid`.
+        if !matches!(jwk["use"].as_str(), None | Some("" | "sig" | "jwt-svid")) {
             return None;
         }
         let bytes = |name: &str| decode(jwk[name].as_str()?);
@@ -158,6 +160,28 @@ impl<'a> UnverifiedToken<'a> {
         };
         let is_signed = keys.take(JWT_KEYS_MAX).any(is_signer);
         is_signed.then(|| Claims::new(self.payload.clone()))
+    }
+
+    /// Checks that an ID token's `at_hash` claim, if it has one, is the hash of the access token
+    /// (OpenID Connect Core, section 3.1.3.8).
+    pub fn check_at_hash(&self, access_token: &str) -> Result<(), RequestError> {
+        let claim = &self.payload["at_hash"];
+        let algorithm = match self.header["alg"].as_str().and_then(|name| name.get(2..)) {
+            _ if claim.is_null() || claim == "" => return Ok(()),
+            Some("256") => &SHA256,
+            Some("384") => &SHA384,
+            Some("512") => &SHA512,
+            // The specification names no hash function for EdDSA.
+            _ => return Ok(()),
+        };
+        let hash = digest(algorithm, access_token.as_bytes());
+        let (left_half, _) = hash.as_ref().split_at(algorithm.output_len() / 2);
+        match claim.as_str().and_then(decode) {
+            Some(expected) if expected == left_half => Ok(()),
+            _ => Err(invalid_token(
+                "the at_hash claim does not match the access token",
+            )),
+        }
     }
 
     /// Like [`Self::verify`], with those JSON Web Keys that fit the token's key ID and algorithm.

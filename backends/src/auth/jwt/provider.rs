@@ -10,8 +10,8 @@ use super::{
     keys::{PublicKey, UnverifiedToken},
 };
 use crate::{
-    document::{CacheScope, DocumentRequest},
-    errors::external_unreachable,
+    document::{CacheScope, DocumentKind, DocumentRequest},
+    errors::{external_rejection, external_unreachable},
     request::Request,
 };
 
@@ -22,43 +22,65 @@ pub(super) const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// only mean that the document has not been fetched yet.
 type Checked<T> = Result<T, String>;
 
-/// The parts of a discovery document that logins use. A provider that only issues tokens to
-/// machines has no endpoints.
-pub(super) struct Discovery {
-    pub issuer: String,
-    jwks_uri: String,
-    pub authorization_endpoint: Option<String>,
-    pub token_endpoint: Option<String>,
-    pub userinfo_endpoint: Option<String>,
-}
+/// The members of a discovery document that name the endpoints of an OIDC login.
+pub(super) const AUTHORIZATION_ENDPOINT: &str = "authorization_endpoint";
+pub(super) const TOKEN_ENDPOINT: &str = "token_endpoint";
+pub(super) const USERINFO_ENDPOINT: &str = "userinfo_endpoint";
+const JWKS_URI: &str = "jwks_uri";
+
+const DISCOVERY: DocumentKind = DocumentKind {
+    name: "discovery document",
+    check: |json, url| {
+        let discovery = Discovery(json.clone());
+        let expected = url.strip_suffix(DISCOVERY_PATH).unwrap_or(url);
+        if discovery.issuer().trim_end_matches('/') != expected {
+            let issuer: String = discovery.issuer().chars().take(200).collect();
+            return Err(match issuer.is_empty() {
+                true => "the response is not a discovery document: it has no issuer".to_owned(),
+                false => format!(
+                    "the provider's issuer is {issuer:?}, and oidc_discovery_url must equal it"
+                ),
+            });
+        }
+        discovery.required_url(JWKS_URI).map(drop)
+    },
+};
+
+const KEY_SET: DocumentKind = DocumentKind {
+    name: "key set",
+    check: |json, _| match json.get("keys") {
+        // A provider that has withdrawn its last key may encode the empty list as null.
+        Some(Value::Array(_) | Value::Null) => Ok(()),
+        _ => Err("the response is not a JSON Web Key Set".to_owned()),
+    },
+};
+
+/// A discovery document of the configured issuer. A URL in it is validated only when it is used: a
+/// provider that only issues tokens to machines has no endpoints, or placeholders for them.
+pub(super) struct Discovery(Value);
 
 impl Discovery {
-    fn parse(document: &Value, discovery_url: &str) -> Checked<Self> {
-        let issuer = document["issuer"].as_str().unwrap_or_default();
-        if issuer.trim_end_matches('/') != discovery_url.trim_end_matches('/') {
-            let issuer: String = issuer.chars().take(200).collect();
-            return Err(format!(
-                "the provider's issuer is {issuer:?}, and oidc_discovery_url must equal it"
-            ));
-        }
-        let requires_tls = HttpUrl::parse(discovery_url).is_ok_and(|url| url.is_tls());
-        let url = |name: &str| {
-            let Some(text) = document[name].as_str().filter(|text| !text.is_empty()) else {
-                return Ok(None);
-            };
-            match HttpUrl::parse(text) {
-                Ok(url) if url.is_tls() || !requires_tls => Ok(Some(text.to_owned())),
-                Ok(_) => Err(format!("the provider's {name} must use https")),
-                Err(problem) => Err(format!("the provider's {name} {problem}")),
-            }
+    pub fn issuer(&self) -> &str {
+        self.0["issuer"].as_str().unwrap_or_default()
+    }
+
+    /// Returns the URL in a member, if the provider publishes one.
+    pub fn url(&self, name: &str) -> Checked<Option<&str>> {
+        let Some(text) = self.0[name].as_str().filter(|text| !text.is_empty()) else {
+            return Ok(None);
         };
-        Ok(Self {
-            issuer: issuer.to_owned(),
-            jwks_uri: url("jwks_uri")?.ok_or("the provider publishes no jwks_uri")?,
-            authorization_endpoint: url("authorization_endpoint")?,
-            token_endpoint: url("token_endpoint")?,
-            userinfo_endpoint: url("userinfo_endpoint")?,
-        })
+        let requires_tls = HttpUrl::parse(self.issuer()).is_ok_and(|url| url.is_tls());
+        match HttpUrl::parse(text) {
+            Ok(url) if url.is_tls() || !requires_tls => Ok(Some(text)),
+            Ok(_) => Err(format!("the provider's {name} must use https")),
+            Err(problem) => Err(format!("the provider's {name} {problem}")),
+        }
+    }
+
+    /// Returns the URL in a member that the provider must publish.
+    pub fn required_url(&self, name: &str) -> Checked<String> {
+        let url = self.url(name)?.map(str::to_owned);
+        url.ok_or_else(|| format!("the provider publishes no {name}"))
     }
 }
 
@@ -100,11 +122,13 @@ impl<'r, 'a> Provider<'r, 'a> {
     /// Returns a document, and whether it came from the cache.
     fn fetch(
         &self,
+        kind: DocumentKind,
         url: String,
         ca_certs: &str,
         refresh: bool,
     ) -> Result<Checked<(Value, bool)>, RequestError> {
         let result = self.request.fetch_document(DocumentRequest {
+            kind,
             url,
             ca_certs: ca_certs.to_owned(),
             cache: self.cache,
@@ -117,20 +141,46 @@ impl<'r, 'a> Provider<'r, 'a> {
             }
             Err(problem) if self.cache.is_none() => Err(problem.clone()),
             // The cause can name internal hosts, and a login has no authorized caller.
-            Err(_) => Err("failed to contact the identity provider; see the server log".to_owned()),
+            Err(_) => Err(format!(
+                "failed to fetch the identity provider's {}; see the server log",
+                kind.name
+            )),
         })
+    }
+
+    /// Returns the discovery document and whether it came from the cache, or what is wrong with it.
+    fn fetch_discovery(&self, refresh: bool) -> Result<Checked<(Discovery, bool)>, RequestError> {
+        let issuer = self.config.discovery_url.trim_end_matches('/');
+        let url = format!("{issuer}{DISCOVERY_PATH}");
+        let fetched = self.fetch(DISCOVERY, url, &self.config.discovery_ca_pem, refresh)?;
+        if fetched.is_err() && self.cache.is_some() && !refresh {
+            return self.fetch_discovery(true);
+        }
+        Ok(fetched.map(|(json, is_cached)| (Discovery(json), is_cached)))
     }
 
     /// Returns the discovery document, or what is wrong with it.
     pub fn checked_discovery(&self) -> Result<Checked<Discovery>, RequestError> {
-        let base = &self.config.discovery_url;
-        let url = format!("{}{DISCOVERY_PATH}", base.trim_end_matches('/'));
-        let ca_certs = &self.config.discovery_ca_pem;
-        let mut fetched = self.fetch(url.clone(), ca_certs, false)?;
-        if fetched.is_err() && self.cache.is_some() {
-            fetched = self.fetch(url, ca_certs, true)?;
+        Ok(self.fetch_discovery(false)?.map(|(discovery, _)| discovery))
+    }
+
+    /// Returns a new copy of the discovery document, if the one that this request read was cached.
+    fn newer_discovery(&self) -> Result<Option<Discovery>, RequestError> {
+        Ok(match self.fetch_discovery(false)? {
+            Ok((_, true)) => self.fetch_discovery(true)?.ok().map(|(newer, _)| newer),
+            _ => None,
+        })
+    }
+
+    /// Returns the URL of an endpoint that the login needs.
+    pub fn endpoint(&self, name: &str) -> Result<String, RequestError> {
+        let mut url = self.discovery()?.required_url(name);
+        if url.is_err()
+            && let Some(newer) = self.newer_discovery()?
+        {
+            url = newer.required_url(name);
         }
-        Ok(fetched.and_then(|(document, _)| Discovery::parse(&document, base)))
+        url.map_err(|problem| external_rejection(&problem))
     }
 
     /// Returns the discovery document.
@@ -145,12 +195,13 @@ impl<'r, 'a> Provider<'r, 'a> {
         source: &KeySetUrl,
         refresh: bool,
     ) -> Result<Checked<KeySet>, RequestError> {
-        let fetched = self.fetch(source.url.clone(), &source.ca_pem, refresh)?;
-        Ok(fetched.and_then(|(mut document, is_cached)| {
-            match document.get_mut("keys").map(Value::take) {
-                Some(Value::Array(keys)) => Ok(KeySet { keys, is_cached }),
-                _ => Err("the response is not a JSON Web Key Set".to_owned()),
-            }
+        let fetched = self.fetch(KEY_SET, source.url.clone(), &source.ca_pem, refresh)?;
+        Ok(fetched.map(|(mut json, is_cached)| {
+            let keys = match json.get_mut("keys").map(Value::take) {
+                Some(Value::Array(keys)) => keys,
+                _ => Vec::new(),
+            };
+            KeySet { keys, is_cached }
         }))
     }
 
@@ -158,19 +209,37 @@ impl<'r, 'a> Provider<'r, 'a> {
     pub fn verify(&self, jwt: &str) -> Result<Claims, RequestError> {
         let config = self.config;
         let token = UnverifiedToken::parse(jwt, &config.algorithms)?;
-        let claims = if !config.public_keys.is_empty() {
+        let verified = if !config.public_keys.is_empty() {
             let keys = config.public_keys.iter();
-            token.verify(keys.filter_map(|pem| PublicKey::from_pem(pem)).flatten())
+            Ok(token.verify(keys.filter_map(|pem| PublicKey::from_pem(pem)).flatten()))
         } else if config.discovery_url.is_empty() {
             self.verify_with_key_sets(&token, &config.key_set_urls())?
         } else {
-            let source = KeySetUrl {
-                url: self.discovery()?.jwks_uri,
-                ca_pem: config.discovery_ca_pem.clone(),
-            };
-            self.verify_with_key_sets(&token, &[source])?
+            self.verify_with_discovery(&token)?
         };
+        let claims = verified.map_err(|problem| external_unreachable(&problem))?;
         claims.ok_or_else(|| invalid_token("no known key verifies the token's signature"))
+    }
+
+    /// Tries the key set that the discovery document names. If that fails, the set may have moved.
+    fn verify_with_discovery(
+        &self,
+        token: &UnverifiedToken<'_>,
+    ) -> Result<Checked<Option<Claims>>, RequestError> {
+        let verify = |url| {
+            let ca_pem = self.config.discovery_ca_pem.clone();
+            self.verify_with_key_sets(token, &[KeySetUrl { url, ca_pem }])
+        };
+        let url = self.endpoint(JWKS_URI)?;
+        let verified = verify(url.clone())?;
+        if !matches!(verified, Ok(Some(_)))
+            && let Some(newer) = self.newer_discovery()?
+            && let Ok(newer_url) = newer.required_url(JWKS_URI)
+            && newer_url != url
+        {
+            return verify(newer_url);
+        }
+        Ok(verified)
     }
 
     /// Tries the cached key sets, then fresh copies in case a key was rotated, and last the sets that
@@ -179,12 +248,12 @@ impl<'r, 'a> Provider<'r, 'a> {
         &self,
         token: &UnverifiedToken<'_>,
         sources: &[KeySetUrl],
-    ) -> Result<Option<Claims>, RequestError> {
+    ) -> Result<Checked<Option<Claims>>, RequestError> {
         let (mut cached, mut unavailable) = (Vec::new(), Vec::new());
         for source in sources {
             match self.key_set(source, false)? {
                 Ok(set) => match token.verify_with_jwks(&set.keys) {
-                    Some(claims) => return Ok(Some(claims)),
+                    Some(claims) => return Ok(Ok(Some(claims))),
                     None if set.is_cached => cached.push(source),
                     None => {}
                 },
@@ -195,11 +264,11 @@ impl<'r, 'a> Provider<'r, 'a> {
         for source in cached.into_iter().chain(unavailable) {
             let set = self.key_set(source, true)?;
             match set.map(|set| token.verify_with_jwks(&set.keys)) {
-                Ok(Some(claims)) => return Ok(Some(claims)),
+                Ok(Some(claims)) => return Ok(Ok(Some(claims))),
                 Ok(None) => {}
                 Err(problem) => failure = Some(problem),
             }
         }
-        failure.map_or(Ok(None), |problem| Err(external_unreachable(&problem)))
+        Ok(failure.map_or(Ok(None), Err))
     }
 }

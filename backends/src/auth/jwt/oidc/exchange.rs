@@ -99,11 +99,16 @@ pub(super) fn redeem_code(
     let secret = Zeroizing::new(escape(config.client_secret.expose()));
     let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{}", *secret)));
     let (mut status, mut body) = post(grant.to_string(), Some(basic))?;
-    // A provider can require a client to send its credentials in the form instead. It rejects the
-    // client before it looks at the code, so the code is still valid.
-    if matches!(status, 400 | 401 | 403) && body["error"] != "invalid_grant" {
+    // A provider can require a client to send its credentials in the form instead, and providers
+    // report that in many ways. Unless it has issued a token, the code is still valid.
+    let has_token = |body: &Value| body["id_token"].is_string() || body["access_token"].is_string();
+    if !has_token(&body) {
         let form = format!("{}&client_id={id}&client_secret={}", *grant, *secret);
-        (status, body) = post(form, None)?;
+        let retried = post(form, None)?;
+        // If the code was invalid, a rejection of the form would hide that.
+        if has_token(&retried.1) || body["error"] != "invalid_grant" {
+            (status, body) = retried;
+        }
     }
     let token = |name: &str| body[name].as_str().map(|text| Zeroizing::new(text.into()));
     match token("id_token") {
@@ -132,7 +137,7 @@ fn exchange_error(status: u16, body: &Value) -> RequestError {
 }
 
 /// Adds the UserInfo endpoint's claims to those of the ID token. As in Vault, the login continues
-/// without them if that fails. Returns a warning in that case.
+/// without them if that fails. Returns the problem in that case.
 pub(super) fn add_user_info(
     request: &Request<'_>,
     config: &Config,
@@ -170,7 +175,5 @@ pub(super) fn add_user_info(
         }
         Some((status, _)) => format!("responded {status}"),
     };
-    Ok(Some(format!(
-        "the provider's UserInfo endpoint {problem}, so only the ID token's claims were used"
-    )))
+    Ok(Some(format!("the provider's UserInfo endpoint {problem}")))
 }

@@ -17,13 +17,14 @@ use self::{
 use super::{
     claims::{Claims, invalid_token},
     config::Config,
+    keys::UnverifiedToken,
     login::{ROLE, authorize, find_role, role_name},
-    provider::Provider,
+    provider::{AUTHORIZATION_ENDPOINT, Provider, TOKEN_ENDPOINT, USERINFO_ENDPOINT},
     role::Role,
 };
 use crate::{
     backend::{Login, Reply},
-    errors::{UNSUPPORTED, external_rejection},
+    errors::UNSUPPORTED,
     fields::{Field, FieldKind},
     request::Request,
 };
@@ -142,10 +143,7 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
             ..Reply::json(json!({"auth_url": ""}).to_string())
         });
     }
-    let discovery = Provider::cached(request, &config).discovery()?;
-    let endpoint = discovery.authorization_endpoint;
-    let endpoint =
-        endpoint.ok_or_else(|| external_rejection("it has no authorization_endpoint"))?;
+    let endpoint = Provider::cached(request, &config).endpoint(AUTHORIZATION_ENDPOINT)?;
     let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
     let state = LoginState::new(request, &config, name, redirect_uri, &client_nonce);
     let separator = if endpoint.contains('?') { '&' } else { '?' };
@@ -222,7 +220,7 @@ impl Callback {
         }
         let provider = Provider::cached(request, config);
         let discovery = provider.discovery()?;
-        if non_empty(request, &ISSUER)?.is_some_and(|issuer| issuer != discovery.issuer) {
+        if non_empty(request, &ISSUER)?.is_some_and(|issuer| issuer != discovery.issuer()) {
             let problem = "the response comes from another provider";
             return Err(RequestError::argument(ISSUER.name, problem));
         }
@@ -237,22 +235,25 @@ impl Callback {
             },
             // Vault's clients send `no_code` to collect the token after a form post.
             (false, Some(code), _) if code != "no_code" => {
-                let endpoint = discovery.token_endpoint.as_deref();
-                let endpoint =
-                    endpoint.ok_or_else(|| external_rejection("it has no token_endpoint"))?;
-                redeem_code(request, config, endpoint, &self.state, &code)?
+                let endpoint = provider.endpoint(TOKEN_ENDPOINT)?;
+                redeem_code(request, config, &endpoint, &self.state, &code)?
             }
             _ => return Err(RequestError::invalid("no code or id_token received")),
         };
         let mut claims = provider.verify(&tokens.id_token)?;
-        claims.check_issuer(&discovery.issuer)?;
+        claims.check_issuer(discovery.issuer())?;
         self.check_id_token(request, &claims)?;
-        let warning = match (&discovery.userinfo_endpoint, &tokens.access_token) {
-            (Some(endpoint), Some(token)) => {
-                add_user_info(request, config, endpoint, token, &mut claims)?
-            }
-            _ => None,
-        };
+        let mut warning = None;
+        if let Some(access_token) = &tokens.access_token {
+            UnverifiedToken::parse(&tokens.id_token, &[])?.check_at_hash(access_token)?;
+            warning = match discovery.url(USERINFO_ENDPOINT) {
+                Ok(Some(url)) => add_user_info(request, config, url, access_token, &mut claims)?,
+                Ok(None) => None,
+                Err(problem) => Some(problem),
+            };
+        }
+        let warning =
+            warning.map(|problem| format!("{problem}, so only the ID token's claims were used"));
         Ok(AuthenticatedUser {
             claims_json: claims.as_json().to_string(),
             warnings: warning.into_iter().collect(),
@@ -276,7 +277,7 @@ impl Callback {
         if claims.text("sub").is_none() || claims.time("exp")?.is_none() {
             return Err(invalid_token("an ID token must have sub and exp claims"));
         }
-        claims.check_times(&self.role, now)?;
+        claims.check_id_token_times(&self.role, now)?;
         claims.check_max_age(&self.role, now)
     }
 

@@ -99,12 +99,33 @@ fn published_keys_are_selected_by_id_use_and_algorithm() {
         (json!({}), json!("b"), NO_KEY),
         (json!({"kid": null}), json!("b"), "OK"),
         (json!({"use": "sig", "alg": "ES256"}), json!("a"), "OK"),
+        (json!({"use": "jwt-svid"}), json!("a"), "OK"),
+        (json!({"use": "x509-svid"}), json!("a"), NO_KEY),
         (json!({"use": "enc"}), json!("a"), NO_KEY),
         (json!({"alg": "ECDH-ES"}), json!("a"), NO_KEY),
     ] {
         let jwk = changed(key.jwk("a"), changes);
         documents.borrow_mut()[JWKS_URL] = json!({"keys": [7, {"kty": "oct", "k": "AA"}, jwk]});
         let jwt = key.sign_with(json!({"alg": "ES256", "kid": token_id}), &claims(json!({})));
+        assert_outcome(log_in(&mut cluster, &jwt), expected);
+    }
+}
+
+#[test]
+fn an_empty_key_set_withdraws_the_keys_and_another_document_is_an_outage() {
+    let (key, mut cluster) = (Key::generate("P-256"), new_cluster());
+    let documents = serve(&mut cluster, json!({JWKS_URL: {"keys": [key.jwk("a")]}}));
+    cluster
+        .write(CONFIG, json!({"jwks_url": JWKS_URL}))
+        .unwrap();
+    for (document, expected) in [
+        (json!({"keys": []}), NO_KEY),
+        (json!({"keys": null}), NO_KEY),
+        (json!({"message": "down"}), "failed to fetch"),
+        (json!([]), "failed to fetch"),
+    ] {
+        documents.borrow_mut()[JWKS_URL] = document;
+        let jwt = key.sign(&claims(json!({})));
         assert_outcome(log_in(&mut cluster, &jwt), expected);
     }
 }
@@ -149,9 +170,17 @@ fn discovery_requires_the_issuer_and_https() {
             json!({"jwks_uri": "http://issuer.test/k"}),
             "must use https",
         ),
-        (json!({"token_endpoint": "file:///a"}), "token_endpoint"),
+        (json!({"issuer": null}), "not a discovery document"),
         (json!({"jwks_uri": null}), "no jwks_uri"),
-        (json!({}), "OK"),
+        // A login with a JWT uses no endpoint. The first is what Amazon EKS publishes.
+        (
+            json!({
+                "authorization_endpoint": "urn:kubernetes:programmatic_authorization",
+                "token_endpoint": "file:///a",
+                "userinfo_endpoint": "http://issuer.test/me",
+            }),
+            "OK",
+        ),
     ] {
         let document = changed(json!({"issuer": ISSUER, "jwks_uri": JWKS_URL}), changes);
         documents.borrow_mut()[DISCOVERY] = document;

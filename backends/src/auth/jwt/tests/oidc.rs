@@ -6,11 +6,13 @@ use aws_lc_rs::digest::{SHA256, digest};
 use percent_encoding::percent_decode_str;
 use tenure_core::{state::BackendRows, token::Plan};
 
-use super::*;
+use super::{super::keys::UnverifiedToken, *};
 use crate::{Reply, Target, Verb, external_call::HttpsRequest};
 
 const REDIRECT_URI: &str = "http://localhost:8250/oidc/callback";
 const USED: &str = "Expired or missing OAuth state";
+/// The `at_hash` of the access token `access`, for algorithms that use SHA-256.
+const ACCESS_HASH: &str = "oFYf1knNtrqnhAVfBRuteQ";
 
 type Parameters = BTreeMap<String, String>;
 
@@ -29,7 +31,9 @@ struct MockProvider {
     authorization: Parameters,
     id_token_changes: Value,
     user_info: (u16, Value),
-    accepts_basic: bool,
+    /// The response to credentials in the header, if the provider wants them in the form.
+    basic_rejection: Option<(u16, Value)>,
+    discovery_changes: Value,
 }
 
 impl MockProvider {
@@ -48,10 +52,11 @@ impl MockProvider {
             "/me" if authorization == "Bearer access" => self.user_info.clone(),
             "/token" => {
                 let form = parse(std::str::from_utf8(&request.body).unwrap());
-                let is_client = match self.accepts_basic {
+                let is_client = match &self.basic_rejection {
                     // tenure:s%26%3A
-                    true => authorization == "Basic dGVudXJlOnMlMjYlM0E=",
-                    false => form.get("client_secret").is_some_and(|text| text == "s&:"),
+                    None => authorization == "Basic dGVudXJlOnMlMjYlM0E=",
+                    Some(rejection) if !authorization.is_empty() => return rejection.clone(),
+                    Some(_) => form.get("client_secret").is_some_and(|text| text == "s&:"),
                 };
                 let challenge = encode(digest(&SHA256, form["code_verifier"].as_bytes()));
                 let is_granted = form["code"] == "good"
@@ -66,13 +71,13 @@ impl MockProvider {
                     ),
                 }
             }
-            _ => (
-                200,
-                json!({
+            _ => {
+                let discovery = json!({
                     "issuer": ISSUER, "jwks_uri": url("keys"), "token_endpoint": url("token"),
                     "authorization_endpoint": url("auth?tenant=1"), "userinfo_endpoint": url("me"),
-                }),
-            ),
+                });
+                (200, changed(discovery, self.discovery_changes.clone()))
+            }
         }
     }
 }
@@ -89,7 +94,8 @@ impl Fixture {
             authorization: Parameters::new(),
             id_token_changes: json!({}),
             user_info: (200, json!({"sub": "u1", "email": "ann@acme.test"})),
-            accepts_basic: true,
+            basic_rejection: None,
+            discovery_changes: json!({}),
         }));
         let (mut cluster, mock) = (new_cluster(), Rc::clone(&provider));
         cluster.https_mock = Box::new(move |request| Some(mock.borrow().respond(request)));
@@ -229,6 +235,13 @@ fn the_id_token_must_be_for_this_client_and_login() {
         (json!({"nonce": "other"}), "another login"),
         (json!({"nonce": null}), "another login"),
         (json!({"exp": NOW - 61}), "expired"),
+        (json!({"iat": null}), "OK"),
+        (json!({"iat": null, "exp": NOW - 61}), "expired"),
+        (json!({"nbf": NOW + 61}), "not yet valid"),
+        (json!({"at_hash": ACCESS_HASH}), "OK"),
+        (json!({"at_hash": &ACCESS_HASH[..20]}), "at_hash"),
+        (json!({"at_hash": encode([0; 16])}), "at_hash"),
+        (json!({"at_hash": 7}), "at_hash"),
         (json!({"exp": null, "iat": NOW}), "must have sub and exp"),
     ] {
         fixture.provider.borrow_mut().id_token_changes = changes;
@@ -252,10 +265,64 @@ fn the_id_token_must_be_for_this_client_and_login() {
 }
 
 #[test]
+fn at_hash_uses_the_hash_function_of_the_signature() {
+    let key = Key::generate("P-256");
+    let hashes = [
+        ("256", ACCESS_HASH),
+        ("384", "SeGOaEgS6QNKbB7vkLM3y8nujeY4Ple3"),
+        ("512", "kyd4-h3ZoV2sH212kLKbcOnCBajStKQ38Ae_bfT-PFI"),
+    ];
+    for algorithm in super::super::keys::algorithm_names() {
+        for (bits, hash) in hashes {
+            let jwt = key.sign_with(json!({"alg": algorithm}), &json!({"at_hash": hash}));
+            let checked = UnverifiedToken::parse(&jwt, &[])
+                .unwrap()
+                .check_at_hash("access");
+            let is_valid = algorithm.ends_with(bits) || algorithm == "EdDSA";
+            assert_eq!(checked.is_ok(), is_valid, "{algorithm}, SHA-{bits}");
+        }
+    }
+}
+
+#[test]
+fn an_invalid_endpoint_is_never_used() {
+    let mut fixture = Fixture::new(json!({}));
+    let config = json!({
+        "oidc_discovery_url": ISSUER, "oidc_client_id": "a", "oidc_client_secret": "b",
+    });
+    for url in ["http://issuer.test/plain", "urn:placeholder"] {
+        fixture.provider.borrow_mut().discovery_changes = json!({"userinfo_endpoint": url});
+        assert!(fixture.log_in().unwrap().warnings[0].contains("userinfo_endpoint"));
+
+        fixture.provider.borrow_mut().discovery_changes = json!({"token_endpoint": url});
+        assert_outcome(fixture.log_in(), "token_endpoint");
+        assert_outcome(
+            fixture.cluster.write(CONFIG, config.clone()),
+            "token_endpoint",
+        );
+
+        let name = "authorization_endpoint";
+        fixture.provider.borrow_mut().discovery_changes = json!({name: url});
+        let data = json!({"redirect_uri": REDIRECT_URI});
+        assert_outcome(fixture.send(Verb::Write, "auth_url", data), name);
+        assert_outcome(fixture.cluster.write(CONFIG, config.clone()), name);
+    }
+}
+
+#[test]
 fn the_client_secret_can_go_in_the_form_and_is_never_returned() {
     let mut fixture = Fixture::new(json!({}));
-    fixture.provider.borrow_mut().accepts_basic = false;
-    assert_outcome(fixture.log_in(), "OK");
+    for (status, body, expected) in [
+        (503, json!({}), "token endpoint failed"),
+        (200, json!({"access_token": "a"}), "without an ID token"),
+        (200, json!({"error": "incorrect_client_credentials"}), "OK"),
+        (400, json!({"error": "invalid_grant"}), "OK"),
+        (422, json!({}), "OK"),
+        (401, json!({"error": "invalid_client"}), "OK"),
+    ] {
+        fixture.provider.borrow_mut().basic_rejection = Some((status, body));
+        assert_outcome(fixture.log_in(), expected);
+    }
     let config = fixture.cluster.read(CONFIG).unwrap();
     assert!(!config.to_string().contains("s&:"));
     fixture.configure(json!({"oidc_client_secret": "wrong"}));

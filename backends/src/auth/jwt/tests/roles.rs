@@ -95,9 +95,19 @@ fn bound_claims_match_by_type_list_pointer_and_glob() {
             (json!({"id": 7, "protected": true}), "OK"),
             (json!({"id": [6, 7], "protected": true}), "OK"),
             (json!({"id": "7", "protected": true}), MISMATCH),
+            (json!({"id": 7.0, "protected": true}), "OK"),
             (json!({"id": 7.5, "protected": true}), MISMATCH),
             (json!({"id": 7, "protected": false}), MISMATCH),
             (json!({"id": 7}), "\"protected\" is missing"),
+        ],
+    );
+    check(
+        json!({"bound_claims": {"id": [3.0, 9_007_199_254_740_993_u64]}}),
+        &[
+            (json!({"id": 3}), "OK"),
+            (json!({"id": 9_007_199_254_740_993_u64}), "OK"),
+            (json!({"id": 9_007_199_254_740_992_u64}), MISMATCH),
+            (json!({"id": 9_007_199_254_740_992.0}), MISMATCH),
         ],
     );
     check(
