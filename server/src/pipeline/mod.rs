@@ -188,6 +188,9 @@ impl Pipeline {
             if let Some(error) = sent.as_ref().err().and_then(older_leader::unknown_method) {
                 return Err(error.into());
             }
+            if let Ok(response) = &sent {
+                older_leader::check_raise(kind, response)?;
+            }
             // No node started the call, so it is safe to retry on the next active node, which may
             // be this one.
             let was_not_delivered = sent.as_ref().is_err_and(forward::is_no_active_node);

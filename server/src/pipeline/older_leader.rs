@@ -6,15 +6,19 @@
 
 use std::time::Duration;
 
+use prost::Message;
 use tenure_core::{
-    cluster_version::{RAISE_COMMAND, VersionTooLow},
+    cluster_version::{ClusterVersion, RAISE_COMMAND, VersionTooLow},
     state::View,
     token,
 };
+use tenure_proto::{Rpc, v1};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{AnyCall, CallParameters, Context, Pipeline, Scope, UnauthenticatedScope};
+use super::{
+    AnyCall, CallKind, CallParameters, CallResponse, Context, Pipeline, Scope, UnauthenticatedScope,
+};
 use crate::{error::Error, reason};
 
 /// How long the standby waits for a current state before it falls back to its local state.
@@ -94,4 +98,27 @@ pub(super) fn unknown_method(status: &Status) -> Option<Error> {
         );
         Error::new(Code::FailedPrecondition, VersionTooLow::REASON, message)
     })
+}
+
+/// Checks the response to a forwarded raise of the cluster version. An active node on an older
+/// release reports success if the cluster is at the highest version that it knows.
+pub(super) fn check_raise(kind: CallKind, response: &CallResponse) -> Result<(), Error> {
+    if kind.method != v1::RaiseClusterVersionRequest::METHOD || response.wrap_info().is_some() {
+        return Ok(());
+    }
+    match v1::RaiseClusterVersionResponse::decode(response.encode().as_ref()) {
+        Ok(raised) if raised.cluster_version < ClusterVersion::CURRENT.get() => {
+            let message = format!(
+                "the active node runs an older release that supports only cluster version {}: \
+                 upgrade every node, then run `{RAISE_COMMAND}`",
+                raised.cluster_version
+            );
+            Err(Error::new(
+                Code::FailedPrecondition,
+                "MEMBERS_NOT_READY",
+                message,
+            ))
+        }
+        _ => Ok(()),
+    }
 }
