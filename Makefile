@@ -55,8 +55,8 @@ test-setup:
 	.ci/setup --tests >/dev/null
 	.ci/test-tools
 
-test-upgrade: build ## a rolling upgrade from the previous release, which it builds, under writes
-	tests/upgrade/run
+test-upgrade: build ## rolling upgrades from earlier releases, which it builds, and their clients afterwards
+	tests/upgrade/run $(TENURE) $(RELEASES)
 
 test-dist: dist ## the quick start from the tarball, the Debian package and `cargo install`
 	tests/dist/run $(DIST)

@@ -1,5 +1,7 @@
 """Upgrades a cluster node by node under writes, rolls it back, and raises its version.
 
+The old release's clients must keep working afterwards.
+
 Usage: rolling_upgrade.py OLD_BINARY NEW_BINARY
 """
 
@@ -13,13 +15,11 @@ import tempfile
 from pathlib import Path
 
 from nodes import TIMEOUT_SECONDS, CheckFailed, Node, check, wait_for
+from old_clients import OldClients
+from releases import Release
 from workload import Workload
 
 RAISE_COMMAND = "tenure operator cluster-version raise"
-# The cluster version of the old binary.
-OLD_VERSION = 1
-# A request that stores a field which the old binary does not know.
-GATED_REQUEST = ("POST", "sys/mounts/gated", {"type": "kv", "seal_wrap": True})
 
 
 class RollingUpgrade:
@@ -27,6 +27,7 @@ class RollingUpgrade:
 
     def __init__(self, directory: Path, old: Path, new: Path) -> None:
         self.directory, self.old, self.new = directory, old, new
+        self.release = Release.from_binary(old)
         self.members: list[Node] = []
         self.all_nodes: list[Node] = []
         self.workload = Workload(self.members)
@@ -34,13 +35,18 @@ class RollingUpgrade:
         self.checks = 0
 
     def run(self) -> None:
+        print(f"upgrading from {self.release.version} ({self.release.commit})", flush=True)
         self.create_old_cluster()
         self.join_new_node_under_old_leader()
         self.upgrade_all_nodes()
         self.roll_back()
         self.upgrade_all_nodes()
-        old_snapshot = self.members[0].snapshot()
+        clients = OldClients(self.directory / "clients", self.old, self.release)
+        old_snapshot = clients.save_snapshot(self.members[0])
         self.raise_version()
+        active = self.active()
+        clients.check(next(node for node in self.members if node is not active))
+        self.verify("the old release's clients work")
         self.check_old_binary_is_rejected()
         self.check_snapshots(old_snapshot)
         print(f"ok: {self.workload.acknowledged} acknowledged writes, {self.checks} checks")
@@ -65,9 +71,11 @@ class RollingUpgrade:
         self.check_raise_fails(node, "older release")
         self.make_active(node)
         self.verify("a new leader with old standbys")
-        self.check_no_lease_reads(node)
+        if not self.release.grants_read_leases:
+            self.check_no_lease_reads(node)
         self.check_gate(node)
-        self.check_raise_fails(node, f"{self.members[0].name} supports only version {OLD_VERSION}")
+        supported = f"supports only version {self.release.cluster_version}"
+        self.check_raise_fails(node, f"{self.members[0].name} {supported}")
         # The mount table is one record, which the new binary now writes for the old nodes.
         node.call("POST", "sys/mounts/kv1/tune", {"description": "tuned by the new binary"})
         self.join(self.old)
@@ -109,7 +117,7 @@ class RollingUpgrade:
         self.check_old_binary_does_not_start(sealed)
         for node in self.members:
             check(RAISE_COMMAND not in node.cli("status").stdout, f"{node.name}: still pending")
-        standby.call(*GATED_REQUEST)
+        standby.call(*self.release.gated_request)
         self.verify("cluster version raised")
 
     def check_old_binary_is_rejected(self) -> None:
@@ -131,7 +139,7 @@ class RollingUpgrade:
         other = self.new_node(self.old)
         other_key, _ = self.initialize(other)
         response = other.request("POST", force, new_snapshot)
-        check(b"use a newer one" in response.body, f"old binary, new snapshot: {response}")
+        check(b"use a newer" in response.body, f"old binary, new snapshot: {response}")
         other.stop()
         other.start(self.new)
         other.unseal(other_key)
@@ -152,7 +160,8 @@ class RollingUpgrade:
 
         raised = self.cluster_version()
         active.call("POST", "sys/storage/raft/snapshot", old_snapshot)
-        check(self.cluster_version() == raised > OLD_VERSION, "the restore lowered the version")
+        is_kept = self.cluster_version() == raised > self.release.cluster_version
+        check(is_kept, "the restore lowered the version")
         print("snapshots carry the version, and a restore keeps it")
 
     def new_node(self, binary: Path, join: list[Node] | None = None) -> Node:
@@ -222,9 +231,8 @@ class RollingUpgrade:
         status = wait_for("the version", lambda: self.active().call("GET", "sys/cluster-version"))
         return int(status["data"]["cluster_version"])
 
-    @staticmethod
-    def check_gate(node: Node) -> None:
-        response = node.request(*GATED_REQUEST)
+    def check_gate(self, node: Node) -> None:
+        response = node.request(*self.release.gated_request)
         check(RAISE_COMMAND.encode() in response.body, f"{node.name}: gated request: {response}")
 
     @staticmethod

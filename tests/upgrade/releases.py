@@ -1,0 +1,60 @@
+"""The releases from which a rolling upgrade is supported. Run it to print their commits."""
+
+from __future__ import annotations
+
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from nodes import CheckFailed
+
+
+@dataclass(frozen=True)
+class Release:
+    """A release, and the ways in which its upgrade differs from that of the others."""
+
+    version: str
+    commit: str
+    cluster_version: int
+    # The method, path and body of a request that stores a field which the release does not know.
+    gated_request: tuple[str, str, dict[str, Any]]
+    grants_read_leases: bool = True
+    has_python_sdk: bool = True
+    saves_newer_snapshots: bool = True
+
+    @staticmethod
+    def from_binary(binary: Path) -> Release:
+        """Returns the release whose version the binary prints."""
+        printed = subprocess.check_output([binary, "version"], env={}, text=True).strip()
+        for release in RELEASES:
+            if f"v{release.version}" in printed.split():
+                return release
+        raise CheckFailed(f"{binary} is {printed}, which is not a known release")
+
+
+RELEASES = [
+    Release(
+        version="0.2.0",
+        commit="b3874eb5",
+        cluster_version=4,
+        gated_request=(
+            "POST",
+            "sys/policies/acl/gated",
+            {"policy": "# Grants nothing.", "allow_slashes_in_identity_templates": True},
+        ),
+        saves_newer_snapshots=False,
+    ),
+    Release(
+        version="0.1.0",
+        commit="e46b3b3",
+        cluster_version=1,
+        gated_request=("POST", "sys/mounts/gated", {"type": "kv", "seal_wrap": True}),
+        grants_read_leases=False,
+        has_python_sdk=False,
+        saves_newer_snapshots=False,
+    ),
+]
+
+if __name__ == "__main__":
+    print(*(release.commit for release in RELEASES))
