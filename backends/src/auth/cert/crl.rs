@@ -118,10 +118,18 @@ impl Crl {
         !self.url.is_empty() && (is_outdated || is_old)
     }
 
-    /// Returns whether a download comes from the CA, and is not a replay.
+    /// Returns whether a download comes from the CA, and is not older than this CRL.
     fn is_authentic(&self, new: &ParsedCrl) -> bool {
-        HttpUrl::parse(&self.url).is_ok_and(|url| url.is_tls())
-            || new.is_verified && new.this_update > self.this_update_s
+        (new.is_verified || HttpUrl::parse(&self.url).is_ok_and(|url| url.is_tls()))
+            && new.this_update >= self.this_update_s
+    }
+
+    /// Returns whether a download is known to be a later version of this CRL. Of two versions from
+    /// the same second, either may be the later one.
+    fn may_be_replaced_by(&self, new: &ParsedCrl) -> bool {
+        self.is_authentic(new)
+            && new.identity() == self.identity
+            && new.this_update > self.this_update_s
     }
 }
 
@@ -240,7 +248,7 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         {
             Err("the downloaded CRL is older than the stored one".to_owned())
         }
-        Ok(parsed) if parsed.identity() == crl.identity && crl.is_authentic(&parsed) => Ok(parsed),
+        Ok(parsed) if crl.may_be_replaced_by(&parsed) => Ok(parsed),
         Ok(parsed) => Ok(merge(request, &name, &mut crl, parsed)?),
         Err(problem) => Err(problem),
     };

@@ -67,11 +67,11 @@ pub(super) fn verify(der: &[u8]) -> Result<(Csr<'_>, PublicKey<'_>), RequestErro
 
 impl Csr<'_> {
     /// Returns the attributes of the subject.
-    pub fn subject_names(&self) -> Result<Names, RequestError> {
+    pub(super) fn subject_names(&self) -> Result<Names, RequestError> {
         Names::from_subject(self.subject).ok_or_else(|| invalid("its subject is malformed"))
     }
 
-    pub fn alt_names(&self, warnings: &mut Vec<String>) -> Result<AltNames, RequestError> {
+    pub(super) fn alt_names(&self, warnings: &mut Vec<String>) -> Result<AltNames, RequestError> {
         let (names, has_unsupported) = AltNames::decode(&self.extensions).ok_or_else(|| {
             invalid("a subject alternative name is malformed, or is an other SAN that is not UTF-8")
         })?;
@@ -85,7 +85,7 @@ impl Csr<'_> {
 
     /// Copies the requested extensions except basic constraints, and adds the request's
     /// `other_sans`.
-    pub fn copy_extensions(
+    pub(super) fn copy_extensions(
         &self,
         request: &Request<'_>,
         extensions: &mut ExtensionList,
