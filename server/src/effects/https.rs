@@ -42,6 +42,7 @@ pub async fn send_once(outgoing: &HttpsRequest, deadline: Instant) -> ExternalRe
                 Err(problem) => SendError {
                     problem,
                     was_sent: true,
+                    is_too_large: false,
                 },
             },
             Err(error) => error,
