@@ -17,11 +17,14 @@ use super::*;
 use crate::{run, start};
 
 /// Issues `card`, with extensions that some parsers reject, and `weak`, with a small RSA key.
+/// curl loads that key only with the OpenSSL settings in `weak.cnf`.
 const UNUSUAL_CERTIFICATES: &str = r"
 issue='openssl req -x509 -nodes -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE'
 $issue -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=card -keyout card.key -out card.crt \
   -addext certificatePolicies=critical,2.999.2 -addext 2.999.1=ASN1:UTF8String:blue
 $issue -newkey rsa:1024 -subj /CN=weak -keyout weak.key -out weak.crt
+printf 'openssl_conf=a\n[a]\nssl_conf=b\n[b]\nsystem_default=c\n[c]\n' > weak.cnf
+echo CipherString=DEFAULT@SECLEVEL=0 >> weak.cnf
 ";
 
 /// Presents the certificate `orders`, signs the handshake with `key_file`, and logs in. Returns the
@@ -104,10 +107,13 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
                 "{response}"
             );
             // The handshake succeeds, but the certificate does not count.
-            let flags = format!("{flags} --ciphers DEFAULT@SECLEVEL=0");
-            let response = certificates.curl_login(&node.url(), "weak", &flags)?;
-            let errors = response["errors"].to_string();
-            assert!(errors.contains("no TLS client certificate"), "{response}");
+            let response = certificates.run(&format!(
+                "OPENSSL_CONF=weak.cnf curl -sS {flags} --cacert cluster.crt --cert weak.crt \
+                 --key weak.key -X POST {}/v1/auth/cert/login",
+                node.url()
+            ))?;
+            let response = String::from_utf8_lossy(&response);
+            assert!(response.contains("no TLS client certificate"), "{response}");
         }
         for version in rustls::ALL_VERSIONS.iter().copied() {
             let log_in = |key_file| log_in_with_key(&certificates, node.api, version, key_file);
