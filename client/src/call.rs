@@ -214,7 +214,8 @@ impl Client {
                 Idempotency::Once => remaining,
             };
             let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
-            let error = match timeout(attempt_timeout, send(node.channel(), request)).await {
+            let sending = node.attempt(idempotency, send(node.channel(), request));
+            let error = match timeout(attempt_timeout, sending).await {
                 Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
                         self.preferred.store(index, Ordering::Relaxed);
@@ -323,7 +324,9 @@ impl Client {
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.token(), metadata);
-        match timeout(attempt_timeout, open(node.channel(), stream_metadata)).await {
+        let opening = open(node.channel(), stream_metadata);
+        let opening = node.attempt(Idempotency::Repeatable, opening);
+        match timeout(attempt_timeout, opening).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
             Ok(Err(status)) => Err(Error::from_status(&status, &node.address)),
             Err(_) => Err(Error::deadline(attempt_timeout, &node.address)),
@@ -397,7 +400,7 @@ pub(crate) fn decode<A: Message + Default>(response: Bytes) -> Result<A, Error> 
     A::decode(response).map_err(|_| Error::protocol("failed to decode the server's response"))
 }
 
-async fn unary(
+pub(crate) async fn unary(
     channel: Channel,
     method: &'static str,
     request: tonic::Request<Bytes>,

@@ -11,6 +11,8 @@ use crate::{
     retry::Idempotency,
 };
 
+pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
+
 /// The health of a service on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
@@ -36,7 +38,7 @@ impl Client {
             .send(
                 Scope::FirstNode,
                 Idempotency::Repeatable,
-                "/grpc.health.v1.Health/Check",
+                HEALTH_CHECK,
                 encode(&request),
             )
             .await

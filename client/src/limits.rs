@@ -10,6 +10,9 @@ pub const READ_ATTEMPT_MS: u64 = 3_000;
 pub const KEEP_ALIVE_INTERVAL_MS: u64 = 5_000;
 /// The time after which an unanswered ping closes the connection.
 pub const KEEP_ALIVE_TIMEOUT_MS: u64 = 3_000;
+/// The time without a response after which a connection is checked before it carries a write that
+/// cannot be retried.
+pub const IDLE_CHECK_AFTER_MS: u64 = 1_000;
 /// The first backoff, after every address has failed once.
 pub const BACKOFF_FIRST_MS: u64 = 25;
 /// The maximum backoff between rounds over the addresses.

@@ -2,11 +2,14 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fake::{CREDENTIALS, Fake, ROOT, Step, error_status};
 use tenure_client::{Applied, Client, Code, ErrorKind, Health, Peer, Secret, proto};
 use tokio::io::AsyncReadExt;
+use tokio::sync::Notify;
 use tonic::Status;
 
 mod fake;
@@ -186,6 +189,40 @@ async fn broken_connection_retries_reads_but_not_writes() {
     assert!(other.fake.calls().is_empty());
     client.lookup_self().await.unwrap();
     assert_eq!(other.fake.calls(), ["lookup_self"]);
+}
+
+/// Starts a proxy for `server`, and returns its URL. Each notification makes the open connections
+/// hang forever.
+async fn stalling_proxy(server: SocketAddr, stall: Arc<Notify>) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = tokio::net::TcpStream::connect(server).await.unwrap();
+            let stall = Arc::clone(&stall);
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = stall.notified() => std::future::pending().await,
+                    _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}
+                }
+            });
+        }
+    });
+    url
+}
+
+#[tokio::test]
+async fn write_on_an_idle_connection_survives_a_stall() {
+    let (server, stall) = (Fake::new().serve().await, Arc::new(Notify::new()));
+    let proxy = stalling_proxy(server.address, Arc::clone(&stall)).await;
+    let client = client([proxy]).with_deadline(Duration::from_secs(60));
+    client.create_token(request()).await.unwrap();
+    // Longer than the interval between pings.
+    tokio::time::sleep(Duration::from_millis(5_500)).await;
+    stall.notify_waiters();
+    client.create_token(request()).await.unwrap();
+    assert_eq!(server.fake.calls(), ["create_token", "create_token"]);
 }
 
 #[tokio::test]
