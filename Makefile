@@ -5,8 +5,9 @@ RELEASE := "$${CARGO_TARGET_DIR:-target}/release/tenure"
 DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
+CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-clients test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -26,30 +27,56 @@ dist: release ## a tarball, a Debian package and their checksums, into target/di
 	deploy/package/dist $(RELEASE) $(DIST)
 
 demo: ## a three-node cluster: unsealing, tokens, revocation, failover
-	$(CARGO) build --locked -p tenure-cli -p tenure-tests --bin tenure --bin demo
-	"$${CARGO_TARGET_DIR:-target}/debug/demo"
+	$(CARGO) build --locked --workspace --bin tenure --example demo
+	"$${CARGO_TARGET_DIR:-target}/debug/examples/demo"
 
 demo-agent: ## the agent: login, a leased database user, caching, revocation
-	$(CARGO) build --locked -p tenure-cli -p tenure-tests --bin tenure --bin demo_agent
-	"$${CARGO_TARGET_DIR:-target}/debug/demo_agent"
+	$(CARGO) build --locked --workspace --bin tenure --example demo_agent
+	"$${CARGO_TARGET_DIR:-target}/debug/examples/demo_agent"
 
-test: ## the main suite: units, properties, crash tests, clusters of real processes
+# The scripts leave a core idle, so the checks that only compile run beside them, at the lowest
+# priority. .ci/run adds its own with LINTS.
+test: ## the main suite: the demos, units, properties, crash tests, clusters of real processes
 	.ci/stage tools $(MAKE) test-setup
 	.ci/stage schemas $(MAKE) test-deploy test-proto
 	.ci/stage build $(CARGO) build --locked --workspace --all-targets
+	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
+	.ci/stage demos .ci/isolated $(MAKE) demo demo-agent
+	for check in $(LINTS) test-features test-doc; do \
+	  .ci/stage $$check nice -n 19 $(MAKE) $$check || exit; done & \
+	  $(MAKE) test-scripts; status=$$?; wait $$! && exit $$status
+	.ci/stage tests .ci/nextest; status=$$?; .ci/slowest-tests; exit $$status
+
+test-scripts:
 	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/run "$$0"' $(TENURE)
-	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
-	.ci/stage doctests .ci/isolated $(CARGO) test --locked --workspace --doc
-	.ci/stage tests .ci/nextest
+	.ci/stage conformance $(CONFORMANCE)
+
+# A workspace build enables the features of every crate and test, which hides a missing one.
+test-features:
+	$(CARGO) check --locked -p tenure-cli
+	$(CARGO) check --locked -p tenure-client
+
+test-doc:
+	.ci/isolated $(CARGO) test --locked --workspace --doc
+
+# The end-to-end tests need the binary of another crate. Other crates are built on their own.
+t: ## one crate's unit tests by name: `make t P=backends T=pki`; P=tests selects the cluster tests
+	$(if $(P),,$(error name a crate, as in `make t P=backends T=pki`))
+ifeq ($(P),tests)
+	$(CARGO) build --locked --workspace --bin tenure --test e2e --test faults
+	.ci/nextest --test e2e --test faults $(T)
+else
+	.ci/nextest -p tenure-$(P) --lib $(T)
+endif
 
 test-unit: ## the unit tests only; needs neither Python nor a database
 	.ci/nextest --lib
 
-test-slow: test-setup ## the input sweeps, the MySQL crash tests and the tests that assert a speed (about 15 minutes)
+test-slow: test-setup ## the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
 	$(CARGO) build --locked --workspace --all-targets
-	.ci/nextest --ignore-default-filter -E 'not default()' --test-threads 1
+	TENURE_TEST_SLOW=1 .ci/nextest --profile slow
 
 test-setup:
 	.ci/setup --tests >/dev/null
@@ -85,13 +112,13 @@ test-mysql-8: test-setup ## the MySQL tests on MySQL 8.4 instead of MariaDB; nee
 
 test-liveness: ## 20 seeds of slow, hung and paused nodes, with safety and liveness checks
 	$(CARGO) build --locked --workspace --all-targets
-	.ci/nextest --test e2e --run-ignored only liveness::
+	TENURE_TEST_SLOW=1 .ci/nextest --test e2e --run-ignored only liveness::
 
 test-soak: build ## 90 simulated days, idle and busy: memory, disk and CPU must not grow
 	.ci/isolated tests/soak/run $(TENURE)
 
 conformance: build ## the HTTP API against the conformance suite, with totals
-	.ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
+	$(CONFORMANCE)
 
 compare: ## the same requests and command lines against Tenure and OpenBao, which it downloads (minutes)
 	$(CARGO) build --locked -p tenure-cli
@@ -116,17 +143,21 @@ docs: ## regenerate the reference pages and the tables of tests in docs/
 lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
+# Without the harness and the load generator, the features are those that test-features checks.
 rustdoc: ## the Rust documentation, into target/doc; warnings and broken links are errors
 	RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' \
-	  $(CARGO) doc --locked --keep-going --workspace --lib --no-deps --document-private-items
+	  $(CARGO) doc --locked --keep-going --workspace --exclude tenure-tests --exclude tenure-bench \
+	  --lib --no-deps --document-private-items
+
+deny: ## the licences, sources and banned crates of the dependencies; `make check` adds advisories
+	.ci/deny bans licenses sources
 
 fmt: ## format the code
 	cargo fmt --all
 
 check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
-	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
-	cargo deny check
+	.ci/deny
 
 bench-compare: bench-build ## common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (about 15 minutes)
 	$(BENCH) compare --page docs/benchmarks.md --openbao "$$(.ci/bao)" \

@@ -16,7 +16,7 @@ use tenure_tests::server_cluster::{
 use tokio::net::TcpListener;
 
 use crate::http_client::Http;
-use crate::{ALL_NODES, create_token, ensure, http_stub, run, text, token_request};
+use crate::{ALL_NODES, create_token, ensure, http_stub, run, start, text, token_request};
 
 /// A sealed node retries an unavailable auto-unseal provider within this time.
 const UNSEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ const UNSEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn static_seal_options(dir: &std::path::Path, nodes: usize) -> Outcome<ServerOptions> {
     let key = dir.join("unseal.key");
     std::fs::write(&key, [7; 32]).map_err(text)?;
-    let mut options = ServerOptions::new(nodes)?;
+    let mut options = ServerOptions::new(nodes)?.with_elections();
     options.extra_config = format!(
         "seal \"static\" {{\n  current_key_id = \"first\"\n  current_key = \"file://{}\"\n}}\n",
         key.display()
@@ -345,7 +345,7 @@ fn nodes_unseal_once_the_transit_engine_returns() {
             let transit = FakeTransit::start().await?;
             let token = scenario.dir().join("transit.token");
             std::fs::write(&token, format!("{TRANSIT_TOKEN}\n")).map_err(text)?;
-            let mut options = ServerOptions::new(3)?;
+            let mut options = ServerOptions::new(3)?.with_elections().with_debug_logs();
             options.extra_config = format!(
                 "seal \"transit\" {{\n  address = \"http://{}\"\n  token = \"file://{}\"\n  key_name = \
              \"tenure\"\n  mount_path = \"keys/transit/\"\n}}\n",

@@ -26,7 +26,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
     run("clock::one_clock_skewed_by_a_day", async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = start(scenario, options).await?;
         let (token, _) = create_token(&cluster.client()?, long_token_request("early")).await?;
@@ -120,7 +120,7 @@ fn tokens_that_expired_during_an_outage_are_rejected() {
     run("clock::tokens_that_expired_during", async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = start(scenario, options).await?;
         let (expired, _) = create_token(&cluster.client()?, long_token_request("over")).await?;

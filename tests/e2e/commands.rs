@@ -1,6 +1,6 @@
 //! Passes extreme values to every option and argument of every CLI command. The cases come from the
 //! clap definition, so new commands are covered automatically. The CLI must exit cleanly, and the
-//! server must be unaffected.
+//! server must be unaffected. `make test` runs a sample of the cases.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clap::{Arg, ArgAction};
-use tenure_tests::Process;
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, tenure_binary, wait_until};
+use tenure_tests::{Process, sweep_step};
 use tokio::io::AsyncWriteExt;
 
 use crate::{ensure, run, text};
@@ -70,6 +70,7 @@ fn every_argument_of_every_command() {
 
         let cases = build_cases(&directory)?;
         ensure(cases.len() > 1_500, || format!("{} cases", cases.len()))?;
+        let cases: Vec<_> = cases.into_iter().step_by(sweep_step()).collect();
         scenario.log(format!("{} command lines", cases.len()));
         let failures = Arc::new(Mutex::new(Vec::new()));
         let codes = Arc::new([const { AtomicUsize::new(0) }; 3]);
@@ -90,7 +91,7 @@ fn every_argument_of_every_command() {
         let codes = codes.each_ref().map(|code| code.load(Ordering::Relaxed));
         scenario.log(format!("exit codes 0, 1 and 2: {codes:?}"));
         // Enough cases must get past the CLI's own argument parsing.
-        ensure(codes[0] + codes[2] > 1_000, || {
+        ensure((codes[0] + codes[2]) * sweep_step() > 1_000, || {
             "too few cases reached the server".into()
         })?;
         let failures = failures.lock().map_err(text)?.clone();

@@ -9,6 +9,7 @@ use tenure_client::proto::{KeepAliveRequest, LeaseRenewal, WatchRequest};
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
 };
+use tenure_tests::time_bound;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -26,8 +27,7 @@ use crate::{
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Number of idle connections held open to each peer port.
 const IDLE_PEER_CONNECTIONS: usize = 300;
-/// The time limit for the first write after the active node is killed. It allows for a busy
-/// machine.
+/// The time limit for the first write after the active node is killed.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Holds `count` idle connections open, and reconnects whenever the server closes one.
@@ -73,7 +73,7 @@ fn idle_peer_connections_do_not_prevent_failover() {
         .await?;
         let took = killed.elapsed();
         scenario.log(format!("the first write came {took:?} after the kill"));
-        ensure(took < FAILOVER_TIME_MAX, || {
+        ensure(took < time_bound(FAILOVER_TIME_MAX), || {
             format!("a write took {took:?}")
         })
     });
@@ -134,7 +134,7 @@ fn new_connection_does_not_evict_a_pending_first_call() {
     run(name, async |scenario| {
         let options = ServerOptions {
             listener: "  max_connections = 16\n".to_owned(),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = start(scenario, options).await?;
         let survivor = cluster.standby().await?;
@@ -229,7 +229,7 @@ fn forwarded_for_address_survives_forwarding() {
     run(name, async |scenario| {
         let options = ServerOptions {
             listener: "  x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n".to_owned(),
-            ..ServerOptions::new(3)?.with_stable_leader()
+            ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
         let request = tenure_client::proto::CreateTokenRequest {

@@ -6,7 +6,7 @@ use tenure_client::{CapabilitiesOf, Client};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use crate::http_client::Http;
-use crate::{create_token, ensure, run, stable_cluster, text, token_request};
+use crate::{create_token, ensure, run, single_node, stable_cluster, text, token_request};
 
 const MOUNTS_ONLY_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }"#;
 const SELF_READING_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }
@@ -33,7 +33,7 @@ async fn client_with_policy(
 #[test]
 fn denial_names_the_missing_capability_and_logs_the_rule() {
     run("denials::denial_names_the_missing", async |scenario| {
-        let mut cluster = stable_cluster(scenario).await?;
+        let mut cluster = single_node(scenario).await?;
         let (mounts_only_client, accessor) =
             client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
         let (policy_reader, _) =
@@ -84,10 +84,10 @@ fn http_denial_starts_with_vaults_phrase() {
     run(
         "denials::http_denial_starts_with_vaults",
         async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
+            let cluster = single_node(scenario).await?;
             let root = cluster.client()?;
             let (token, _) = create_token(&root, token_request("somebody")).await?;
-            let mut http = Http::connect(&cluster, 2, token.expose()).await?;
+            let mut http = Http::connect(&cluster, 0, token.expose()).await?;
             let rejected = http.request("GET", "sys/mounts", "").await?.must_be(403)?;
             let errors = rejected.json()["errors"].clone();
             ensure(

@@ -18,7 +18,7 @@ fn node_exits_when_its_disk_fails() {
     run("disk::node_exits_when_its_disk", async |scenario| {
         let options = ServerOptions {
             launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = start(scenario, options).await?;
         let traffic = Traffic::start(&cluster, &ALL_NODES, 4)?;

@@ -9,10 +9,10 @@ mod single_address;
 use std::time::{Duration, Instant};
 
 use tenure_client::{Applied, Client, Health, Secret};
-use tenure_tests::scale;
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, Traffic, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
 };
+use tenure_tests::{scale, time_bound};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -335,7 +335,7 @@ fn sigterm_transfers_leadership() {
         ensure(exit.success(), || format!("exited with {exit}"))?;
         // A transfer does not wait for an election timeout, so it is faster than failover after a
         // crash.
-        ensure(gap < Duration::from_millis(1500), || {
+        ensure(gap < time_bound(Duration::from_millis(1500)), || {
             format!("a gap of {gap:?}")
         })?;
         let ledger = traffic.finish().await?;

@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use tenure_client::Secret;
-use tenure_tests::server_cluster::{Fleet, Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{
+    Fleet, Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::ready::metric_value;
-use crate::{ensure, run, text, three_nodes};
+use crate::{ensure, run, start, text};
 
 const CLIENTS: usize = 90;
 const ROWS_READ: &str = "tenure_state_rows_read_total";
@@ -20,7 +22,8 @@ const IDLE_ROWS_PER_SECOND: f64 = 200.0;
 fn idle_clients_read_nothing_and_resume_after_a_failover() {
     let name = "fleet::idle_clients_read_nothing_and_resume_after_a_failover";
     run(name, async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let options = ServerOptions::new(3)?.with_elections().with_debug_logs();
+        let mut cluster = start(scenario, options).await?;
         let fleet = Fleet::start(&cluster, CLIENTS, Duration::from_secs(3600)).await?;
         fleet.set_renewing(false);
         let standby = cluster.standby().await?;

@@ -159,7 +159,7 @@ fn members_log_in_through_any_node() {
     run("github::members_log_in", async |scenario| {
         let options = ServerOptions {
             log_level: "trace".to_owned(),
-            ..ServerOptions::new(3)?.with_stable_leader()
+            ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["QZJXKannVWPTGH"]).await?;

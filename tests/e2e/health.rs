@@ -19,9 +19,12 @@ fn health_follows_the_node_lifecycle() {
     run(
         "health::health_follows_the_node_lifecycle",
         async |scenario| {
-            let mut cluster =
-                ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?)
-                    .await?;
+            let mut cluster = ServerCluster::spawn(
+                scenario.dir(),
+                &scenario.logs(),
+                ServerOptions::new(3)?.with_elections(),
+            )
+            .await?;
             let mut watches = Vec::new();
             for index in 0..3 {
                 watches.push(watch(&cluster, index, "tenure.active").await?);

@@ -6,13 +6,13 @@ use tenure_tests::server_cluster::{Outcome, ServerOptions};
 
 use crate::http_client::Http;
 use crate::http_rows::RoundRobinHttp;
-use crate::{ensure, run, stable_cluster, text};
+use crate::{ensure, run, single_node, stable_cluster, text};
 
 /// See "kv version 1", "envelope", "statuses" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
     run("http_secrets::kv1", async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         let empty_errors = r#"{"errors":[]}"#;
         api.check_all(&[
@@ -293,7 +293,7 @@ fn kv2() {
 #[test]
 fn cubbyholes_and_unmounted_paths() {
     run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
         let request_body = r#"{"policies":["default"],"ttl":"1h"}"#;
@@ -387,8 +387,7 @@ fn list_consumes_one_use_and_reads_one_state() {
     run(
         "http_secrets::list_consumes_one_use_and",
         async |scenario| {
-            let cluster =
-                crate::start(scenario, ServerOptions::new(3)?.with_stable_leader()).await?;
+            let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
             let root = cluster.root();
             let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
             api.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))

@@ -29,7 +29,7 @@ async fn check_errors(api: &mut RoundRobinHttp, cases: &[ErrorCase<'_>]) -> Outc
 #[test]
 fn errors_start_with_vaults_phrases() {
     run("http_words::errors_start_with_vaults", async |scenario| {
-        let cluster = crate::start(scenario, ServerOptions::new(3)?.with_stable_leader()).await?;
+        let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
         let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         for (path, kind) in [("sys/mounts/one", "kv"), ("sys/mounts/deep/two", "kv-v2")] {
             let body = json!({ "type": kind }).to_string();

@@ -69,7 +69,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
 #[test]
 fn bad_input_changes_nothing() {
     run("input::bad_input_changes_nothing", async |scenario| {
-        let mut cluster = start(scenario, ServerOptions::new(2)?.with_stable_leader()).await?;
+        let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
         let (valid_token, accessor) =

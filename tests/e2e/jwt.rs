@@ -245,7 +245,7 @@ fn logins_recover_from_one_bad_discovery_document() {
 #[test]
 fn oidc_login_works_across_nodes_and_only_once() {
     run("jwt::oidc_login_works_across_nodes", async |scenario| {
-        let options = options_with_file_device(3)?.with_stable_leader();
+        let options = options_with_file_device(3)?;
         let mut cluster = crate::start(scenario, options).await?;
         let provider = FakeProvider::start(&cluster, scenario).await?;
         let [first, second] = other_nodes_of(cluster.wait_active().await?);

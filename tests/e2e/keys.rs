@@ -488,7 +488,7 @@ fn barrier_key_rotates_automatically() {
         async |scenario| {
             let options = ServerOptions {
                 adjustable_clocks: true,
-                ..ServerOptions::new(3)?
+                ..ServerOptions::new(3)?.with_elections()
             };
             let mut cluster = start(scenario, options).await?;
             let client = cluster.client()?;

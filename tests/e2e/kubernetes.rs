@@ -13,7 +13,7 @@ use crate::http_client::Http;
 use crate::https_stub::{HttpsStub, header};
 use crate::partition::report_skipped;
 use crate::paths::Shell;
-use crate::{ensure, guides, run, start, text, three_nodes};
+use crate::{ensure, guides, run, single_node, start, text};
 
 const LOGIN: &str = "auth/kubernetes/login";
 const CONFIG: &str = "auth/kubernetes/config";
@@ -174,7 +174,7 @@ const GUIDE: &str = include_str!("../../docs/kubernetes.md");
 #[test]
 fn kubernetes_guide_works() {
     run("kubernetes::kubernetes_guide_works", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let api = FakeKubernetes::start(&cluster, scenario).await?;
         // These nodes do not run in a pod, so configure what a pod would provide.
         let (api_url, ca) = (json!(api.url()), json!(cluster.ca.pem()));

@@ -9,6 +9,7 @@ use tenure_client::{Client, Error, Secret};
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
+use tenure_tests::time_bound;
 use tokio::time::Instant;
 
 use crate::{
@@ -188,7 +189,7 @@ fn a_prefix_is_revoked_at_once() {
 #[test]
 fn expiry_is_on_time() {
     run("lease::expiry_is_on_time", async |scenario| {
-        let mut cluster = stable_cluster(scenario).await?;
+        let mut cluster = start(scenario, ServerOptions::new(3)?.with_debug_logs()).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(active)?;
         let mut ids = Vec::new();
@@ -218,14 +219,20 @@ fn expiry_is_on_time() {
         let wait = (expires_after + Duration::from_millis(100)).saturating_sub(started.elapsed());
         tokio::time::sleep(wait).await;
         // Every node rejects them, whether or not cleanup has run.
-        ensure_gone_on_all_nodes(&cluster, &ids).await?;
+        wait_until(
+            "the leases expire",
+            time_bound(Duration::ZERO),
+            async || ensure_gone_on_all_nodes(&cluster, &ids).await,
+        )
+        .await?;
         let late_ms = wait_for_cleanup(&mut cluster, active, ids.len() as u64).await?;
         scenario.log(format!(
             "{} leases cleaned up, at most {} ms late",
             ids.len(),
             late_ms
         ));
-        ensure(u128::from(late_ms) < MAX_CLEANUP_DELAY.as_millis(), || {
+        let late = Duration::from_millis(late_ms);
+        ensure(late < time_bound(MAX_CLEANUP_DELAY), || {
             format!("{late_ms} ms late")
         })?;
         root.lookup_lease(&long_lease).await.map(drop).map_err(text)
@@ -337,7 +344,8 @@ async fn grant_short_leases(root: &Client) -> Outcome<(Vec<String>, Instant)> {
 #[test]
 fn leases_that_expired_without_a_leader_are_cleaned_up() {
     run("lease::leases_that_expired_without", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let options = ServerOptions::new(3)?.with_elections().with_debug_logs();
+        let mut cluster = start(scenario, options).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(active)?;
         let long_lease = grant(&root, "kept", 3600).await?;
@@ -374,7 +382,7 @@ fn leases_that_expired_without_a_leader_are_cleaned_up() {
 #[test]
 fn leases_that_expired_during_downtime_are_cleaned_up() {
     run("lease::leases_that_expired_during", async |scenario| {
-        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let mut cluster = start(scenario, ServerOptions::new(1)?.with_debug_logs()).await?;
         let root = cluster.root_at(0)?;
         let long_lease = grant(&root, "kept", 3600).await?;
         let renewed = grant(&root, "renewed", 3600).await?;

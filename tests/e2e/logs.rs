@@ -21,7 +21,7 @@ fn dead_follower_is_logged_once() {
     run("logs::dead_follower_is_logged_once", async |scenario| {
         let options = ServerOptions {
             log_level: "info".to_owned(),
-            ..ServerOptions::new(3)?.with_stable_leader()
+            ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
         let active = cluster.wait_active().await?;

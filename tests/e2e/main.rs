@@ -138,15 +138,14 @@ fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
     }
 }
 
-/// Starts an initialized and unsealed three-node cluster.
+/// Starts three nodes with the default election timeout, for tests in which the leader changes.
 async fn three_nodes(scenario: &Scenario) -> Outcome<ServerCluster> {
-    start(scenario, ServerOptions::new(3)?).await
+    start(scenario, ServerOptions::new(3)?.with_elections()).await
 }
 
-/// Like [`three_nodes`], but configured to keep its leader. Use it for tests that need no failover
-/// and that would fail if an unplanned election happened.
+/// Starts three nodes that keep their leader, for tests of replication and forwarding.
 async fn stable_cluster(scenario: &Scenario) -> Outcome<ServerCluster> {
-    start(scenario, ServerOptions::new(3)?.with_stable_leader()).await
+    start(scenario, ServerOptions::new(3)?).await
 }
 
 /// A cluster of one node, for tests whose subject is not replication.

@@ -24,7 +24,7 @@ use crate::{
 #[test]
 fn a_new_node_joins() {
     run("membership::a_new_node_joins", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
         let new = cluster.add_node().await?;

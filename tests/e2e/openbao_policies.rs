@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::Outcome;
 use tokio::time::{Instant, sleep};
 
 use crate::http_rows::RoundRobinHttp;
-use crate::{ensure, run, stable_cluster, text};
+use crate::{ensure, run, single_node, text};
 
 /// The time until a rule expires, long enough to use it first.
 const RULE_TTL: Duration = Duration::from_secs(8);
@@ -39,7 +39,7 @@ fn openbao_restrictions_are_enforced() {
     run(
         "openbao_policies::openbao_restrictions_are",
         async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
+            let cluster = single_node(scenario).await?;
             let root = cluster.root().expose().to_owned();
             let mut api = RoundRobinHttp::connect(&cluster, &root).await?;
             let mount = ("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, "");

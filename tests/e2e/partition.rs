@@ -75,7 +75,7 @@ fn heal(network: &Network, links: &[Link]) -> Outcome<()> {
 async fn start_cluster_on(scenario: &Scenario, network: &Network) -> Outcome<ServerCluster> {
     let options = ServerOptions {
         hosts: network.hosts().to_vec(),
-        ..ServerOptions::new(ALL_NODES.len())?
+        ..ServerOptions::new(ALL_NODES.len())?.with_elections()
     };
     start(scenario, options).await
 }

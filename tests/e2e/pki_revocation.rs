@@ -106,7 +106,7 @@ fn check_ocsp(tools: &Tools, pki: &str) -> Outcome<()> {
 #[test]
 fn every_node_reports_a_revocation_without_a_token() {
     run("pki_revocation::every_node_reports", async |scenario| {
-        let mut options = options_with_file_device(3)?.with_stable_leader();
+        let mut options = options_with_file_device(3)?;
         options.tls = false;
         let mut cluster = start(scenario, options).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());

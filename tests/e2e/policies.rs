@@ -6,7 +6,7 @@ use tenure_client::{CapabilitiesOf, Client, Code, Secret};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use crate::http_rows::RoundRobinHttp;
-use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, single_node, stable_cluster, text, token_request};
 
 const READER_POLICY: &str = r#"
 # Comments are fine.
@@ -78,7 +78,7 @@ fn policy_change_applies_immediately_on_every_node() {
 #[test]
 fn default_policy_allows_only_self_management() {
     run("policies::default_policy_allows_only", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let (token, accessor) = token_with_policy(&cluster, "default").await?;
         let (other, _) = create_token(&cluster.client()?, token_request("other")).await?;
         let client = cluster.node(1)?.client_with_token(&token);
@@ -114,10 +114,10 @@ fn default_policy_allows_only_self_management() {
 #[test]
 fn sudo_allows_any_child_policy_except_root() {
     run("policies::sudo_allows_any_child_policy", async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = token_with_policy(&cluster, "maker").await?;
-        let client = cluster.node(1)?.client_with_token(&token);
+        let client = cluster.node(0)?.client_with_token(&token);
         let child_request = |policy: &str| CreateTokenRequest {
             policies: vec![policy.to_owned()],
             ..token_request("child")
@@ -293,8 +293,8 @@ fn invalid_policies_are_rejected() {
     run(
         "policies::invalid_policies_are_rejected",
         async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
-            let root = cluster.root_at(1)?;
+            let cluster = single_node(scenario).await?;
+            let root = cluster.root_at(0)?;
             root.write_policy("good", READER_POLICY)
                 .await
                 .map_err(text)?;

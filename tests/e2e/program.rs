@@ -153,8 +153,12 @@ fn dev_server_works_with_the_cli() {
 #[test]
 fn cluster_can_be_operated_with_the_cli() {
     run("program::cluster_can_be_operated_with", async |scenario| {
-        let mut cluster =
-            ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
+        let mut cluster = ServerCluster::spawn(
+            scenario.dir(),
+            &scenario.logs(),
+            ServerOptions::new(3)?.with_elections(),
+        )
+        .await?;
         let ca = scenario.dir().join("ca.pem");
         std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
         let user_at = |index: usize, token: Option<&str>| -> Outcome<CliUser<'_>> {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Secret};
-use tenure_tests::scale;
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, WAIT_TIMEOUT, is_invalid_token, wait_until,
 };
+use tenure_tests::{is_slow_run, scale, time_bound};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
@@ -209,7 +209,10 @@ fn renewals_of_one_token_all_succeed() {
     run(
         "races::renewals_of_one_token_all_succeed",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = match is_slow_run() {
+                true => three_nodes(scenario).await?,
+                false => stable_cluster(scenario).await?,
+            };
             let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
             let before = cluster.members().await?.term;
             let barrier = Arc::new(Barrier::new(RENEWERS));
@@ -217,7 +220,8 @@ fn renewals_of_one_token_all_succeed() {
             for number in 0..RENEWERS {
                 let client = cluster
                     .node(number % cluster.nodes.len())?
-                    .client_with_token(&token);
+                    .client_with_token(&token)
+                    .with_deadline(time_bound(Duration::from_secs(10)));
                 let barrier = Arc::clone(&barrier);
                 clients.spawn(async move {
                     barrier.wait().await;

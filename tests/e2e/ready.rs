@@ -32,7 +32,7 @@ fn a_node_that_becomes_active_reads_no_leases() {
             for nodes in [3, 1] {
                 let name = format!("of-{nodes}");
                 let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
-                let options = ServerOptions::new(nodes)?;
+                let options = ServerOptions::new(nodes)?.with_elections();
                 let mut cluster = ServerCluster::start(&dir, &logs, options).await?;
                 grant_leases(&cluster).await?;
                 let rows = rows_read_on_activation(&mut cluster).await?;

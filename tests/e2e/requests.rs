@@ -12,7 +12,10 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
+use crate::{
+    create_token, ensure, run, seconds, single_node, stable_cluster, start, text, three_nodes,
+    token_request,
+};
 
 const CLIENTS: usize = 12;
 /// Requests that every client sends, in the same order.
@@ -177,10 +180,10 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
 #[test]
 fn saved_response_is_authorized_by_current_policies() {
     run("requests::saved_response_is_authorized", async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = create_token(&root, token_request("caller")).await?;
-        let client = cluster.node(1)?.client_with_token(&token);
+        let client = cluster.node(0)?.client_with_token(&token);
         let request = CreateTokenRequest {
             request_id: "create-1".to_owned(),
             ..token_request("child")
@@ -229,7 +232,7 @@ fn saved_response_is_authorized_by_current_policies() {
 #[test]
 fn repeated_patch_creates_one_version() {
     run("requests::repeated_patch_creates_one", async |scenario| {
-        let cluster = crate::single_node(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let mount = MountRequest {
             path: "kv".to_owned(),

@@ -35,7 +35,7 @@ fn revocations_survive_a_restart() {
         for nodes in [1, 3] {
             let name = format!("of-{nodes}");
             let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
-            let options = ServerOptions::new(nodes)?;
+            let options = ServerOptions::new(nodes)?.with_elections();
             let mut cluster = ServerCluster::start(&dir, &logs, options).await?;
             write_service_policy(&cluster).await?;
             let tokens = revoke_some(&cluster).await?;

@@ -26,7 +26,7 @@ fn no_name_and_no_secret_on_disk_or_in_logs() {
         async |scenario| {
             let options = ServerOptions {
                 log_level: "trace".to_owned(),
-                ..ServerOptions::new(3)?
+                ..ServerOptions::new(3)?.with_elections()
             };
             let mut cluster = start(scenario, options).await?;
             let mut canaries = exercise_all_fields(&mut cluster).await?;

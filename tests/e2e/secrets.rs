@@ -5,7 +5,9 @@ use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest, Write
 use tenure_client::{Client, Error};
 use tenure_tests::server_cluster::Outcome;
 
-use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
+use crate::{
+    create_token, ensure, run, single_node, stable_cluster, text, three_nodes, token_request,
+};
 
 async fn mount(client: &Client, path: &str, kind: &str) -> Outcome<()> {
     let request = MountRequest {
@@ -173,7 +175,7 @@ async fn pages(client: &Client, path: &str, size: u32) -> Outcome<Vec<Vec<String
 #[test]
 fn lists_of_sys_and_auth_have_pages() {
     run("secrets::lists_of_sys_and_auth", async |scenario| {
-        let cluster = crate::single_node(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.root_at(0)?;
         // The policy limits pages to two names, and filters out unreadable ones.
         let rule = r#"path "sys/policies/acl" {
@@ -232,8 +234,8 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
 #[test]
 fn invalid_input_is_rejected() {
     run("secrets::invalid_input_is_rejected", async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
-        let root = cluster.root_at(1)?;
+        let cluster = single_node(scenario).await?;
+        let root = cluster.root_at(0)?;
         mount(&root, "kv", "kv").await?;
         let deep = format!(r#"{{"k":{}"#, "[".repeat(100_000));
         for path in ["", "/", "kv/../kv/a", "kv//a", "kv/a\n", "kv/a/", "/kv/a"] {

@@ -119,7 +119,7 @@ fn pod_labels_follow_the_node_state() {
                 .to_vec(),
             extra_config: "service_registration \"kubernetes\" { namespace = \"secrets\" }\n"
                 .to_owned(),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         wait_until("new pods are labelled", WAIT_TIMEOUT, async || {

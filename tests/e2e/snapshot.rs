@@ -31,7 +31,7 @@ async fn start_with_short_log(scenario: &Scenario) -> Outcome<ServerCluster> {
     let options = ServerOptions {
         log_level: "error".to_owned(),
         storage: "  snapshot_threshold_bytes = 1048576\n  trailing_logs = 100\n".to_owned(),
-        ..ServerOptions::new(3)?
+        ..ServerOptions::new(3)?.with_elections()
     };
     start(scenario, options).await
 }

@@ -1,6 +1,6 @@
 //! Sends extreme values in every field of every RPC. The cases come from the proto descriptors, so
 //! new fields are covered automatically. Each call must succeed or fail with a client error, and a
-//! token without policies must learn nothing.
+//! token without policies must learn nothing. `make test` sends a sample of the cases.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -9,6 +9,7 @@ use prost_reflect::{
 };
 use tenure_client::proto::CreateTokenRequest;
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
+use tenure_tests::sweep_step;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -58,7 +59,7 @@ fn every_field_of_every_rpc() {
                     ..token_request("root")
                 };
                 let (root, _) = create_token(&cluster.client()?, root).await?;
-                for (label, message) in messages(&input) {
+                for (label, message) in messages(&input).into_iter().step_by(sweep_step()) {
                     calls += 1;
                     let label = format!("{path} {label}");
                     let bytes = message.encode_to_vec();
@@ -72,7 +73,9 @@ fn every_field_of_every_rpc() {
             }
             check_responds(&channel).await?;
         }
-        ensure(calls > 1_000, || format!("only {calls} messages"))?;
+        ensure(calls * sweep_step() > 1_000, || {
+            format!("only {calls} messages")
+        })?;
         ensure(failures.is_empty(), || {
             failures.truncate(40);
             failures.join("\n")

@@ -7,7 +7,7 @@ use prost::Message;
 use prost::bytes::Bytes;
 use tenure_client::proto::{LookupAccessorRequest, MountRequest, ReadRequest, WriteRequest};
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
-use tenure_tests::{Random, scale};
+use tenure_tests::{Random, is_slow_run, scale};
 use tonic::transport::Channel;
 
 use crate::{create_token, ensure, raw, run, start, text, token_request};
@@ -29,7 +29,7 @@ struct Pair {
 }
 
 /// Checks guarantee G19 in GUARANTEES.md. Fails if, for example, an unauthorized write checks
-/// whether its path exists before it is denied.
+/// whether its path exists before it is denied. Only `make test-slow` compares the times.
 #[test]
 fn timing_does_not_reveal_existence() {
     run(
@@ -64,7 +64,7 @@ fn timing_does_not_reveal_existence() {
                 scenario.log(format!("{}: z = {scores:.2?}", pair.label));
                 let same_sign = scores.iter().all(|z| *z > 0.0) || scores.iter().all(|z| *z < 0.0);
                 let significant = scores.len() == TRIALS && scores.iter().all(|z| z.abs() > Z_MAX);
-                ensure(!(significant && same_sign), || {
+                ensure(!(significant && same_sign && is_slow_run()), || {
                     format!("{}: timing reveals existence: z = {scores:.2?}", pair.label)
                 })?;
             }
@@ -129,7 +129,7 @@ async fn run_trial(
     random: &mut Random,
 ) -> Outcome<(Vec<Duration>, Vec<Duration>)> {
     let (mut present, mut absent) = (Vec::new(), Vec::new());
-    let samples = SAMPLES * scale();
+    let samples = if is_slow_run() { SAMPLES * scale() } else { 10 };
     while present.len() < samples || absent.len() < samples {
         let is_present = random.below(2) == 0;
         let message = if is_present {

@@ -167,7 +167,7 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
     run("transit::a_key_that_is_due", async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = start(scenario, options).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());

@@ -30,7 +30,7 @@ impl TransitServer {
     pub async fn start(scenario: &Scenario) -> Outcome<Self> {
         let options = ServerOptions {
             tls: false,
-            ..ServerOptions::new(1)?
+            ..ServerOptions::new(1)?.with_debug_logs()
         };
         let (dir, logs) = (
             scenario.dir().join("transit"),
@@ -97,7 +97,7 @@ impl TransitServer {
 
     /// Starts an uninitialized node that uses this server as its seal.
     async fn spawn_node(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
-        let mut options = ServerOptions::new(1)?;
+        let mut options = ServerOptions::new(1)?.with_debug_logs();
         options.extra_config = self.stanza("unseal")?;
         ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await
     }

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tonic::metadata::MetadataMap;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, guides, raw, run, stable_cluster, text, three_nodes};
+use crate::{ensure, guides, raw, run, single_node, text, three_nodes};
 
 /// Sends a request as root and asks for a wrapped response.
 async fn send_wrapped(
@@ -196,7 +196,7 @@ const GUIDE: &str = include_str!("../../docs/cubbyhole-authentication.md");
 fn cubbyhole_authentication_guide_works() {
     let name = "wrapping::cubbyhole_authentication_guide_works";
     run(name, async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let variables = guides::send_requests(&cluster, GUIDE).await?;
         let actual = variables.get("path").map(String::as_str);
         ensure(actual == Some("auth/token/create/app"), || {

@@ -39,5 +39,5 @@ pub use ledger::Ledger;
 pub use load::Load;
 pub use process::{Process, ensure_installed};
 pub use random::Random;
-pub use scenario::{Scenario, scale};
+pub use scenario::{Scenario, is_slow_run, scale, sweep_step, time_bound};
 pub use wait::{eventually, try_eventually};

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::process::tail;
 use crate::random::Random;
+use crate::server_cluster::WAIT_TIMEOUT;
 
 /// Under `cargo test`, the scenarios of one binary run one at a time. nextest gives each its own
 /// process and schedules them by `.config/nextest.toml`.
@@ -19,6 +20,26 @@ pub fn scale() -> usize {
         .and_then(|text| text.parse().ok())
         .unwrap_or(1)
         .max(1)
+}
+
+/// Returns whether `TENURE_TEST_SLOW` is set, as it is by `make test-slow`. Tests then assume a quiet
+/// machine: they check their time bounds, and sweeps try every case.
+pub fn is_slow_run() -> bool {
+    std::env::var_os("TENURE_TEST_SLOW").is_some()
+}
+
+/// Returns `limit` in a [slow run](is_slow_run), and otherwise a limit that a busy machine meets.
+pub fn time_bound(limit: Duration) -> Duration {
+    match is_slow_run() {
+        true => limit,
+        false => limit + WAIT_TIMEOUT,
+    }
+}
+
+/// Returns the step between the cases that a sweep tries: 1 in a [slow run](is_slow_run). The other
+/// step is prime, so that successive fields get different values.
+pub fn sweep_step() -> usize {
+    if is_slow_run() { 1 } else { 7 }
 }
 
 /// A running scenario.

@@ -60,8 +60,7 @@ impl Tenure {
     pub fn options(nodes: usize, tls: bool) -> Outcome<ServerOptions> {
         Ok(ServerOptions {
             tls,
-            log_level: "info".to_owned(),
-            ..ServerOptions::new(nodes)?
+            ..ServerOptions::new(nodes)?.with_elections()
         })
     }
 

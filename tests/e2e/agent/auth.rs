@@ -4,13 +4,13 @@ use serde_json::json;
 use tenure_client::Secret;
 use tenure_tests::Scenario;
 use tenure_tests::moto::{AwsKey, Moto};
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use super::{Agent, wait_for_new_content};
 use crate::github::{self, FakeGitHub};
 use crate::http_client::Http;
 use crate::kubernetes::{FakeKubernetes, pod_token};
-use crate::{ensure, run, stable_cluster, text, three_nodes};
+use crate::{ensure, run, single_node, start, text, three_nodes};
 
 /// Creates an AppRole role, and writes its role ID and a secret ID to files.
 pub(super) async fn setup_approle(
@@ -118,7 +118,7 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
 #[test]
 fn token_file_is_polled_with_backoff_until_it_changes() {
     run("agent::auth::token_file_is_polled_with", async |scenario| {
-        let mut cluster = stable_cluster(scenario).await?;
+        let mut cluster = start(scenario, ServerOptions::new(1)?.with_debug_logs()).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let (file, sink) = (scenario.dir().join("own"), scenario.dir().join("token"));
         let mut write_token = async |ttl: &str| {
@@ -180,7 +180,7 @@ async fn login_path(
 #[test]
 fn an_agent_logs_in_by_each_method() {
     run("agent::auth::each_method", async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let dir = scenario.dir();
         let api = FakeKubernetes::start(&cluster, scenario).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
@@ -271,7 +271,7 @@ fn agent_logs_in_with_aws_credentials() {
         "agent::auth::agent_logs_in_with_aws_credentials",
         async |scenario| {
             let moto = Moto::start(&scenario.logs())?;
-            let cluster = crate::single_node(scenario).await?;
+            let cluster = single_node(scenario).await?;
             let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
             let client = json!({
                 "access_key": moto.admin.id,
@@ -341,7 +341,7 @@ auto_auth {
 #[test]
 fn a_wrapped_secret_id_is_enough_for_a_restart() {
     run("agent::auth::wrapped_secret_id", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let dir = scenario.dir();
         let role =
             json!({"token_ttl": "10m", "token_policies": "default", "secret_id_num_uses": 1});

@@ -47,8 +47,7 @@ fn count_records(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), 
 fn every_call_is_recorded_once_where_it_executes() {
     let name = "audit::records::every_call_is_recorded_once_where_it_executes";
     run(name, async |scenario| {
-        let mut cluster =
-            start(scenario, options_with_file_device(3)?.with_stable_leader()).await?;
+        let mut cluster = start(scenario, options_with_file_device(3)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(standby)?;

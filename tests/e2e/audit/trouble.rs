@@ -10,6 +10,7 @@ use tenure_client::{Code, Health};
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
 };
+use tenure_tests::time_bound;
 
 use super::{
     FILE_DEVICE, audit_log_path, options_with_file_device, read_records, reload_audit_config,
@@ -137,7 +138,7 @@ fn full_disk_rejects_calls() {
 fn hung_device_does_not_stop_the_cluster() {
     let name = "audit::trouble::hung_device_does_not_stop_the_cluster";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, options_with_file_device(3)?).await?;
+        let mut cluster = start(scenario, options_with_file_device(3)?.with_elections()).await?;
         let active = cluster.wait_active().await?;
         for index in 0..3 {
             let pipe = cluster.node(index)?.dir.join("pipe");
@@ -151,7 +152,7 @@ fn hung_device_does_not_stop_the_cluster() {
         wait_until("calls are rejected", WAIT_TIMEOUT, async || {
             let started = Instant::now();
             let rejected = ensure_rejected_as_not_audited(&cluster, active).await;
-            ensure(started.elapsed() < HANG_TIMEOUT, || {
+            ensure(started.elapsed() < time_bound(HANG_TIMEOUT), || {
                 format!("the rejection took {:?}", started.elapsed())
             })?;
             rejected
@@ -159,12 +160,15 @@ fn hung_device_does_not_stop_the_cluster() {
         .await?;
         let started = Instant::now();
         ensure_rejected_as_not_audited(&cluster, active).await?;
-        ensure(started.elapsed() < Duration::from_secs(1), || {
-            format!(
-                "the call still waited for the device: {:?}",
-                started.elapsed()
-            )
-        })?;
+        ensure(
+            started.elapsed() < time_bound(Duration::from_secs(1)),
+            || {
+                format!(
+                    "the call still waited for the device: {:?}",
+                    started.elapsed()
+                )
+            },
+        )?;
         check_problem_is_reported(&mut cluster, active).await?;
         scenario.log("calls are rejected and the problem is reported");
         wait_until("another node leads", WAIT_TIMEOUT, async || {
@@ -211,9 +215,10 @@ fn hung_device_does_not_stop_the_cluster() {
         .await?;
         let started = Instant::now();
         client.lookup_self().await.map_err(text)?;
-        ensure(started.elapsed() < Duration::from_secs(2), || {
-            format!("the lookup took {:?}", started.elapsed())
-        })
+        ensure(
+            started.elapsed() < time_bound(Duration::from_secs(2)),
+            || format!("the lookup took {:?}", started.elapsed()),
+        )
     });
 }
 

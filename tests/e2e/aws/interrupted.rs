@@ -51,7 +51,8 @@ fn disconnected_client_leaves_no_user() {
 #[test]
 fn a_node_that_dies_leaves_no_user() {
     run("aws::interrupted::a_node_that_dies", async |scenario| {
-        let (mut cluster, mut moto, _http) = start_with_aws_engine(scenario).await?;
+        let options = ServerOptions::new(3)?.with_elections();
+        let (mut cluster, mut moto, _http) = start_with_aws_engine_on(scenario, options).await?;
         let active = cluster.wait_active().await?;
         start_and_abandon_request(&cluster, &mut moto, active).await?;
         cluster.node_mut(active)?.kill();

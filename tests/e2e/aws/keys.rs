@@ -1,7 +1,7 @@
 //! The lifecycle of dynamic AWS credentials: creation through any node, renewal and revocation.
 
 use super::*;
-use crate::{guides, paths::Shell, run, stable_cluster, text};
+use crate::{guides, paths::Shell, run, single_node, text};
 
 /// Fails if Tenure does not remove an IAM user's attached resources first, because AWS then refuses
 /// to delete the user.
@@ -195,7 +195,7 @@ const GUIDE: &str = include_str!("../../../docs/aws.md");
 fn aws_guide_works() {
     run("aws::keys::aws_guide_works", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         // The guide rotates the first user's key, so logins need a second user.
         let output = moto.run(
             &moto.admin,

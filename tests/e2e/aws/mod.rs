@@ -11,10 +11,10 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::moto::{AwsKey, Moto};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, three_nodes};
+use crate::{ensure, start};
 
 /// The timeout for operations that involve moto.
 const AWS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,9 +33,16 @@ fn parse_credentials(response: &HttpResponse) -> Outcome<(AwsKey, String)> {
 /// Starts three nodes with the AWS engine configured for moto. The role `reader` creates IAM users
 /// that can list buckets, and `session` assumes an IAM role.
 async fn start_with_aws_engine(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
+    start_with_aws_engine_on(scenario, ServerOptions::new(3)?).await
+}
+
+async fn start_with_aws_engine_on(
+    scenario: &Scenario,
+    options: ServerOptions,
+) -> Outcome<(ServerCluster, Moto, Http)> {
     let moto = Moto::start(&scenario.logs())?;
     scenario.log("moto is up");
-    let mut cluster = three_nodes(scenario).await?;
+    let mut cluster = start(scenario, options).await?;
     let (standby, root) = (cluster.standby().await?, cluster.root());
     let mut http = Http::connect(&cluster, standby, root.expose()).await?;
     let config = json!({

@@ -11,7 +11,7 @@ const PAGE: &str = include_str!("../../../docs/aws.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 fn kms_options(moto: &Moto, nodes: usize) -> Outcome<ServerOptions> {
-    let mut options = ServerOptions::new(nodes)?;
+    let mut options = ServerOptions::new(nodes)?.with_elections();
     let stanza = PAGE
         .split("```hcl\n")
         .nth(1)

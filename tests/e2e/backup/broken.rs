@@ -8,14 +8,14 @@ use tenure_client::{Client, Code};
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::{put_cubbyhole, read_state, restore, save, snapshot_records};
-use crate::{ensure, run, text, three_nodes};
+use crate::{ensure, run, stable_cluster, text, three_nodes};
 
 #[test]
 fn damaged_snapshot_changes_nothing() {
     run(
         "backup::broken::damaged_snapshot_changes",
         async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
+            let mut cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             put_cubbyhole(&root, "x", "before").await?;
             let file = save(&root).await?;

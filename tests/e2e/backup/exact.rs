@@ -192,7 +192,7 @@ fn foreign_snapshot_requires_force_and_seals() {
             streams::grant_lease(&source.client()?, "there", 3600).await?;
             let source_list = (source.client()?.list_leases("there", 0, "").await).map_err(text)?;
 
-            let mut cluster = start(scenario, ServerOptions::new(3)?).await?;
+            let mut cluster = start(scenario, ServerOptions::new(3)?.with_elections()).await?;
             let (target_token, _) = create_token(&cluster.client()?, token_request("ours")).await?;
             let before = read_state(&cluster.client()?).await?;
             let rejected = restore(&cluster.client()?, &file, false).await;

@@ -177,7 +177,7 @@ fn the_next_active_node_continues_the_schedule() {
         let dir = scenario.dir().join("backups");
         let options = ServerOptions {
             extra_config: local(&dir, "1d", 5),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let mut cluster = crate::start(scenario, options).await?;
         let first = wait_single_file(&dir).await?;

@@ -67,7 +67,7 @@ async fn log_in_with_key(
 #[test]
 fn logins_and_renewals_need_the_certificate_and_its_key() {
     run("cert::handshake", async |scenario| {
-        let mut cluster = start(scenario, ServerOptions::new(2)?.with_stable_leader()).await?;
+        let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let certificates = Certificates::trusted_by(&cluster).await?;
         let standby = cluster.standby().await?;
         let node = cluster.node(standby)?;

@@ -35,7 +35,7 @@ fn abandoned_request_leaves_no_user() {
 pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
     scenario: &Scenario,
 ) -> Outcome<()> {
-    let (cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
+    let (cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
     let root = cluster.root();
     // The caller disconnects.
     let mut caller = Http::connect(&cluster, 1, root.expose()).await?;
@@ -195,7 +195,7 @@ fn unmount_revokes_a_user_that_is_being_created() {
 pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDatabase>(
     scenario: &Scenario,
 ) -> Outcome<()> {
-    let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
+    let (mut cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
     let call = spawn_call(&mut cluster, ("GET", "db/creds/slow"), json!({})).await?;
     let session = wait_for_slow_statement(&database).await?;
     http.request("DELETE", "sys/mounts/db", "")

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use tenure_tests::time_bound;
+
 use super::*;
-use crate::{guides, run, stable_cluster};
+use crate::{guides, run, single_node};
 
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
@@ -77,7 +79,7 @@ fn user_exists_as_long_as_its_lease() {
                 "the database rejects the user after {} ms",
                 took.as_millis()
             ));
-            ensure(took < Duration::from_secs(1), || {
+            ensure(took < time_bound(Duration::from_secs(1)), || {
                 format!("it took {took:?}")
             })?;
             let exit = wait_until("the session is terminated", DB_TIMEOUT, async || {
@@ -128,7 +130,8 @@ fn users_are_revoked_after_a_database_outage() {
         "database::lifecycle::users_are_revoked_after_a",
         async |scenario| {
             // No lease may expire before the database is down, even on a busy machine.
-            let (_cluster, mut database, mut http) = with_database(scenario, ("12s", "1h")).await?;
+            let (_cluster, mut database, mut http) =
+                with_stable_server::<Postgres>(scenario, ("12s", "1h")).await?;
             for _ in 0..10 {
                 http.request("GET", "db/creds/app", "")
                     .await?
@@ -195,7 +198,8 @@ fn database_outage_does_not_block_other_databases() {
     run(
         "database::lifecycle::database_outage_does_not",
         async |scenario| {
-            let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+            let (_cluster, database, mut http) =
+                with_stable_server::<Postgres>(scenario, ("1h", "1h")).await?;
             let mut failing = Postgres::start(&scenario.dir().join("away"))?;
             failing.sql(CREATE_ADMIN_SQL)?;
             configure_connection(&mut http, "away", &failing).await?;
@@ -244,7 +248,7 @@ fn database_guide_works() {
                 .nth(1)
                 .and_then(|rest| rest.split("```").next());
             database.sql(statements.ok_or("no statements for the database")?)?;
-            let cluster = stable_cluster(scenario).await?;
+            let cluster = single_node(scenario).await?;
             let local_url = format!("{}/postgres?sslmode=disable", database.address);
             let page =
                 tenure_tests::redirect(GUIDE, &[("db.example.com:5432/postgres", &local_url)])?;

@@ -23,11 +23,11 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::postgres::Postgres;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
 
 use self::server::TestDatabase;
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, text, three_nodes};
+use crate::{ensure, start, text};
 
 /// The timeout for operations that involve the database.
 const DB_TIMEOUT: Duration = Duration::from_secs(60);
@@ -69,11 +69,27 @@ async fn with_database(
 /// whose users take four seconds to create.
 async fn with_server<D: TestDatabase>(
     scenario: &Scenario,
+    ttls: (&str, &str),
+) -> Outcome<(ServerCluster, D, Http)> {
+    with_server_on(scenario, ServerOptions::new(3)?.with_elections(), ttls).await
+}
+
+/// Like [`with_server`], for tests in which the leader does not change.
+async fn with_stable_server<D: TestDatabase>(
+    scenario: &Scenario,
+    ttls: (&str, &str),
+) -> Outcome<(ServerCluster, D, Http)> {
+    with_server_on(scenario, ServerOptions::new(3)?, ttls).await
+}
+
+async fn with_server_on<D: TestDatabase>(
+    scenario: &Scenario,
+    options: ServerOptions,
     (ttl, max_ttl): (&str, &str),
 ) -> Outcome<(ServerCluster, D, Http)> {
     let database = D::launch(scenario)?;
     scenario.log("the database is up");
-    let mut cluster = three_nodes(scenario).await?;
+    let mut cluster = start(scenario, options).await?;
     let (standby, root) = (cluster.standby().await?, cluster.root());
     let mut http = Http::connect(&cluster, standby, root.expose()).await?;
     let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);

@@ -11,7 +11,8 @@ fn stuck_revocation_does_not_block_others() {
     run(
         "database::stubborn::stuck_revocation_does_not",
         async |scenario| {
-            let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+            let (_cluster, database, mut http) =
+                with_stable_server::<Postgres>(scenario, ("1h", "1h")).await?;
             database.sql("CREATE TABLE gate AS SELECT 1 AS shut; GRANT SELECT ON gate TO admin")?;
             let slow = "SELECT pg_sleep(60) FROM gate; DROP ROLE \"{{name}}\"";
             let hanging = json!({"creation_statements": CREATION, "revocation_statements": slow});
@@ -58,7 +59,8 @@ fn unusual_statements_leave_no_user() {
     run(
         "database::stubborn::unusual_statements_leave",
         async |scenario| {
-            let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+            let (_cluster, database, mut http) =
+                with_stable_server::<Postgres>(scenario, ("1h", "1h")).await?;
             // The new user is made a member of the admin role. Memberships cannot form a cycle, so
             // the admin cannot become a member of such a user's role until that membership is
             // revoked. From PostgreSQL 16 on, the admin is a member of the users it creates, so

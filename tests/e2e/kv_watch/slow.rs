@@ -1,5 +1,5 @@
-//! KV watch tests that run only in `make test-slow`: a failover during 10,000 writes, and a client
-//! that stops reading.
+//! KV watch tests with much data: a failover during 10,000 writes, which only `make test-slow` runs,
+//! and a client that stops reading.
 
 use std::time::Duration;
 

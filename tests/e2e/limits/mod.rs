@@ -111,7 +111,7 @@ impl Node {
         let options = ServerOptions {
             tls: false,
             launcher: ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec(),
-            ..ServerOptions::new(1)?
+            ..ServerOptions::new(1)?.with_debug_logs()
         };
         Ok(Self {
             cluster: ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?,

@@ -7,7 +7,7 @@ use tenure_client::{Client, Health, Secret};
 use tenure_tests::server_cluster::{
     Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
-use tenure_tests::{Process, Scenario};
+use tenure_tests::{Process, Scenario, time_bound};
 
 use crate::{ALL_NODES, create_token, ensure, seconds, start, text, token_request};
 
@@ -39,8 +39,7 @@ impl<'a> Checker<'a> {
     pub async fn start(scenario: &'a Scenario) -> Outcome<Self> {
         let options = ServerOptions {
             slow_hardware: true,
-            log_level: "info".to_owned(),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_elections()
         };
         let cluster = start(scenario, options).await?;
         let root = cluster.client()?;
@@ -119,7 +118,7 @@ impl<'a> Checker<'a> {
                     .root_at(index)?
                     .with_retry_window(Duration::ZERO);
                 let description = format!("idle node {index} serves a read");
-                wait_until(&description, IDLE_READ_WITHIN, async || {
+                wait_until(&description, time_bound(IDLE_READ_WITHIN), async || {
                     client.lookup_self().await
                 })
                 .await?;

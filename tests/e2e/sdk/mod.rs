@@ -47,7 +47,7 @@ impl Fixture {
     async fn start(scenario: &Scenario, nodes: usize) -> Outcome<Self> {
         let database = Postgres::start_quiet(&scenario.logs())?;
         database.sql(DATABASE_SQL)?;
-        let cluster = start(scenario, ServerOptions::new(nodes)?).await?;
+        let cluster = start(scenario, ServerOptions::new(nodes)?.with_elections()).await?;
         let ca_file = scenario.dir().join("sdk-ca.pem");
         std::fs::write(&ca_file, cluster.ca.pem()).map_err(text)?;
         let root = cluster.client()?.with_deadline(CALL_TIMEOUT);
@@ -93,9 +93,6 @@ impl Fixture {
     }
 
     async fn write(&self, path: &str, data: Value) -> Outcome<()> {
-        // The first call on an idle connection sends a ping, and fails if a stall delays the reply
-        // by three seconds. A lookup is retried then, but the write would not be.
-        self.root.lookup_self().await.map_err(text)?;
         let request = proto::WriteRequest {
             path: path.to_owned(),
             data: data.to_string().into_bytes(),

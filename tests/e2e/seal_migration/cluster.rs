@@ -122,7 +122,7 @@ fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
         let (old_seal, new_seal) = (server.stanza("unseal")?, server.stanza("unseal-new")?);
         let options = ServerOptions {
             extra_config: old_seal.clone(),
-            ..ServerOptions::new(2)?
+            ..ServerOptions::new(2)?.with_elections()
         };
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         init_auto_unsealed(&mut cluster).await?;

@@ -6,10 +6,11 @@ use std::time::Duration;
 use tenure_client::proto::{CreateTokenRequest, LeaseRenewal};
 use tenure_client::{Client, KeepAlive, Secret, Watch};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::time_bound;
 use tokio::time::{Instant, timeout};
 
 use super::{CLOSE_TIMEOUT, grant_lease, open_watch, wait_for_close, watch};
-use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, token_request};
 
 const WATCHER_POLICY: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }"#;
@@ -52,7 +53,7 @@ async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> 
     grant_lease(root, "ends/after", 60).await?;
     for mut node_streams in streams {
         let node = node_streams.node;
-        let error = wait_for_close(&mut node_streams.watch, CLOSE_TIMEOUT).await;
+        let error = wait_for_close(&mut node_streams.watch, time_bound(CLOSE_TIMEOUT)).await;
         let error = error.map_err(|cause| format!("node {node}: {cause}"))?;
         ensure(error.reason() == Some(reason), || {
             format!("node {node}: {error}")
@@ -68,7 +69,7 @@ async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> 
             })?;
         }
     }
-    ensure(started.elapsed() < 3 * CLOSE_TIMEOUT, || {
+    ensure(started.elapsed() < time_bound(3 * CLOSE_TIMEOUT), || {
         format!("{:?}", started.elapsed())
     })
 }
@@ -142,7 +143,7 @@ fn streams_close_when_their_node_is_sealed() {
     run(
         "streams::closing::streams_close_when_their",
         async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
+            let mut cluster = stable_cluster(scenario).await?;
             let standby = cluster.standby().await?;
             let third = 3 - standby - cluster.wait_active().await?;
             let mut pinned = open_watch(watch(&cluster.root_at(standby)?, "node", None)).await?;

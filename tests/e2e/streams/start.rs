@@ -22,7 +22,7 @@ fn compacted_watch_restarts_from_a_list() {
         async |scenario| {
             let options = ServerOptions {
                 adjustable_clocks: true,
-                ..ServerOptions::new(3)?
+                ..ServerOptions::new(3)?.with_elections()
             };
             let mut cluster = start(scenario, options).await?;
             let root = cluster.client()?;

@@ -20,8 +20,7 @@ type EncodedCall = (&'static str, Vec<u8>);
 #[test]
 fn typed_calls_match_generic_calls() {
     run("typed::equivalence", async |scenario| {
-        let mut cluster =
-            start(scenario, options_with_file_device(2)?.with_stable_leader()).await?;
+        let mut cluster = start(scenario, options_with_file_device(2)?).await?;
         let standby = cluster.standby().await?;
         let root = Caller::root(&cluster, standby)?;
         let systems = ExternalSystems::start(&cluster, scenario).await?;

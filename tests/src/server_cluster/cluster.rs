@@ -22,6 +22,9 @@ pub struct ServerOptions {
     pub tls: bool,
     /// `log_level` of the nodes.
     pub log_level: String,
+    /// Whether the election timeout is 8 seconds, so that a stall does not change the leader. The
+    /// leader is still replaced if it dies, but only after that time.
+    pub stable_leader: bool,
     /// Extra lines for the `listener` stanza.
     pub listener: String,
     /// Extra lines for the `storage` stanza.
@@ -39,13 +42,14 @@ pub struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// Creates options for `nodes` nodes with default settings.
+    /// Creates options for `nodes` nodes with `info` logs. Several nodes get a stable leader.
     pub fn new(nodes: usize) -> Outcome<Self> {
         Ok(Self {
             binary: tenure_binary()?,
             nodes,
             tls: true,
-            log_level: "debug".to_owned(),
+            log_level: "info".to_owned(),
+            stable_leader: nodes > 1,
             listener: String::new(),
             storage: String::new(),
             extra_config: String::new(),
@@ -56,11 +60,34 @@ impl ServerOptions {
         })
     }
 
-    /// Raises the election timeout, so that a stall of a few seconds does not change the leader.
+    /// Selects a stable leader even for one node, which then also tolerates longer disk stalls.
     #[must_use]
     pub fn with_stable_leader(mut self) -> Self {
-        self.storage += "  performance {\n    election_max_ms = 8000\n  }\n";
+        self.stable_leader = true;
         self
+    }
+
+    /// Selects the server's default election timeout. Use it if the leader changes, or if all nodes
+    /// restart.
+    #[must_use]
+    pub fn with_elections(mut self) -> Self {
+        self.stable_leader = false;
+        self
+    }
+
+    /// Selects `debug` logs, for a test that reads such a line or checks the log for secrets.
+    #[must_use]
+    pub fn with_debug_logs(mut self) -> Self {
+        self.log_level = "debug".to_owned();
+        self
+    }
+
+    /// Returns the extra lines of the `storage` stanza. A test's own timing takes precedence.
+    pub(super) fn storage_lines(&self) -> String {
+        match self.stable_leader && !self.storage.contains("performance") {
+            true => self.storage.clone() + "  performance {\n    election_max_ms = 8000\n  }\n",
+            false => self.storage.clone(),
+        }
     }
 }
 

@@ -152,7 +152,7 @@ impl ServerNode {
             level = options.log_level,
             metrics = self.metrics,
             listener = options.listener,
-            storage = options.storage,
+            storage = options.storage_lines(),
             top = options.extra_config.replace("{dir}", &dir.to_string()),
         );
         written

@@ -161,7 +161,7 @@ fn a_stalled_creation_is_killed() {
         "database::mysql::interrupted::a_stalled",
         async |scenario| {
             let (_cluster, database, mut http) =
-                with_server::<Mysql>(scenario, ("1h", "1h")).await?;
+                with_stable_server::<Mysql>(scenario, ("1h", "1h")).await?;
             database.set_stalled("", true)?;
             http.request("GET", "db/creds/slow", "")
                 .await?

@@ -14,7 +14,7 @@ use tenure_tests::mysql::Mysql;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
 use tenure_tests::{Process, Scenario};
 
-use super::{DB_TIMEOUT, User, fixture::expect_error, wait_for_no_leases, with_server};
+use super::{DB_TIMEOUT, User, fixture::expect_error, wait_for_no_leases, with_stable_server};
 use crate::http_client::{Http, HttpResponse};
 use crate::{ensure, run, single_node, text};
 

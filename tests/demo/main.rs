@@ -35,10 +35,7 @@ async fn demo() -> Outcome<()> {
     println!("This demo runs three servers on this machine, with TLS and on-disk storage.");
 
     stage.step("Start three servers");
-    let options = ServerOptions {
-        log_level: "info".to_owned(),
-        ..ServerOptions::new(3)?
-    };
+    let options = ServerOptions::new(3)?.with_elections();
     let mut cluster =
         ServerCluster::spawn(temp_dir.path(), &temp_dir.path().join("logs"), options).await?;
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
