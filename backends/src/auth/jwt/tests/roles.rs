@@ -102,9 +102,9 @@ fn bound_claims_match_by_type_list_pointer_and_glob() {
         ],
     );
     check(
-        json!({"bound_claims": {"id": [3.0, 9_007_199_254_740_993_u64]}}),
+        json!({"bound_claims": {"id": [3, 9_007_199_254_740_993_u64]}}),
         &[
-            (json!({"id": 3}), "OK"),
+            (json!({"id": 3.0}), "OK"),
             (json!({"id": 9_007_199_254_740_993_u64}), "OK"),
             (json!({"id": 9_007_199_254_740_992_u64}), MISMATCH),
             (json!({"id": 9_007_199_254_740_992.0}), MISMATCH),
