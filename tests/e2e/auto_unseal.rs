@@ -16,7 +16,7 @@ use tenure_tests::server_cluster::{
 use tokio::net::TcpListener;
 
 use crate::http_client::Http;
-use crate::{ALL_NODES, create_token, ensure, http_stub, run, start, text, token_request};
+use crate::{ALL_NODES, create_token, ensure, http_stub, run, text, token_request};
 
 /// A sealed node retries an unavailable auto-unseal provider within this time.
 const UNSEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -33,7 +33,7 @@ async fn client_with_policy(
 #[test]
 fn denial_names_the_missing_capability_and_logs_the_rule() {
     run("denials::denial_names_the_missing", async |scenario| {
-        let mut cluster = single_node(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let (mounts_only_client, accessor) =
             client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
         let (policy_reader, _) =

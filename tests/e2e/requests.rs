@@ -13,7 +13,7 @@ use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
 use crate::{
-    create_token, ensure, run, seconds, single_node, stable_cluster, start, text, three_nodes,
+    create_token, ensure, run, seconds, single_node, stable_cluster, text, three_nodes,
     token_request,
 };
 
