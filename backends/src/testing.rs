@@ -221,7 +221,7 @@ impl TestCluster {
         let name = PolicyName::parse(name).unwrap();
         let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
-        let (mut txn, record) = (Txn::default(), PolicyRecord { name, text });
+        let (mut txn, record) = (Txn::default(), PolicyRecord::new(name, text));
         txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
             .unwrap();
         self.store.commit(txn.into_ops());
@@ -242,6 +242,7 @@ impl TestCluster {
                 token_type: RoleTokenType::default(),
                 audit: tenure_core::state::AuditNonHmacKeys::default(),
                 attributes: Default::default(),
+                case_insensitive_aliases: false,
             };
             let action = ManageMounts::Mount(new.path.clone());
             mount::mount(&authorize(context, &caller, action)?, new, random)

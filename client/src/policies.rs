@@ -20,10 +20,20 @@ impl Client {
     /// Creates or replaces a policy, written in HCL or JSON. Returns warnings, such as about rules
     /// that currently grant nothing.
     pub async fn write_policy(&self, name: &str, policy: &str) -> Result<Vec<String>, Error> {
-        let request = v1::WritePolicyRequest {
+        self.write_policy_with(v1::WritePolicyRequest {
             name: name.to_owned(),
             policy: policy.to_owned(),
-        };
+            allow_slashes_in_identity_templates: false,
+            allow_wildcards_in_identity_templates: false,
+        })
+        .await
+    }
+
+    /// Like [`Client::write_policy`], but can also set the options for identity templates.
+    pub async fn write_policy_with(
+        &self,
+        request: v1::WritePolicyRequest,
+    ) -> Result<Vec<String>, Error> {
         // Not repeatable: a retry could overwrite another client's write.
         let response = self.invoke(Idempotency::Once, request).await?;
         Ok(response.warnings)
@@ -31,11 +41,15 @@ impl Client {
 
     /// Returns the text of a policy.
     pub async fn read_policy(&self, name: &str) -> Result<String, Error> {
+        Ok(self.get_policy(name).await?.policy)
+    }
+
+    /// Returns a policy with its options for identity templates.
+    pub async fn get_policy(&self, name: &str) -> Result<v1::ReadPolicyResponse, Error> {
         let request = v1::ReadPolicyRequest {
             name: name.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
-        Ok(response.policy)
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Lists all policy names, sorted.

@@ -50,8 +50,12 @@ redacted_debug! {
     TokenRenewal: (token) (leases_only, increment, renewals);
     WatchRequest: (tokens) (prefix, accessor, start_revision, payloads, ends_only);
     GrantLeaseRequest: (payload) (path, ttl, renewable, request_id);
-    WritePolicyRequest: (policy) (name);
-    ReadPolicyResponse: (policy) (name);
+    WritePolicyRequest: (policy) (
+        name, allow_slashes_in_identity_templates, allow_wildcards_in_identity_templates
+    );
+    ReadPolicyResponse: (policy) (
+        name, allow_slashes_in_identity_templates, allow_wildcards_in_identity_templates
+    );
     GetCapabilitiesRequest: (target, paths) (explain);
     ReadRequest: (data) (path, request_id);
     ReadResponse: (data) (

@@ -30,6 +30,8 @@ fn gzip_is_supported_within_size_limits() {
         let written = WritePolicyRequest {
             name: "squeezed".to_owned(),
             policy: rule.repeat(100),
+            allow_slashes_in_identity_templates: false,
+            allow_wildcards_in_identity_templates: false,
         };
         client
             .write_policy(authorized(&bearer, written)?)
@@ -63,6 +65,8 @@ fn gzip_is_supported_within_size_limits() {
         let bomb = WritePolicyRequest {
             name: "bomb".to_owned(),
             policy: " ".repeat(64 << 20),
+            allow_slashes_in_identity_templates: false,
+            allow_wildcards_in_identity_templates: false,
         };
         let rejected = client.write_policy(authorized(&bearer, bomb)?).await;
         let status = rejected.err().ok_or("a decompression bomb was accepted")?;

@@ -434,6 +434,66 @@ fn settings_read_back_as_they_were_written() {
 }
 
 #[test]
+fn identity_options_apply_over_http_and_grpc() {
+    run("request_fields::identity_options", async |scenario| {
+        const SLASHES: &str = "allow_slashes_in_identity_templates";
+        const WILDCARDS: &str = "allow_wildcards_in_identity_templates";
+        let mut server = DevServer::start(scenario).await?;
+        let rule = r#"path "secret/{{identity.entity.metadata.project}}/*" { policy = "read" }"#;
+        let body = json!({ "policy": rule, SLASHES: true });
+        (server.expect(204, "PUT", "sys/policies/acl/http", body)).await?;
+        let read = server.grpc.get_policy("http").await.map_err(text)?;
+        ensure_equal(
+            &json!(read.allow_slashes_in_identity_templates),
+            &json!(true),
+        )?;
+        let file = server.home.join("policy.hcl");
+        std::fs::write(&file, rule).map_err(text)?;
+        let flag = "-allow-wildcards-in-identity-templates";
+        server.cli(&format!("policy write {flag} cli {}", file.display()))?;
+        let read = (server.expect(200, "GET", "sys/policy/cli", Value::Null)).await?;
+        ensure_equal(
+            &json!([read[SLASHES], read[WILDCARDS]]),
+            &json!([false, true]),
+        )?;
+
+        let config = json!({ "case_insensitive_aliases": true });
+        let body = json!({ "type": "kv", "config": config });
+        server.expect(400, "POST", "sys/mounts/kv", body).await?;
+        let body = json!({ "type": "userpass", "config": config });
+        server.expect(204, "POST", "sys/auth/http", body).await?;
+        server.cli("auth enable -path=cli -case-insensitive-aliases userpass")?;
+        server.cli("auth enable -path=tuned userpass")?;
+        (server.expect(204, "POST", "sys/auth/tuned/tune", config)).await?;
+        let listed = server.cli("auth list -format=json")?.0;
+        let listed: Value = serde_json::from_str(&listed).map_err(text)?;
+        let entity = json!({ "policies": "http", "metadata": { "project": "acme/shop" } });
+        let entity = (server.expect(200, "POST", "identity/entity", entity)).await?["data"].take();
+        for name in ["http", "cli", "tuned"] {
+            let mount = &listed[format!("{name}/")];
+            ensure_equal(&mount["config"]["case_insensitive_aliases"], &json!(true))?;
+            let alias = json!({
+                "name": "Bob.Smith",
+                "canonical_id": entity["id"],
+                "mount_accessor": mount["accessor"],
+            });
+            (server.expect(200, "POST", "identity/entity-alias", alias)).await?;
+            server.cli(&format!("write auth/{name}/users/bob.smith password=p"))?;
+            let path = format!("auth/{name}/login/bob.smith");
+            let login = (server.expect(200, "POST", &path, json!({ "password": "p" }))).await?;
+            ensure_equal(&login["auth"]["entity_id"], &entity["id"])?;
+            let query =
+                json!({ "token": login["auth"]["client_token"], "path": "secret/acme/shop/x" });
+            let found = (server.expect(200, "POST", "sys/capabilities", query)).await?;
+            ensure_equal(&found["capabilities"], &json!(["list", "read"]))?;
+        }
+        let lookup = json!({ "id": entity["id"] });
+        let found = (server.expect(200, "POST", "identity/lookup/entity", lookup)).await?;
+        ensure_equal(&found["data"]["aliases"][0]["name"], &json!("Bob.Smith"))
+    });
+}
+
+#[test]
 fn the_cli_prints_every_part_of_a_response() {
     run("request_fields::cli_output", async |scenario| {
         let server = DevServer::start(scenario).await?;

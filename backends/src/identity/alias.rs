@@ -77,13 +77,14 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 /// Normalizes an alias name as the auth method with this accessor does, so that its logins find the
-/// alias.
+/// alias. At a mount whose aliases match in any case, the name keeps its spelling.
 pub(super) fn normalize_name(
     scope: &Scope<'_>,
     accessor: &str,
     name: &str,
 ) -> Result<String, RequestError> {
     let mount = identity::auth_mount(scope.context, accessor)?;
+    let mount = mount.filter(|mount| !mount.case_insensitive_aliases);
     let login_support = mount.as_ref().and_then(LoginSupport::for_mount);
     Ok(login_support.map_or_else(|| name.to_owned(), |support| support.normalize_name(name)))
 }

@@ -85,7 +85,11 @@ fn translate_policy(command: PolicyCommand) -> Result<HttpRequest, Failure> {
     Ok(match command {
         PolicyCommand::Write(args) => HttpRequest::write(
             path(&args.name),
-            json!({ "policy": policy::read_policy_file(&args.file)? }),
+            json!({
+                "policy": policy::read_policy_file(&args.file)?,
+                policy::ALLOW_SLASHES: args.allow_slashes_in_identity_templates.then_some(true),
+                policy::ALLOW_WILDCARDS: args.allow_wildcards_in_identity_templates.then_some(true),
+            }),
         ),
         PolicyCommand::Read(args) => HttpRequest::read(path(&args.name)),
         PolicyCommand::List(_) => HttpRequest::new(Operation::List, "sys/policies/acl"),

@@ -6,7 +6,8 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use tenure_client::proto::WritePolicyRequest;
 use tenure_core::types::{limits::POLICY_TEXT_BYTES_MAX, text};
 
 use super::common::{CommonArgs, Context};
@@ -17,6 +18,10 @@ use crate::{
 
 /// The maximum size of a policy file. Covers the server's limit, even for a base64-encoded policy.
 const POLICY_BYTES_MAX: u64 = 2 * POLICY_TEXT_BYTES_MAX as u64;
+
+/// The API names of a policy's options for identity templates.
+pub(super) const ALLOW_SLASHES: &str = "allow_slashes_in_identity_templates";
+pub(super) const ALLOW_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
 /// Subcommands of `tenure policy`.
 #[derive(Subcommand, Debug)]
@@ -42,6 +47,14 @@ pub(crate) struct WriteArgs {
     /// Policy file (HCL or JSON), or - for standard input
     #[arg(value_name = "FILE|-")]
     pub(super) file: String,
+
+    /// Let an identity value that contains a slash fill a templated path
+    #[arg(long)]
+    pub(super) allow_slashes_in_identity_templates: bool,
+
+    /// Let * and + in an identity value act as wildcards in a templated path
+    #[arg(long)]
+    pub(super) allow_wildcards_in_identity_templates: bool,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -83,9 +96,14 @@ pub(crate) async fn run(command: PolicyCommand, context: &mut Context<'_>) -> Re
 }
 
 async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let text = read_policy_file(&args.file)?;
+    let request = WritePolicyRequest {
+        name: args.name.clone(),
+        policy: read_policy_file(&args.file)?,
+        allow_slashes_in_identity_templates: args.allow_slashes_in_identity_templates,
+        allow_wildcards_in_identity_templates: args.allow_wildcards_in_identity_templates,
+    };
     let client = context.client(&args.common)?;
-    let written = client.write_policy(&args.name, &text).await;
+    let written = client.write_policy_with(request).await;
     let warnings = written.map_err(|error| Failure::call("writing policy", &error))?;
     for warning in warnings {
         context.console.error(&format!("WARNING! {warning}\n"));
@@ -97,12 +115,22 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
 
 async fn read(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let text = client.read_policy(&args.name).await;
-    let text = text.map_err(|error| Failure::call("reading policy", &error))?;
+    let policy = client.get_policy(&args.name).await;
+    let policy = policy.map_err(|error| Failure::call("reading policy", &error))?;
     let mut fields = Map::new();
-    fields.insert("policy".to_owned(), Value::from(text.clone()));
-    let document = json!({ "policy": text });
-    let report = policy_report(text, document, fields);
+    fields.insert("policy".to_owned(), Value::from(policy.policy.clone()));
+    for (option, is_set) in [
+        (ALLOW_SLASHES, policy.allow_slashes_in_identity_templates),
+        (
+            ALLOW_WILDCARDS,
+            policy.allow_wildcards_in_identity_templates,
+        ),
+    ] {
+        if is_set {
+            fields.insert(option.to_owned(), true.into());
+        }
+    }
+    let report = policy_report(policy.policy, Value::from(fields.clone()), fields);
     let output = &args.common.output;
     output.show(&report, context.env, context.console)?;
     Ok(code::OK)

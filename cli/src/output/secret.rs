@@ -188,6 +188,9 @@ pub(crate) fn mounts_report(
         if let Some(kind) = token_type(mount) {
             entry["config"]["token_type"] = kind.into();
         }
+        if mount.case_insensitive_aliases {
+            entry["config"]["case_insensitive_aliases"] = true.into();
+        }
         if !mount.listing_visibility.is_empty() {
             entry["config"]["listing_visibility"] = json!(mount.listing_visibility);
         }

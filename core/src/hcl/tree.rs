@@ -39,6 +39,7 @@ pub struct Comment {
 }
 
 /// An identifier or a string.
+#[derive(Clone)]
 pub struct Word {
     /// The decoded text.
     pub text: String,

@@ -170,7 +170,7 @@ pub fn write_alias(
         Some((entity, alias)) => (Some(entity), alias),
         None => (None, AliasRecord::new("", "", context, random)),
     };
-    let (old_mount, old_name) = (current.mount.clone(), current.name.clone());
+    let old_mount = current.mount.clone();
     let alias = AliasRecord {
         mount: change.mount.unwrap_or(current.mount),
         name: change.name.unwrap_or(current.name),
@@ -181,7 +181,7 @@ pub fn write_alias(
     check_name("name", &alias.name)?;
     check_mount(context, &alias.mount)?;
     let same_name = find_alias(context, EntityLookup::Alias(&alias.mount, &alias.name))?;
-    if same_name.is_some_and(|(_, other)| other.id != alias.id) {
+    if (same_name.as_ref()).is_some_and(|(_, other)| other.id != alias.id) {
         return invalid("name", "another alias at this mount already has this name");
     }
     let target = match (change.entity, &source) {
@@ -202,7 +202,8 @@ pub fn write_alias(
     let mut txn = Txn::default();
     if let Some(source) = source {
         let is_moved = source.id != target.id;
-        if is_moved || old_mount != alias.mount || old_name != alias.name {
+        // If the new name already finds the alias, the same logins match it as before.
+        if is_moved || same_name.is_none() {
             txn = external::leave(context, source.id, &old_mount)?;
         }
         if is_moved {

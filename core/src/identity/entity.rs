@@ -122,7 +122,7 @@ pub fn delete(context: Context<'_>, id: &EntityId) -> Result<Plan<()>, TokenErro
         let mut changes = MembershipChanges::new(context);
         changes.leave_all(Member::Entity(entity.id))?;
         txn = changes.finish("id")?;
-        remove(context.view.barrier(), &mut txn, &entity);
+        remove(context, &mut txn, &entity)?;
     }
     Ok(Plan { txn, response: () })
 }

@@ -53,7 +53,7 @@ pub fn merge(
     }
     // Remove the sources first: the target takes over some of their index rows.
     for source in &sources {
-        remove(context.view.barrier(), &mut txn, source);
+        remove(context, &mut txn, source)?;
         merged.merged_ids.extend(&source.merged_ids);
         merged.merged_ids.push(source.id);
     }

@@ -15,6 +15,7 @@
 //! other mount.
 
 mod alias;
+pub(crate) mod alias_case;
 mod entity;
 mod external;
 mod group;

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use super::alias_case;
 use crate::{
     barrier::{Barrier, NameHash},
     mount::is_token_accessor,
@@ -29,7 +30,8 @@ pub enum EntityLookup<'a> {
     AliasId(AliasId),
     /// An auth mount's accessor and the alias name at that mount. The name is case-sensitive,
     /// because the auth method may treat two spellings as different users. Methods that ignore case
-    /// normalize the name first. Only names at `auth/token` are case-insensitive.
+    /// normalize the name first. Names are case-insensitive at `auth/token`, and at a mount with
+    /// `case_insensitive_aliases`.
     Alias(&'a str, &'a str),
     /// The ID of an entity that was merged into this one.
     MergedId(EntityId),
@@ -75,8 +77,18 @@ pub fn find(
     context: Context<'_>,
     name: EntityLookup<'_>,
 ) -> Result<Option<Arc<EntityRecord>>, ReadError> {
-    let view = context.view;
-    match view.get::<EntityKeys>(&name.key(view.barrier()))? {
+    let (view, barrier) = (context.view, context.view.barrier());
+    let row = match name {
+        EntityLookup::Alias(mount, name) if alias_case::setting(context, mount)? == Some(true) => {
+            let name = name.to_lowercase();
+            match view.get::<EntityKeys>(&EntityLookup::Alias(mount, &name).key(barrier))? {
+                None => view.get(&alias_case::lower_case_key(barrier, mount, &name))?,
+                found => found,
+            }
+        }
+        _ => view.get::<EntityKeys>(&name.key(barrier))?,
+    };
+    match row {
         Some(row) => read(context, &row.value),
         None => Ok(None),
     }
@@ -142,8 +154,11 @@ pub(super) fn save(
     }
     let (view, barrier) = (context.view, context.view.barrier());
     let before = view.get::<Entities>(&entity.id)?;
-    let old_keys = before.as_ref().map(|row| index_keys(barrier, &row.value));
-    let keys = (old_keys.unwrap_or_default(), index_keys(barrier, entity));
+    let old_keys = before
+        .as_ref()
+        .map(|row| index_keys(context, &row.value, Keys::Stored));
+    let old_keys = old_keys.transpose()?.unwrap_or_default();
+    let keys = (old_keys, index_keys(context, entity, Keys::Needed)?);
     update_index::<EntityKeys>(barrier, txn, keys, &entity.id, random)?;
     upsert(barrier, txn, before, &entity.id, entity.clone(), random)
 }
@@ -182,14 +197,34 @@ pub(super) fn upsert<T: Table>(
 }
 
 /// Deletes an entity and its index rows.
-pub(super) fn remove(barrier: &Barrier, txn: &mut Txn, entity: &EntityRecord) {
-    for key in index_keys(barrier, entity) {
+pub(super) fn remove(
+    context: Context<'_>,
+    txn: &mut Txn,
+    entity: &EntityRecord,
+) -> Result<(), ReadError> {
+    for key in index_keys(context, entity, Keys::Stored)? {
         txn.delete::<EntityKeys>(&key);
     }
     txn.delete::<Entities>(&entity.id);
+    Ok(())
 }
 
-fn index_keys(barrier: &Barrier, entity: &EntityRecord) -> BTreeSet<NameHash> {
+/// Selects an entity's index keys. The two differ for an alias that has outlived its auth method,
+/// which may have ignored case.
+#[derive(Clone, Copy, PartialEq)]
+enum Keys {
+    /// The keys that may have a row.
+    Stored,
+    /// The keys that must have a row.
+    Needed,
+}
+
+fn index_keys(
+    context: Context<'_>,
+    entity: &EntityRecord,
+    which: Keys,
+) -> Result<BTreeSet<NameHash>, ReadError> {
+    let barrier = context.view.barrier();
     let aliases = entity.aliases.iter().flat_map(|alias| {
         [
             EntityLookup::AliasId(alias.id),
@@ -206,5 +241,13 @@ fn index_keys(barrier: &Barrier, entity: &EntityRecord) -> BTreeSet<NameHash> {
                 .copied()
                 .map(EntityLookup::MergedId),
         );
-    names.map(|name| name.key(barrier)).collect()
+    let mut keys: BTreeSet<_> = names.map(|name| name.key(barrier)).collect();
+    for alias in &entity.aliases {
+        if let Some(name) = alias_case::lower_case_name(alias)
+            && alias_case::setting(context, &alias.mount)?.unwrap_or(which == Keys::Stored)
+        {
+            keys.insert(alias_case::lower_case_key(barrier, &alias.mount, &name));
+        }
+    }
+    Ok(keys)
 }

@@ -1,5 +1,6 @@
 //! Tests of managing entities and aliases.
 
+mod alias_case;
 mod groups;
 mod model;
 

@@ -75,6 +75,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         audit: AuditNonHmacKeys::default(),
         attributes: MountAttributes::default(),
         closing: false,
+        case_insensitive_aliases: false,
     })
 }
 

@@ -9,7 +9,9 @@ use super::{
     table::{MountTable, is_built_in, is_reserved},
 };
 use crate::{
+    cluster_version::{self, ClusterVersion},
     event::record_secret_event,
+    identity::alias_case,
     lease::{self, credential},
     random::{Random, array},
     state::{
@@ -48,6 +50,8 @@ pub struct NewMount {
     pub max_ttl: Option<Ttl>,
     /// The type of tokens that an auth method issues.
     pub token_type: RoleTokenType,
+    /// Whether an auth method's entity aliases match in any case.
+    pub case_insensitive_aliases: bool,
     /// The fields that audit records show in plaintext.
     pub audit: AuditNonHmacKeys,
     /// Settings that are only stored and returned.
@@ -69,6 +73,8 @@ pub struct MountChange {
     pub token_type: Option<RoleTokenType>,
     /// An auth method's user lockout settings.
     pub user_lockout: Option<LockoutChange>,
+    /// Whether an auth method's entity aliases match in any case.
+    pub case_insensitive_aliases: Option<bool>,
     /// The request fields that audit records show in plaintext.
     pub audit_request: Option<Vec<String>>,
     /// The response fields that audit records show in plaintext.
@@ -135,8 +141,9 @@ pub fn mount(
         audit: new.audit,
         attributes: storable_attributes(context.view, new.attributes)?,
         closing: false,
+        case_insensitive_aliases: new.case_insensitive_aliases,
     };
-    validate(&record, context.ttl.max_ttl())?;
+    validate(&record, context)?;
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
     table.check_size(context.view)?;
@@ -276,7 +283,7 @@ pub fn tune(
     random: &mut dyn Random,
 ) -> Result<Plan<MountInfo>, MountError> {
     let context = permit.context;
-    let mut is_upgraded = false;
+    let (mut is_upgraded, mut alias_case_changes) = (false, false);
     let mut plan = edit(permit, path, random, |_, record| {
         if let Some(description) = change.description {
             record.description = description;
@@ -287,6 +294,10 @@ pub fn tune(
         if let Some(change) = change.user_lockout {
             record.user_lockout = Some(change.apply(record.user_lockout.unwrap_or_default()));
         }
+        if let Some(ignores_case) = change.case_insensitive_aliases {
+            alias_case_changes = ignores_case != record.case_insensitive_aliases;
+            record.case_insensitive_aliases = ignores_case;
+        }
         let audit = &mut record.audit;
         audit.request = change
             .audit_request
@@ -296,13 +307,17 @@ pub fn tune(
         record.attributes = storable_attributes(context.view, attributes)?;
         let version = record.version();
         record.options.extend(change.options);
-        validate(record, context.ttl.max_ttl())?;
+        validate(record, context)?;
         is_upgraded = record.version() > version;
         match record.version() < version {
             true => Err(MountPrecondition::Downgrade.into()),
             false => Ok(()),
         }
     })?;
+    if alias_case_changes {
+        let index = alias_case::reindex(context, &plan.response.mount, random)?;
+        plan.txn.append(index);
+    }
     if is_upgraded {
         notify_watchers(context, &mut plan.txn, path);
     }
@@ -373,7 +388,7 @@ fn edit(
 }
 
 /// Validates a mount record.
-fn validate(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
+fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError> {
     let invalid = |field, problem: String| Err(MountError::argument(field, problem));
     let is_printable = |text: &String| !text.chars().any(char::is_control);
     let text = &record.description;
@@ -413,16 +428,19 @@ fn validate(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     if record.version() == 0 {
         return invalid("options", "version must be a positive integer".to_owned());
     }
-    if record.kind() != MountKind::Auth && record.token_type != RoleTokenType::default() {
-        return invalid("token_type", "can only be set on auth methods".to_owned());
+    for (field, is_set) in [
+        ("token_type", record.token_type != RoleTokenType::default()),
+        ("user_lockout_config", record.user_lockout.is_some()),
+        (alias_case::SETTING, record.case_insensitive_aliases),
+    ] {
+        if is_set && record.kind() != MountKind::Auth {
+            return invalid(field, "can only be set on auth methods".to_owned());
+        }
     }
-    if record.kind() != MountKind::Auth && record.user_lockout.is_some() {
-        return invalid(
-            "user_lockout_config",
-            "can only be set on auth methods".to_owned(),
-        );
+    if record.case_insensitive_aliases {
+        cluster_version::require(context.view, ClusterVersion::V5, alias_case::SETTING)?;
     }
-    let max = record.max_ttl.unwrap_or(system_max);
+    let max = record.max_ttl.unwrap_or(context.ttl.max_ttl());
     if record.default_ttl.is_some_and(|default| default > max) {
         let problem = "must not exceed the mount's maximum TTL".to_owned();
         return invalid("default_lease_ttl", problem);

@@ -30,6 +30,7 @@ fn kv(mount_path: &str) -> NewMount {
         token_type: RoleTokenType::default(),
         audit: AuditNonHmacKeys::default(),
         attributes: Default::default(),
+        case_insensitive_aliases: false,
     }
 }
 

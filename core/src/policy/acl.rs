@@ -42,10 +42,9 @@ pub struct EffectiveRule {
 impl Acl {
     /// Merges `policies` into an ACL. If they include `root`, it allows everything.
     ///
-    /// `identity` fills the templates in rule paths. A rule whose template cannot be filled is
-    /// skipped, even a `deny` rule. That happens if there is no identity, or if a value is missing,
-    /// empty or not a single valid segment. Substituted values are literal: `*` and `+` in them are
-    /// not wildcards.
+    /// `identity` fills the templates in rule paths. A rule is skipped, even a `deny` rule, if there
+    /// is no identity or if one of its values is missing or empty. A rule whose value is present
+    /// but cannot be used grants nothing, and denies each path on which it would restrict access.
     ///
     /// Rules that have expired by `now` are omitted. Use [`Self::is_current`] to detect later
     /// expiry.
@@ -94,7 +93,12 @@ impl Acl {
     pub fn effective_rules(&self) -> Option<Vec<EffectiveRule>> {
         let rules = self.rule_sets().flat_map(|set| &set.rules);
         let mut rules: Vec<_> = rules.filter(|rule| self.is_complete(rule)).collect();
+        let rejected = self.own.rejected.iter();
+        let restricting = rejected.filter(|rule| rule.intended.has_restrictions());
+        // The sort is stable, so a denial replaces another rule with its pattern.
+        rules.splice(..0, restricting.map(|rule| &rule.denial));
         rules.sort_by_key(|rule| &rule.pattern);
+        rules.dedup_by(|later, first| later.pattern == first.pattern);
         let rules = rules.into_iter().map(|rule| EffectiveRule {
             path: rule.pattern.to_string(),
             is_wildcard: !rule.pattern.is_exact(),
@@ -160,15 +164,38 @@ impl Acl {
         self.find(path, is_list).map(|rule| &rule.grant)
     }
 
-    /// Returns the deciding rule. If `is_list` is true, a path with a trailing slash
-    /// also matches rules without it. Exact rules win over wildcards, and within each kind a match
-    /// with the slash wins.
+    /// Returns the deciding rule.
     pub(super) fn find(&self, path: &str, is_list: bool) -> Option<&MergedRule> {
+        let found = self.most_specific(path, is_list);
+        self.rejected_rule(path, is_list, found).or(found)
+    }
+
+    /// Returns the most specific rule that matches. If `is_list` is true, a path with a trailing
+    /// slash also matches rules without it. Exact rules win over wildcards, and within each kind a
+    /// match with the slash wins.
+    pub(super) fn most_specific(&self, path: &str, is_list: bool) -> Option<&MergedRule> {
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
         self.exact(path)
             .or_else(|| self.exact(trimmed?))
             .or_else(|| self.wildcard(path))
             .or_else(|| self.wildcard(trimmed?))
+    }
+
+    /// Returns the denial of a rejected rule that covers `path`, unless that rule would allow
+    /// everything that `found`, the most specific other rule, allows.
+    pub(super) fn rejected_rule(
+        &self,
+        path: &str,
+        is_list: bool,
+        found: Option<&MergedRule>,
+    ) -> Option<&MergedRule> {
+        let trimmed = path.strip_suffix('/').filter(|_| is_list);
+        let rejected = self.own.rejected.iter().find(|rule| {
+            let matches = |path| rule.denial.pattern.matches(path);
+            found.is_none_or(|found| rule.intended.is_narrower_than(&found.grant))
+                && (matches(path) || trimmed.is_some_and(matches))
+        });
+        rejected.map(|rule| &rule.denial)
     }
 
     fn exact(&self, path: &str) -> Option<&MergedRule> {

@@ -23,7 +23,7 @@ use crate::{
     barrier::{Barrier, NameHash},
     identity::ResolvedEntity,
     sized_lru::SizedLru,
-    state::{AliasRecord, Entities, GroupRecord, Policies, ReadError, Table, View},
+    state::{AliasRecord, Entities, GroupRecord, Policies, PolicyRecord, ReadError, Table, View},
     types::{
         EntityId, Meta, PolicyName, PolicySet, UnixMillis,
         limits::{ACL_CACHE_ENTRY_BYTES, ACL_CACHE_TEXT_BYTES_MAX, SHARED_POLICY_BYTES_MIN},
@@ -38,18 +38,19 @@ pub fn policy_key(barrier: &Barrier, name: &PolicyName) -> NameHash {
     barrier.name_hash(&policies, name.as_str())
 }
 
-/// Returns a policy's stored or built-in text, or `None` if the policy does not exist.
+/// Returns a stored or built-in policy, or `None` if it does not exist.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn text(view: &View<'_>, name: &PolicyName) -> Result<Option<String>, ReadError> {
+pub fn record(view: &View<'_>, name: &PolicyName) -> Result<Option<PolicyRecord>, ReadError> {
+    let built_in = |text: &str| Some(PolicyRecord::new(name.clone(), text.to_owned()));
     if *name == PolicyName::response_wrapping() {
-        return Ok(Some(RESPONSE_WRAPPING_POLICY_TEXT.to_owned()));
+        return Ok(built_in(RESPONSE_WRAPPING_POLICY_TEXT));
     }
     let row = view.get::<Policies>(&policy_key(view.barrier(), name))?;
     Ok(match row {
-        Some(row) => Some(row.value.text),
-        None if *name == PolicyName::default_policy() => Some(DEFAULT_POLICY_TEXT.to_owned()),
+        Some(row) => Some(row.value),
+        None if *name == PolicyName::default_policy() => built_in(DEFAULT_POLICY_TEXT),
         None => None,
     })
 }
@@ -228,24 +229,25 @@ impl AclCache {
         policies: &PolicySet,
         now: UnixMillis,
     ) -> Result<CompiledSet, ReadError> {
-        let mut texts = Vec::new();
+        let mut records = Vec::new();
         for name in policies.iter() {
-            texts.extend(text(view, name)?.map(|text| (name, text)));
+            records.extend(record(view, name)?);
         }
         let (mut shared, mut shared_rules) = (None, None);
-        if let Some(large) = large_policies(&texts).filter(|large| large != policies) {
+        if let Some(large) = large_policies(&records).filter(|large| large != policies) {
             let compiled = self.compiled(view, &large, now)?;
             if compiled.is_shareable {
-                texts.retain(|(name, _)| !large.contains(name));
+                records.retain(|record| !large.contains(&record.name));
                 (shared, shared_rules) = (Some(large), Some(Arc::clone(&compiled.rules)));
             }
         }
         let mut parsed = Vec::new();
-        for (name, text) in &texts {
-            let policy = parse(text).map_err(|_| ReadError::Malformed {
+        for record in &records {
+            let policy = parse(&record.text).map_err(|_| ReadError::Malformed {
                 table: Policies::NAME,
             })?;
-            parsed.push(policy.named((*name).clone()));
+            let policy = policy.with_template_options(record.templates);
+            parsed.push(policy.named(record.name.clone()));
         }
         let own: Vec<_> = parsed.iter().collect();
         let rows = policies.iter().map(|name| policy_key(view.barrier(), name));
@@ -253,7 +255,7 @@ impl AclCache {
         Ok(CompiledSet {
             revisions: revisions(view, &rows)?,
             size: ACL_CACHE_ENTRY_BYTES * rows.len().max(1)
-                + texts.iter().map(|(_, text)| text.len()).sum::<usize>(),
+                + records.iter().map(|one| one.text.len()).sum::<usize>(),
             rows,
             shared,
             rules: Arc::new(RuleSet::compile(&own, shared_rules.as_deref(), None, now)),
@@ -307,10 +309,10 @@ fn revisions(view: &View<'_>, rows: &[NameHash]) -> Result<Vec<Option<u64>>, Rea
 }
 
 /// Returns the policies that are worth sharing, as far as that is known without parsing them.
-fn large_policies(texts: &[(&PolicyName, String)]) -> Option<PolicySet> {
-    let large = texts
+fn large_policies(records: &[PolicyRecord]) -> Option<PolicySet> {
+    let large = records
         .iter()
-        .filter(|(_, text)| text.len() >= SHARED_POLICY_BYTES_MIN && !text.contains("{{"));
-    let large = PolicySet::new(large.map(|(name, _)| (*name).clone()));
+        .filter(|one| one.text.len() >= SHARED_POLICY_BYTES_MIN && !one.text.contains("{{"));
+    let large = PolicySet::new(large.map(|one| one.name.clone()));
     large.ok().filter(|large| !large.is_empty())
 }

@@ -55,7 +55,7 @@ pub enum PolicyErrorKind {
     /// An unknown value for the legacy `policy` key.
     #[error("unknown policy")]
     UnknownLegacy,
-    /// A `deny` rule has two paths.
+    /// A rule that restricts access has two paths.
     #[error("a rule takes only one path, so the second path would not be denied")]
     SecondPath,
     /// A value of the wrong type.

@@ -25,6 +25,8 @@ pub struct DecidingRule {
     pub denied_parameters: Vec<String>,
     /// The rule's `required_parameters`.
     pub required_parameters: Vec<String>,
+    /// Whether the rule denies access because the caller's identity cannot fill its template.
+    pub is_rejected: bool,
 }
 
 impl Acl {
@@ -42,7 +44,16 @@ impl Acl {
     }
 
     fn describe_rule(&self, path: &str, is_list: bool) -> DecidingRule {
-        let found = self.find(path, is_list).filter(|_| !self.root);
+        let found = self.most_specific(path, is_list).filter(|_| !self.root);
+        if let Some(rule) = (self.rejected_rule(path, is_list, found)).filter(|_| !self.root) {
+            return DecidingRule {
+                path: Some(rule.pattern.to_string()),
+                policies: sorted(self.own.policies_of(Some(rule))),
+                capabilities: rule.grant.capabilities,
+                is_rejected: true,
+                ..DecidingRule::default()
+            };
+        }
         let Some(MergedRule { pattern, grant, .. }) = found else {
             return DecidingRule {
                 policies: sorted(self.rule_sets().flat_map(|set| &set.names)),
@@ -57,6 +68,7 @@ impl Acl {
             allowed_parameters: constraints.allowed.keys().cloned().collect(),
             denied_parameters: constraints.denied.keys().cloned().collect(),
             required_parameters: constraints.required.clone(),
+            is_rejected: false,
         }
     }
 
@@ -112,6 +124,12 @@ impl fmt::Display for DecidingRule {
         match &self.path {
             None if names.is_empty() => f.write_str("none of the token's policies exists"),
             None => write!(f, "no rule in {policies} matches the path"),
+            Some(path) if self.is_rejected => write!(
+                f,
+                "a templated rule in {policies} denies {path:?}, because an identity value is not \
+                 valid in a path, or has a slash and the policy does not set \
+                 allow_slashes_in_identity_templates"
+            ),
             Some(path) if self.capabilities.contains(Capability::Deny) => {
                 write!(
                     f,

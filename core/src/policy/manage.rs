@@ -3,7 +3,7 @@
 
 use super::{
     DecidingRule, EffectiveRule, Operation, PolicyError,
-    acl_cache::{policy_key, text},
+    acl_cache::{policy_key, record},
     decode_base64, parse,
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Write a policy. The text is HCL or JSON, optionally base64-encoded.
-pub struct WritePolicy(pub PolicyName, pub String);
+pub struct WritePolicy(pub PolicyRecord);
 /// Read a policy.
 pub struct ReadPolicy(pub PolicyName);
 /// Delete a policy.
@@ -42,7 +42,7 @@ fn policy_path(name: &PolicyName) -> String {
 
 impl Action for WritePolicy {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Update, policy_path(&self.0))
+        RequiredAccess::new(Operation::Update, policy_path(&self.0.name))
     }
 }
 
@@ -155,7 +155,11 @@ pub fn write(
     permit: &Permit<'_, WritePolicy>,
     random: &mut dyn Random,
 ) -> Result<Plan<Vec<String>>, ManagePolicyError> {
-    let WritePolicy(name, text) = permit.action();
+    let WritePolicy(PolicyRecord {
+        name,
+        text,
+        templates,
+    }) = permit.action();
     if name.is_root() {
         return Err(ManagePolicyError::BuiltIn("root", "written"));
     }
@@ -169,15 +173,24 @@ pub fn write(
     // base64.
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
     let policy = parse(&text)?;
+    policy.check_restrictions_apply()?;
     let view = permit.context().view;
-    if let Some(feature) = policy.v3_feature {
-        cluster_version::require(view, ClusterVersion::V3, feature).map_err(TokenError::from)?;
+    let slashes = (templates.allow_slashes).then_some("allow_slashes_in_identity_templates");
+    let wildcards = (templates.allow_wildcards).then_some("allow_wildcards_in_identity_templates");
+    for (version, feature) in [
+        (ClusterVersion::V3, policy.v3_feature),
+        (ClusterVersion::V5, slashes.or(wildcards)),
+    ] {
+        if let Some(feature) = feature {
+            cluster_version::require(view, version, feature).map_err(TokenError::from)?;
+        }
     }
     let barrier = view.barrier();
     let key = policy_key(barrier, name);
     let record = PolicyRecord {
         name: name.clone(),
         text,
+        templates: *templates,
     };
     let mut txn = Txn::default();
     match view.get::<Policies>(&key)? {
@@ -203,16 +216,16 @@ pub fn write(
     })
 }
 
-/// Returns a policy's stored or built-in text. The text of `root` is empty.
+/// Returns a stored or built-in policy. The text of `root` is empty.
 ///
 /// # Errors
 /// The policy does not exist.
-pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<String, ManagePolicyError> {
+pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<PolicyRecord, ManagePolicyError> {
     let ReadPolicy(name) = permit.action();
     if name.is_root() {
-        return Ok(String::new());
+        return Ok(PolicyRecord::new(name.clone(), String::new()));
     }
-    text(permit.context().view, name)?.ok_or(ManagePolicyError::NotFound)
+    record(permit.context().view, name)?.ok_or(ManagePolicyError::NotFound)
 }
 
 /// Deletes a policy. Succeeds even if the policy does not exist.

@@ -31,6 +31,7 @@ mod constraints;
 mod decide;
 mod error;
 mod explain;
+mod ignored;
 mod index;
 mod manage;
 mod parameters;

@@ -5,12 +5,14 @@ use std::num::NonZeroU32;
 
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::ValuesByName;
+use super::ignored::IgnoredPath;
 use super::parameters::{Number, Value};
 use super::requirements::ListFilter;
 use super::rule::{Grant, Policy, Rule};
 use super::template::{PathTemplate, TemplateError};
 use super::{PolicyError, PolicyErrorKind as Kind};
 use crate::hcl::{self, Item, Node, NodeKind, Position, Scalar, SyntaxErrorKind, Word};
+use crate::state::TemplateOptions;
 use crate::types::limits::{
     POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_PATHS_V2_MAX,
     POLICY_TEXT_BYTES_MAX, POLICY_TEXT_BYTES_V2_MAX,
@@ -31,7 +33,9 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
         name: None,
         root: false,
         rules: Vec::new(),
+        templates: TemplateOptions::default(),
         warnings: Vec::new(),
+        ignored: Vec::new(),
         v3_feature: (text.len() > POLICY_TEXT_BYTES_V2_MAX)
             .then_some("a policy larger than 256 KiB"),
     };
@@ -144,17 +148,21 @@ fn add_rule(
     let template = PathTemplate::parse(&path.text).map_err(|e| PolicyError::at(path.at, e));
     let rule = template.and_then(|template| parse_rule(template, path.at, items));
     let rule = rule.map_err(|error| error.in_path(&path.text))?;
-    let denies = rule.grant.capabilities.contains(Capability::Deny);
-    let ineffective_deny = match second {
-        // The author expects both paths to be denied, so ignoring one is unsafe.
-        Some(word) if denies => Some((word.at, Kind::SecondPath)),
-        _ if denies && rule.path.has_unknown_directive() => {
-            Some((path.at, TemplateError::Unknown.into()))
+    let unknown = rule.path.has_unknown_directive();
+    let ignored = [
+        second.map(|word| (word, Kind::SecondPath)),
+        unknown.then_some((path, TemplateError::Unknown.into())),
+    ];
+    for (word, cause) in ignored.into_iter().flatten() {
+        // The author expects the path to be denied, so ignoring it is unsafe.
+        if rule.grant.capabilities.contains(Capability::Deny) {
+            return Err(PolicyError::at(word.at, cause).in_path(&path.text));
         }
-        _ => None,
-    };
-    if let Some((at, kind)) = ineffective_deny {
-        return Err(PolicyError::at(at, kind).in_path(&path.text));
+        policy.ignored.push(IgnoredPath {
+            path: word.clone(),
+            grant: rule.grant.clone(),
+            cause,
+        });
     }
     let mut warnings = Vec::from_iter(rule.path.warning());
     if let Some(word) = second {

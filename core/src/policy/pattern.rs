@@ -1,6 +1,6 @@
 //! A rule's path pattern, with its wildcards identified and ready for matching.
 
-use std::fmt;
+use std::{fmt, ops::Range};
 
 /// A path pattern. Rules with equal patterns are merged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,17 +14,16 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    /// Creates a pattern. `substituted_offsets` holds the offsets at which template values were
-    /// substituted; a substituted `+` is not a wildcard.
-    pub fn new(text: String, glob: bool, substituted_offsets: &[usize]) -> Self {
+    /// Creates a pattern. `substituted` holds the byte ranges of template values. A `+` is not a
+    /// wildcard if it, or a slash next to it, is part of one.
+    pub fn new(text: String, glob: bool, substituted: &[Range<usize>]) -> Self {
         let mut plus_offsets = Vec::new();
         let mut start = 0;
         for segment in text.split('/') {
             let end = start + segment.len();
-            // Checking the segment's start is enough: substituted values are never empty, so
-            // `+{{x}}` never equals `+`.
             let precedes_trailing_star = glob && end == text.len();
-            if segment == "+" && !precedes_trailing_star && !substituted_offsets.contains(&start) {
+            let touches = |value: &Range<usize>| value.start <= end && start <= value.end;
+            if segment == "+" && !precedes_trailing_star && !substituted.iter().any(touches) {
                 plus_offsets.push(start);
             }
             start = end + 1;
@@ -49,6 +48,15 @@ impl Pattern {
             .copied()
             .unwrap_or(self.text.len());
         self.text.get(..end).unwrap_or_default()
+    }
+
+    /// Returns whether the pattern matches `path`. An ACL uses an index instead.
+    pub fn matches(&self, path: &str) -> bool {
+        match path.strip_prefix(self.head()) {
+            Some(rest) if self.is_exact() => rest.is_empty(),
+            Some(rest) => self.tail().matches(rest),
+            None => false,
+        }
     }
 
     /// Returns a sort key for patterns with the same head. The greater key wins.
@@ -90,7 +98,7 @@ impl fmt::Display for Pattern {
 }
 
 /// A placeholder segment for sample paths, which no rule is expected to contain.
-const SAMPLE_SEGMENT: &str = "\u{10ffff}";
+pub(super) const SAMPLE_SEGMENT: &str = "\u{10ffff}";
 /// [`SAMPLE_SEGMENT`] with a leading slash.
 const SLASH_SAMPLE_SEGMENT: &str = "/\u{10ffff}";
 

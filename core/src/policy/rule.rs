@@ -4,9 +4,11 @@ use std::fmt;
 
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::Constraints;
+use super::ignored::IgnoredPath;
 use super::requirements::Requirements;
 use super::template::PathTemplate;
 use super::wrapping::WrappingBounds;
+use crate::state::TemplateOptions;
 use crate::types::{PolicyName, UnixMillis};
 
 /// A parsed policy, or the built-in `root` policy.
@@ -24,8 +26,11 @@ pub struct Policy {
     /// Set only by [`Policy::root`]. No policy text or name can set it.
     pub(super) root: bool,
     pub(super) rules: Vec<Rule>,
+    pub(super) templates: TemplateOptions,
     /// Warnings for the policy's author.
     pub(super) warnings: Vec<String>,
+    /// The paths in the text on which no rule ever applies.
+    pub(super) ignored: Vec<IgnoredPath>,
     /// A feature of the text that a node of cluster version 2 cannot parse, if there is one.
     pub(super) v3_feature: Option<&'static str>,
 }
@@ -37,7 +42,9 @@ impl Policy {
             name: Some(PolicyName::root()),
             root: true,
             rules: Vec::new(),
+            templates: TemplateOptions::default(),
             warnings: Vec::new(),
+            ignored: Vec::new(),
             v3_feature: None,
         }
     }
@@ -49,6 +56,12 @@ impl Policy {
             name: Some(name),
             ..self
         }
+    }
+
+    /// Sets how identity values fill the policy's templates.
+    #[must_use]
+    pub fn with_template_options(self, templates: TemplateOptions) -> Self {
+        Self { templates, ..self }
     }
 
     /// Returns the name set by [`Self::named`], or else the one in the text. It does not affect
@@ -89,6 +102,7 @@ impl Policy {
 impl PartialEq for Policy {
     fn eq(&self, other: &Self) -> bool {
         (&self.name, self.root, &self.rules) == (&other.name, other.root, &other.rules)
+            && self.templates == other.templates
     }
 }
 
@@ -120,6 +134,19 @@ pub(super) struct Grant {
 }
 
 impl Grant {
+    /// Returns whether the grant restricts a path even if it is merged with other grants.
+    pub fn has_restrictions(&self) -> bool {
+        self.capabilities.contains(Capability::Deny)
+            || !self.constraints.is_empty()
+            || self.wrapping != WrappingBounds::default()
+            || self.requirements != Requirements::default()
+    }
+
+    /// Returns whether this grant may deny a request that `other` allows.
+    pub fn is_narrower_than(&self, other: &Self) -> bool {
+        self.has_restrictions() || self.capabilities.union(other.capabilities) != self.capabilities
+    }
+
     /// Merges the grant of another rule on the same path.
     pub fn merge(&mut self, other: &Self) {
         self.capabilities = self.capabilities.union(other.capabilities);

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::capability::Capability;
 use super::index::HeadIndex;
 use super::pattern::Pattern;
 use super::rule::{Grant, Policy, Rule};
-use super::template::Identity;
+use super::template::{Filled, Identity};
 use crate::types::{PolicyName, UnixMillis};
 
 /// All rules on one path pattern, merged.
@@ -16,10 +17,38 @@ pub(super) struct MergedRule {
     policies: Vec<usize>,
 }
 
+/// A rule whose template value is present but cannot be used. It grants nothing, and denies each
+/// path on which skipping it could widen access.
+pub(super) struct RejectedRule {
+    /// A `deny` rule on the paths that the rule could be meant for.
+    pub denial: MergedRule,
+    /// The grant that the policy specifies.
+    pub intended: Grant,
+}
+
+impl RejectedRule {
+    fn new(pattern: Pattern, intended: &Grant, policy: Option<usize>) -> Self {
+        let grant = Grant {
+            capabilities: [Capability::Deny].into_iter().collect(),
+            ..Grant::default()
+        };
+        Self {
+            denial: MergedRule {
+                pattern,
+                grant,
+                policies: policy.into_iter().collect(),
+            },
+            intended: intended.clone(),
+        }
+    }
+}
+
 /// The rules of some policies, with an index from paths to rules.
 pub(super) struct RuleSet {
     /// Sorted by pattern.
     pub rules: Vec<MergedRule>,
+    /// The rules that the identity cannot fill. They are not in `rules`.
+    pub rejected: Vec<RejectedRule>,
     /// The indexes of the rules without wildcards, sorted by path.
     exact: Vec<usize>,
     wildcards: HeadIndex,
@@ -41,14 +70,19 @@ impl RuleSet {
         now: UnixMillis,
     ) -> Self {
         let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
-        let mut names = Vec::new();
+        let (mut names, mut rejected) = (Vec::new(), Vec::new());
         let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
         for policy in policies {
             let policy_index = policy.name.as_ref().map(|_| names.len());
             names.extend(policy.name.clone());
             for rule in policy.rules.iter().filter(is_unexpired) {
-                let Some(pattern) = rule.path.fill(identity) else {
-                    continue;
+                let pattern = match rule.path.fill(identity, policy.templates) {
+                    Filled::Pattern(pattern) => pattern,
+                    Filled::Absent => continue,
+                    Filled::Rejected(pattern) => {
+                        rejected.push(RejectedRule::new(pattern, &rule.grant, policy_index));
+                        continue;
+                    }
                 };
                 let (_, sources) = merged
                     .entry(pattern)
@@ -86,6 +120,7 @@ impl RuleSet {
                 .min(),
             constrains_parameters: rules.iter().any(|rule| !rule.grant.constraints.is_empty()),
             rules,
+            rejected,
         }
     }
 
@@ -104,7 +139,14 @@ impl RuleSet {
 
     /// Returns the names of the policies that have a rule with this pattern.
     pub fn sources(&self, pattern: &Pattern) -> impl Iterator<Item = &PolicyName> {
-        let rule = self.with_pattern(pattern);
+        self.policies_of(self.with_pattern(pattern))
+    }
+
+    /// Returns the names of the policies that contain `rule`, which belongs to this set.
+    pub fn policies_of<'s>(
+        &'s self,
+        rule: Option<&'s MergedRule>,
+    ) -> impl Iterator<Item = &'s PolicyName> {
         let indexes = rule.into_iter().flat_map(|rule| &rule.policies);
         indexes.filter_map(|index| self.names.get(*index))
     }

@@ -1,10 +1,11 @@
 //! Templated policy paths, such as `secret/{{identity.entity.id}}/*`, and the identity that fills
-//! them. A directive is one `{{…}}` placeholder. A substituted value never acts as a wildcard or a
-//! path separator.
+//! them. A directive is one `{{…}}` placeholder. A substituted value acts as a wildcard or a path
+//! separator only if the policy's [`TemplateOptions`] allow it.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, ops::Range};
 
-use super::pattern::Pattern;
+use super::pattern::{Pattern, SAMPLE_SEGMENT, is_canonical};
+use crate::state::TemplateOptions;
 
 /// The caller's identity, for filling templates. Empty strings are treated as missing.
 #[derive(Clone, Default)]
@@ -87,7 +88,7 @@ pub enum TemplateError {
     /// The `{{` and `}}` delimiters are unbalanced.
     #[error("unbalanced braces in the template")]
     Unbalanced,
-    /// A `deny` rule has an unknown directive, so it would never apply.
+    /// A rule that restricts access has an unknown directive, so it would never apply.
     #[error(
         "unknown template variable, so the rule would deny nothing; use identity.entity.id, \
          .name, .metadata.<key>, .aliases.<accessor>.<…>, or \
@@ -97,6 +98,17 @@ pub enum TemplateError {
     /// The path contains `+*`.
     #[error("\"+*\" is not a valid wildcard; use \"+/*\" or \"*\"")]
     PlusStar,
+}
+
+/// The result of filling a rule's path with an identity.
+pub(super) enum Filled {
+    /// The pattern on which the rule applies.
+    Pattern(Pattern),
+    /// A value is missing or empty, so the rule does not apply to this identity.
+    Absent,
+    /// A value is present but cannot be used. The pattern covers the paths that the rule could be
+    /// meant for.
+    Rejected(Pattern),
 }
 
 /// A rule's path before its templates are filled.
@@ -188,32 +200,64 @@ impl PathTemplate {
         })
     }
 
-    /// Returns the pattern for `identity`, or `None` if a directive cannot be filled.
-    ///
-    /// A value must be a single segment: non-empty, without slashes or control characters. Any `*`
-    /// or `+` in it is literal, and it is not scanned for further directives.
-    pub fn fill(&self, identity: Option<&Identity>) -> Option<Pattern> {
+    /// Fills the path with the values of `identity`, which are not scanned for further directives.
+    pub fn fill(&self, identity: Option<&Identity>, options: TemplateOptions) -> Filled {
         let mut text = String::new();
-        let mut filled = Vec::new();
+        let mut values = Vec::new();
+        // The offset of the first value that is not exactly one valid segment.
+        let mut irregular = None;
         for piece in &self.pieces {
             match piece {
                 Piece::Literal(literal) => text.push_str(literal),
                 Piece::Directive(directive) => {
-                    let value = directive.value(identity?)?;
-                    if !is_single_segment(value) {
-                        return None;
+                    let value = identity.and_then(|identity| directive.value(identity));
+                    let Some(value) = value.filter(|value| !value.is_empty()) else {
+                        return Filled::Absent;
+                    };
+                    if value.contains('/') || !is_canonical(value) {
+                        irregular.get_or_insert(text.len());
                     }
-                    filled.push(text.len());
+                    values.push(text.len()..text.len() + value.len());
                     text.push_str(value);
                 }
             }
         }
-        Some(Pattern::new(text, self.glob, &filled))
+        let has_slash =
+            |range: Range<usize>| text.get(range).is_some_and(|value| value.contains('/'));
+        let is_rejected = !options.allow_slashes && values.iter().cloned().any(has_slash);
+        let mut glob = self.glob;
+        if options.allow_wildcards && !values.is_empty() {
+            let ends_with_value = values.last().is_some_and(|last| last.end == text.len());
+            if !glob && ends_with_value && text.ends_with('*') {
+                text.pop();
+                glob = true;
+            }
+            values.clear();
+        }
+        // A trailing `*` can complete the last segment.
+        let completion = if glob { "x" } else { "" };
+        if let Some(offset) =
+            irregular.filter(|_| !is_canonical(&[text.as_str(), completion].concat()))
+        {
+            // No request has this path, so it is unknown which paths the value stands for.
+            text.truncate(offset);
+            return Filled::Rejected(Pattern::new(text, true, &values));
+        }
+        let pattern = Pattern::new(text, glob, &values);
+        match is_rejected {
+            true => Filled::Rejected(pattern),
+            false => Filled::Pattern(pattern),
+        }
     }
-}
 
-fn is_single_segment(value: &str) -> bool {
-    !value.is_empty() && !value.chars().any(|c| c == '/' || c.is_control())
+    /// Returns a path that the rule would match if every value were one arbitrary segment.
+    pub fn sample(&self) -> String {
+        let pieces = self.pieces.iter().map(|piece| match piece {
+            Piece::Literal(literal) => literal.as_str(),
+            Piece::Directive(_) => SAMPLE_SEGMENT,
+        });
+        pieces.chain(self.glob.then_some(SAMPLE_SEGMENT)).collect()
+    }
 }
 
 impl Directive {

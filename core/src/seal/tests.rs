@@ -105,10 +105,7 @@ impl TestCluster {
 
     fn write(&mut self) {
         let name = PolicyName::parse(&format!("p{}", self.written.len())).unwrap();
-        let record = PolicyRecord {
-            name: name.clone(),
-            text: "canary".into(),
-        };
+        let record = PolicyRecord::new(name.clone(), "canary".into());
         let key = crate::policy::policy_key(&self.active, &name);
         let mut txn = Txn::default();
         txn.insert::<Policies>(&self.active, &key, &record, &mut self.random)

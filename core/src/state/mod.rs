@@ -158,7 +158,7 @@ pub use lease_quota_removals::{LeaseQuotaRemovalRecord, LeaseQuotaRemovals, Quot
 pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
 pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
-pub use policy::{Policies, PolicyRecord};
+pub use policy::{Policies, PolicyRecord, TemplateOptions};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
 pub use read_set::{ReadMark, ViewReadSet};
 pub use recovery_key::RecoveryKeys;

@@ -48,6 +48,8 @@ pub struct MountRecord {
     pub moved_from: Option<Path>,
     /// User lockout settings, for an auth method. `None` if not configured.
     pub user_lockout: Option<UserLockout>,
+    /// Whether entity aliases match in any case, for an auth method.
+    pub case_insensitive_aliases: bool,
     /// Whether the mount is being unmounted. It then serves no requests, and is removed once its
     /// last external credential is revoked.
     pub closing: bool,
@@ -188,6 +190,7 @@ impl Table for Mounts {
             audit_response_keys: mount.audit.response.clone(),
             attributes: mount.attributes.to_proto(),
             closing: mount.closing,
+            case_insensitive_aliases: mount.case_insensitive_aliases,
         });
         let plain = proto::Mounts {
             format: FORMAT,
@@ -247,6 +250,7 @@ impl Table for Mounts {
                 },
                 attributes: MountAttributes::from_proto(mount.attributes.unwrap_or_default()),
                 closing: mount.closing,
+                case_insensitive_aliases: mount.case_insensitive_aliases,
             })
         };
         plain.mounts.into_iter().map(mount).collect()

@@ -1,7 +1,7 @@
 //! Table `policy`: the source text of ACL policies.
 //!
 //! - Key: the keyed hash of the name.
-//! - Value (encrypted): the name, for listing, and the text as submitted.
+//! - Value (encrypted): the name, for listing, the text as submitted, and the template options.
 //! - Lifetime: until the policy is deleted. Without a row, `default` uses its built-in text. `root`
 //!   never has a row.
 
@@ -22,6 +22,28 @@ pub struct PolicyRecord {
     pub name: PolicyName,
     /// The text as submitted. It was parsed successfully before it was stored.
     pub text: String,
+    /// How identity values fill the policy's templates.
+    pub templates: TemplateOptions,
+}
+
+impl PolicyRecord {
+    /// Creates a policy with the default template options.
+    pub fn new(name: PolicyName, text: String) -> Self {
+        Self {
+            name,
+            text,
+            templates: TemplateOptions::default(),
+        }
+    }
+}
+
+/// The characters of an identity value that may change the structure of a templated path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TemplateOptions {
+    /// Whether a value may contain `/`, and so fill several segments.
+    pub allow_slashes: bool,
+    /// Whether `*` and `+` in a value are wildcards rather than ordinary characters.
+    pub allow_wildcards: bool,
 }
 
 impl Table for Policies {
@@ -44,6 +66,8 @@ impl Table for Policies {
             format: FORMAT,
             name: value.name.as_str().to_owned(),
             text: value.text.clone(),
+            allow_slashes_in_identity_templates: value.templates.allow_slashes,
+            allow_wildcards_in_identity_templates: value.templates.allow_wildcards,
         };
         Zeroizing::new(plain.encode_to_vec())
     }
@@ -55,6 +79,10 @@ impl Table for Policies {
         Some(PolicyRecord {
             name: PolicyName::parse(&plain.name).ok()?,
             text: plain.text,
+            templates: TemplateOptions {
+                allow_slashes: plain.allow_slashes_in_identity_templates,
+                allow_wildcards: plain.allow_wildcards_in_identity_templates,
+            },
         })
     }
 }

@@ -750,11 +750,18 @@ fn stored_encoding_is_stable() {
         hex::encode(key_of::<PrefixTombstones>(&chain)),
         format!("0219{names}")
     );
-    let policy = PolicyRecord {
-        name: PolicyName::parse("a").unwrap(),
-        text: "b".into(),
-    };
+    let policy = PolicyRecord::new(PolicyName::parse("a").unwrap(), "b".into());
     assert_eq!(hex::encode(Policies::encode(&policy)), "08011201611a0162");
+    let templates = TemplateOptions {
+        allow_slashes: true,
+        allow_wildcards: true,
+    };
+    let encoded = Policies::encode(&PolicyRecord {
+        templates,
+        ..policy
+    });
+    assert_eq!(hex::encode(&encoded), "08011201611a016220012801");
+    assert_eq!(Policies::decode(&encoded).unwrap().templates, templates);
     let name = NameHash::from_slice(&[7; 16]).unwrap();
     assert_eq!(
         hex::encode(key_of::<Policies>(&name)),

@@ -81,7 +81,7 @@ impl TestCluster {
         let name = PolicyName::parse(name).unwrap();
         let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
-        let (mut txn, record) = (Txn::default(), PolicyRecord { name, text });
+        let (mut txn, record) = (Txn::default(), PolicyRecord::new(name, text));
         txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
             .unwrap();
         self.apply(txn);

@@ -165,6 +165,9 @@ pub const AUDITED_HEADER_BYTES_MAX: usize = 64;
 pub const ENTITY_NAME_BYTES_MAX: usize = 512;
 /// Maximum size of an entity, including its metadata and aliases.
 pub const ENTITY_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of aliases with an upper-case letter that a mount can have when it starts to
+/// ignore their case. Their index rows must fit in one transaction.
+pub const ALIAS_REINDEX_MAX: usize = 14_000;
 /// Maximum number of entities that one request merges into another.
 pub const MERGE_SOURCES_MAX: usize = 128;
 /// Maximum size of a group's record, which does not include its members.

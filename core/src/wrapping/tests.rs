@@ -118,7 +118,11 @@ fn wrapping_policy_cannot_be_assigned_or_changed() {
         let caller = identify(context, &root)?;
         let text = r#"path "a" { capabilities = ["read"] }"#.to_owned();
         write(
-            &authorize(context, &caller, WritePolicy(name(), text))?,
+            &authorize(
+                context,
+                &caller,
+                WritePolicy(crate::state::PolicyRecord::new(name(), text)),
+            )?,
             random,
         )
     });

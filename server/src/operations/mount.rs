@@ -53,6 +53,7 @@ impl Call for v1::MountRequest {
             backend,
             options,
             token_type: role_token_type(config.token_type)?.unwrap_or_default(),
+            case_insensitive_aliases: self.case_insensitive_aliases,
             description: self.description.clone(),
             default_ttl: mount_ttl("default_lease_ttl", config.default_lease_ttl.as_ref())?,
             max_ttl: mount_ttl("max_lease_ttl", config.max_lease_ttl.as_ref())?,
@@ -136,6 +137,7 @@ impl Call for v1::TuneMountRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let path = parse_path("path", &self.path)?;
         let change = MountChange {
+            case_insensitive_aliases: self.case_insensitive_aliases,
             description: self.description.clone(),
             default_ttl: ttl_update("default_lease_ttl", &self.default_lease_ttl)?,
             max_ttl: ttl_update("max_lease_ttl", &self.max_lease_ttl)?,
@@ -155,7 +157,8 @@ impl Call for v1::TuneMountRequest {
                 allowed_response_headers: string_list(&self.allowed_response_headers),
             },
         };
-        let plan = mount::tune(permit, &path, change, &mut SystemRandom)?;
+        // A change of `case_insensitive_aliases` reads every entity.
+        let plan = run_blocking(|| mount::tune(permit, &path, change, &mut SystemRandom))?;
         Ok(Planned {
             txn: plan.txn,
             response: v1::TuneMountResponse {
@@ -381,6 +384,7 @@ fn mount_to_proto(info: MountInfo) -> v1::MountInfo {
         user_lockout_config: mount.user_lockout.map(lockout_to_proto),
         audit_non_hmac_request_keys: mount.audit.request,
         audit_non_hmac_response_keys: mount.audit.response,
+        case_insensitive_aliases: mount.case_insensitive_aliases,
         seal_wrap: attributes.seal_wrap,
         local: attributes.local,
         external_entropy_access: attributes.external_entropy_access,

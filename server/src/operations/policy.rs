@@ -6,6 +6,7 @@ use tenure_core::{
         self, DecidingRule, DeletePolicy, ListPolicies, ReadPolicy, ShowCapabilities,
         ShowEffectiveRules, WritePolicy,
     },
+    state::{PolicyRecord, TemplateOptions},
     token::{Permit, TokenTarget},
     types::PolicyName,
 };
@@ -30,7 +31,14 @@ impl Call for v1::WritePolicyRequest {
     type Action = WritePolicy;
 
     fn action(&self) -> Result<WritePolicy, Error> {
-        Ok(WritePolicy(parse_name(&self.name)?, self.policy.clone()))
+        Ok(WritePolicy(PolicyRecord {
+            name: parse_name(&self.name)?,
+            text: self.policy.clone(),
+            templates: TemplateOptions {
+                allow_slashes: self.allow_slashes_in_identity_templates,
+                allow_wildcards: self.allow_wildcards_in_identity_templates,
+            },
+        }))
     }
 
     fn plan(
@@ -61,9 +69,12 @@ impl Call for v1::ReadPolicyRequest {
         permit: &Permit<'_, ReadPolicy>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
+        let record = policy::read(permit)?;
         Ok(Planned::read_only(v1::ReadPolicyResponse {
-            name: permit.action().0.as_str().to_owned(),
-            policy: policy::read(permit)?,
+            name: record.name.as_str().to_owned(),
+            policy: record.text,
+            allow_slashes_in_identity_templates: record.templates.allow_slashes,
+            allow_wildcards_in_identity_templates: record.templates.allow_wildcards,
         }))
     }
 }

@@ -51,6 +51,10 @@ pub(crate) struct EnableArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub(super) token_type: Option<TokenKind>,
 
+    /// Match an auth method's entity aliases in any case, as Vault does
+    #[arg(long)]
+    pub(super) case_insensitive_aliases: bool,
+
     /// Version of the kv engine: 1 or 2
     #[arg(long, value_name = "NUMBER")]
     pub(super) version: Option<u32>,
@@ -120,6 +124,7 @@ pub(super) async fn run(
             request_id: new_request_id(),
             audit_non_hmac_request_keys: args.audit_non_hmac_request_keys,
             audit_non_hmac_response_keys: args.audit_non_hmac_response_keys,
+            case_insensitive_aliases: args.case_insensitive_aliases,
             seal_wrap: args.seal_wrap,
             local: args.local,
             external_entropy_access: args.external_entropy_access,

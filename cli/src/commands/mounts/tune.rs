@@ -44,6 +44,10 @@ pub(crate) struct TuneArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub(super) token_type: Option<TokenKind>,
 
+    /// Match an auth method's entity aliases in any case, as Vault does
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) case_insensitive_aliases: Option<bool>,
+
     /// Version of the kv engine; 2 upgrades a version 1 engine in place
     #[arg(long, value_name = "NUMBER")]
     pub(super) version: Option<u32>,
@@ -107,6 +111,7 @@ pub(super) async fn run(
         user_lockout_config: None,
         audit_non_hmac_request_keys: audit_keys(args.audit_non_hmac_request_keys),
         audit_non_hmac_response_keys: audit_keys(args.audit_non_hmac_response_keys),
+        case_insensitive_aliases: args.case_insensitive_aliases,
         seal_wrap: args.seal_wrap,
         local: args.local,
         external_entropy_access: args.external_entropy_access,

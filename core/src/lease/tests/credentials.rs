@@ -33,6 +33,7 @@ impl TestCluster {
             token_type: RoleTokenType::default(),
             audit: Default::default(),
             attributes: Default::default(),
+            case_insensitive_aliases: false,
         };
         let mounted = cluster.commit(|context, random| {
             let caller = identify(context, &root)?;

@@ -5,7 +5,7 @@ use crate::{
         DeletePolicy, ListPolicies, ManagePolicyError, ReadPolicy, ShowCapabilities, WritePolicy,
         capabilities, delete, list, read, write,
     },
-    state::{Policies, Txn, ViewReadSet, key_of},
+    state::{Policies, PolicyRecord, TemplateOptions, Txn, ViewReadSet, key_of},
     token::{
         Create, CreateRequest, TokenError, TokenTarget, authorize, create, identify,
         tests::{
@@ -34,7 +34,11 @@ fn put_policy(
 ) -> Result<(), ManagePolicyError> {
     cluster.commit(|context, random| {
         let caller = identify(context, token_id)?;
-        let permit = authorize(context, &caller, WritePolicy(name(policy), text.into()))?;
+        let permit = authorize(
+            context,
+            &caller,
+            WritePolicy(PolicyRecord::new(name(policy), text.into())),
+        )?;
         write(&permit, random)
     })?;
     Ok(())
@@ -58,7 +62,7 @@ fn read_policy(
 ) -> Result<String, ManagePolicyError> {
     cluster.read(|context| {
         let caller = identify(context, token_id)?;
-        read(&authorize(context, &caller, ReadPolicy(name(policy)))?)
+        Ok(read(&authorize(context, &caller, ReadPolicy(name(policy)))?)?.text)
     })
 }
 
@@ -188,7 +192,7 @@ fn plan_write(
 ) -> (ViewReadSet, Txn) {
     plan(cluster, |context, random| -> Result<_, ManagePolicyError> {
         let caller = identify(context, token_id)?;
-        let action = WritePolicy(name(policy), text.into());
+        let action = WritePolicy(PolicyRecord::new(name(policy), text.into()));
         write(&authorize(context, &caller, action)?, random)
     })
 }
@@ -363,5 +367,67 @@ fn policies_that_older_nodes_cannot_parse_need_version_3() {
         );
         cluster.store.set_cluster_version(ClusterVersion::V3);
         assert_eq!(reason(put_policy(&mut cluster, &root, "p", &text)), "OK");
+    }
+}
+
+#[test]
+fn template_options_are_stored_and_require_cluster_version_5() {
+    let (mut cluster, root, mount) = TestCluster::with_auth_method(1);
+    let text = r#"path "a/{{identity.entity.aliases.auth_userpass_1.name}}" {
+        capabilities = ["read"]
+    }"#;
+    for (user, path, allow_slashes) in [("x/y", "a/x/y", true), ("x*", "a/xy", false)] {
+        let record = PolicyRecord {
+            templates: TemplateOptions {
+                allow_slashes,
+                allow_wildcards: !allow_slashes,
+            },
+            ..PolicyRecord::new(name("p"), text.into())
+        };
+        let put = |cluster: &mut TestCluster| {
+            reason(cluster.commit(|context, random| {
+                let caller = identify(context, &root)?;
+                write(
+                    &authorize(context, &caller, WritePolicy(record.clone()))?,
+                    random,
+                )
+            }))
+        };
+        let params = crate::token::tests::logins::params_with_policies(&["p"]);
+        let token = cluster.log_in(&mount, user, params).unwrap().id;
+        cluster.store.set_cluster_version(ClusterVersion::V4);
+        assert_eq!(put(&mut cluster), "CLUSTER_VERSION_TOO_LOW");
+        cluster.store.set_cluster_version(ClusterVersion::V5);
+        assert_eq!(put(&mut cluster), "OK");
+        assert!(cluster.can_read(&token, path));
+        // A write replaces the options too.
+        put_policy(&mut cluster, &root, "p", text).unwrap();
+        assert!(!cluster.can_read(&token, path));
+    }
+}
+
+#[test]
+fn a_restriction_on_a_path_that_never_matches_is_rejected() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let broad = r#"path "a/*" { capabilities = ["read", "update"] }"#;
+    for path in [r#""a/{{identity.entity.nme}}/*""#, r#""b" "a/b""#] {
+        for (rule, expected) in [
+            (r#"capabilities = ["read", "update", "list"]"#, "OK"),
+            (r#"capabilities = ["read"]"#, "POLICY_MALFORMED"),
+            (
+                r#"policy = "write" required_parameters = ["x"]"#,
+                "POLICY_MALFORMED",
+            ),
+            (
+                r#"policy = "write" max_wrapping_ttl = "1m""#,
+                "POLICY_MALFORMED",
+            ),
+        ] {
+            let text = format!("{broad} path {path} {{ {rule} }}");
+            let written = put_policy(&mut cluster, &root, "p", &text);
+            assert_eq!(reason(written), expected, "{text}");
+            // An earlier release may have stored it.
+            crate::policy::parse(&text).unwrap();
+        }
     }
 }

@@ -1,7 +1,10 @@
 //! Tests of templated paths, including hostile identity values.
 
 use super::*;
-use crate::policy::Operation::Read;
+use crate::{
+    policy::Operation::{List, Read, Update},
+    state::TemplateOptions,
+};
 
 fn identity(name: &str) -> Identity {
     Identity {
@@ -131,7 +134,7 @@ fn substituted_values_are_literal() {
             "{template} {name}"
         );
     }
-    // A value that is not a single segment makes the rule not apply.
+    // A value that is not a single segment grants nothing.
     for name in ["a/b", "/", "a/", "../a", "a\nb", "a\0"] {
         let someone = identity(name);
         for path in ["s/a/b", "s/a", "s/x", "s/a/b/x", "a"] {
@@ -152,6 +155,106 @@ fn substituted_values_are_literal() {
     let policy = parse(text).unwrap();
     let acl = Acl::compile(&[&policy], Some(&identity("+")), UnixMillis::new(0));
     assert!(allows(&acl, Read, "s/x") && !allows(&acl, Read, "s/+"));
+}
+
+const STRICT: TemplateOptions = TemplateOptions {
+    allow_slashes: false,
+    allow_wildcards: false,
+};
+const SLASHES: TemplateOptions = TemplateOptions {
+    allow_slashes: true,
+    ..STRICT
+};
+const WILDCARDS: TemplateOptions = TemplateOptions {
+    allow_wildcards: true,
+    ..STRICT
+};
+
+/// Compiles a policy that grants read, update and list on `s/*` with another policy that has one
+/// rule. `NAME` in its path stands for the entity's name.
+fn with_broad_grant(path: &str, rule: &str, name: &str, options: TemplateOptions) -> Acl {
+    let broad = parse(r#"path "s/*" { capabilities = ["read", "update", "list"] }"#).unwrap();
+    let path = path.replace("NAME", "{{identity.entity.name}}");
+    let templated = parse(&format!("path \"{path}\" {{ {rule} }}")).unwrap();
+    let templated = templated.with_template_options(options);
+    Acl::compile(
+        &[&broad, &templated],
+        Some(&identity(name)),
+        UnixMillis::new(0),
+    )
+}
+
+#[test]
+fn a_value_that_cannot_be_used_never_lifts_a_restriction() {
+    for rule in [
+        r#"capabilities = ["deny"]"#,
+        r#"capabilities = []"#,
+        r#"capabilities = ["read"]"#,
+        r#"policy = "write" required_parameters = ["x"]"#,
+        r#"policy = "write" mfa_methods = ["x"]"#,
+    ] {
+        for options in [STRICT, SLASHES, WILDCARDS] {
+            let acl = with_broad_grant("s/NAME/*", rule, "eu/pay", options);
+            assert!(!allows(&acl, Update, "s/eu/pay/x"), "{rule}");
+            assert!(allows(&acl, Update, "s/eu/other"), "{rule}");
+            // These form no valid path, so the rule covers everything from the value on.
+            for name in [
+                "/eu", "eu/", "eu//pay", "us/../eu", "..", ".", "eu\n", "\u{85}",
+            ] {
+                let acl = with_broad_grant("s/r/NAME/*", rule, name, options);
+                assert!(!allows(&acl, Update, "s/r/eu/pay/x"), "{rule} {name:?}");
+                assert!(allows(&acl, Update, "s/other"), "{rule} {name:?}");
+            }
+            // An absent value drops the rule.
+            let acl = with_broad_grant("s/NAME/*", rule, "", options);
+            assert!(allows(&acl, Update, "s/eu/pay/x"), "{rule}");
+        }
+    }
+    let acl = with_broad_grant("s/+/NAME", r#"policy = "deny""#, "a/b", STRICT);
+    assert!(!allows(&acl, List, "s/x/a/b") && allows(&acl, Read, "s/x/a/b/c"));
+    assert_eq!(acl.capabilities("s/x/a/b"), ["deny"]);
+    let explanation = acl.deciding_rule("s/x/a/b").to_string();
+    assert!(explanation.contains("allow_slashes_in_identity_templates"));
+    let rules = acl.effective_rules().unwrap();
+    let denied = rules.iter().find(|rule| rule.path == "s/+/a/b").unwrap();
+    assert_eq!(denied.capabilities, ["deny"]);
+}
+
+#[test]
+fn a_rejected_rule_that_only_grants_more_changes_nothing() {
+    for name in ["a/b", "a//b"] {
+        let acl = with_broad_grant("s/NAME/*", r#"policy = "sudo""#, name, STRICT);
+        assert_eq!(acl.capabilities("s/a/b/c"), ["list", "read", "update"]);
+    }
+}
+
+#[test]
+fn options_let_values_contain_slashes_and_wildcards() {
+    for (options, template, name, path, expected) in [
+        (STRICT, "t/NAME/*", "a/b", "t/a/b/c", false),
+        (WILDCARDS, "t/NAME/*", "a/b", "t/a/b/c", false),
+        (SLASHES, "t/NAME/*", "a/b", "t/a/b/c", true),
+        (SLASHES, "t/NAME/*", "a/b", "t/a/c", false),
+        (SLASHES, "tNAME/*", "/a/b", "t/a/b/c", true),
+        (SLASHES, "t/NAME*", "a/", "t/a/c", true),
+        // Slashes do not turn a `+` into a wildcard.
+        (SLASHES, "t/NAME", "a/+/b", "t/a/x/b", false),
+        (SLASHES, "t/NAME", "a/+/b", "t/a/+/b", true),
+        (SLASHES, "t/NAME+", "a/", "t/a/x", false),
+        (SLASHES, "t/+NAME", "/a", "t/x/a", false),
+        (SLASHES, "t/+/NAME/+", "a/b", "t/x/a/b/y", true),
+        (SLASHES, "t/NAME", "a/*", "t/a/x", false),
+        (WILDCARDS, "t/NAME/b", "+", "t/x/b", true),
+        (WILDCARDS, "t/NAME", "a*", "t/ab/c", true),
+        (WILDCARDS, "t/NAME/b", "a*", "t/ax/b", false),
+    ] {
+        let acl = with_broad_grant(template, r#"policy = "read""#, name, options);
+        assert_eq!(
+            allows(&acl, Read, path),
+            expected,
+            "{template} {name} {path}"
+        );
+    }
 }
 
 #[test]

@@ -31,6 +31,7 @@ fn mount() -> MountRecord {
         audit: AuditNonHmacKeys::default(),
         attributes: Default::default(),
         closing: false,
+        case_insensitive_aliases: false,
     }
 }
 

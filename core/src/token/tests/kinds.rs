@@ -657,7 +657,7 @@ fn numbers_of_roles_and_policies_are_limited() {
         let caller = identify(context, &root)?;
         let text = r#"path "a" { capabilities = ["read"] }"#;
         let name = PolicyName::parse("one-more").unwrap();
-        let action = crate::policy::WritePolicy(name, text.into());
+        let action = crate::policy::WritePolicy(crate::state::PolicyRecord::new(name, text.into()));
         crate::policy::write(&authorize(context, &caller, action)?, random)
     });
     assert_eq!(rejected.unwrap_err().reason(), "TOO_MANY_POLICIES");

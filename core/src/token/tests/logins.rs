@@ -32,6 +32,7 @@ impl TestCluster {
             audit: crate::state::AuditNonHmacKeys::default(),
             attributes: Default::default(),
             closing: false,
+            case_insensitive_aliases: false,
         };
         cluster.write_mounts(vec![mount.clone()]);
         (cluster, root, mount)

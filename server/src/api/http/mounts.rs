@@ -20,6 +20,7 @@ use crate::error::Error;
 
 const AUDIT_REQUEST: &str = "audit_non_hmac_request_keys";
 const AUDIT_RESPONSE: &str = "audit_non_hmac_response_keys";
+const CASE_INSENSITIVE_ALIASES: &str = "case_insensitive_aliases";
 const LISTING_VISIBILITY: &str = "listing_visibility";
 const REQUEST_HEADERS: &str = "passthrough_request_headers";
 const RESPONSE_HEADERS: &str = "allowed_response_headers";
@@ -68,7 +69,7 @@ fn take_audit_keys(
     Ok(take_names(fields, field)?.map(|keys| v1::AuditKeys { keys }))
 }
 
-/// Returns the settings that Vault and OpenBao include only when they are not empty.
+/// Returns the settings that a response includes only when they are set.
 fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static str, Value)> {
     let lists = [
         (AUDIT_REQUEST, &mount.audit_non_hmac_request_keys),
@@ -79,9 +80,12 @@ fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static st
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
     let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
     let visibility = visibility.map(|text| (LISTING_VISIBILITY, json!(text)));
+    let alias_case =
+        (mount.case_insensitive_aliases).then(|| (CASE_INSENSITIVE_ALIASES, json!(true)));
     lists
         .map(|(field, names)| (field, json!(names)))
         .chain(visibility)
+        .chain(alias_case)
 }
 
 /// Takes an auth method's `user_lockout_config`; `None` if it is absent.
@@ -126,6 +130,7 @@ impl HttpCall for v1::MountRequest {
             local: fields.flag("local")?.unwrap_or(false),
             external_entropy_access: fields.flag("external_entropy_access")?.unwrap_or(false),
             force_no_cache: config.flag("force_no_cache")?.unwrap_or(false),
+            case_insensitive_aliases: config.flag(CASE_INSENSITIVE_ALIASES)?.unwrap_or(false),
             listing_visibility: config.text(LISTING_VISIBILITY)?,
             passthrough_request_headers: take_names(&mut config, REQUEST_HEADERS)?
                 .unwrap_or_default(),
@@ -165,6 +170,7 @@ impl HttpCall for v1::TuneMountRequest {
             seal_wrap: fields.flag("seal_wrap")?,
             local: fields.flag("local")?,
             external_entropy_access: fields.flag("external_entropy_access")?,
+            case_insensitive_aliases: fields.flag(CASE_INSENSITIVE_ALIASES)?,
             listing_visibility: fields.optional_text(LISTING_VISIBILITY)?,
             passthrough_request_headers: take_string_list(fields, REQUEST_HEADERS)?,
             allowed_response_headers: take_string_list(fields, RESPONSE_HEADERS)?,

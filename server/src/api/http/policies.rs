@@ -9,6 +9,7 @@ use tenure_proto::v1::{self, get_capabilities_request::Target};
 use super::{
     HttpCall,
     body::Input,
+    mounts::object_reply,
     reply::Reply,
     route::{Route, delete, list, read, write},
     unsupported,
@@ -20,6 +21,8 @@ const LEGACY_POLICY: &str = "/v1/sys/policy/{name...}";
 const LEGACY_LIST: &str = "/v1/sys/policy";
 const TOKEN_CAPABILITIES: &str = "/v1/sys/capabilities";
 const ACCESSOR_CAPABILITIES: &str = "/v1/sys/capabilities-accessor";
+const ALLOW_SLASHES: &str = "allow_slashes_in_identity_templates";
+const ALLOW_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
 fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
@@ -36,6 +39,11 @@ impl HttpCall for v1::WritePolicyRequest {
         Ok(Self {
             name: name(input),
             policy: if policy.is_empty() { rules } else { policy },
+            allow_slashes_in_identity_templates: input.fields.flag(ALLOW_SLASHES)?.unwrap_or(false),
+            allow_wildcards_in_identity_templates: input
+                .fields
+                .flag(ALLOW_WILDCARDS)?
+                .unwrap_or(false),
         })
     }
 }
@@ -48,16 +56,17 @@ impl HttpCall for v1::ReadPolicyRequest {
     }
 
     fn to_reply(mut response: Self::Answer, input: &Input) -> Reply {
-        let (name, policy) = (
-            std::mem::take(&mut response.name),
-            std::mem::take(&mut response.policy),
-        );
-        match input.pattern {
-            LEGACY_POLICY => Reply::data_and_fields(Map::from_iter([
-                ("name".to_owned(), name.into()),
-                ("rules".to_owned(), policy.into()),
-            ])),
-            _ => Reply::data(json!({ "name": name, "policy": policy })),
+        let is_legacy = input.pattern == LEGACY_POLICY;
+        let text_field = if is_legacy { "rules" } else { "policy" };
+        let data = json!({
+            "name": std::mem::take(&mut response.name),
+            text_field: std::mem::take(&mut response.policy),
+            ALLOW_SLASHES: response.allow_slashes_in_identity_templates,
+            ALLOW_WILDCARDS: response.allow_wildcards_in_identity_templates,
+        });
+        match is_legacy {
+            true => object_reply(data),
+            false => Reply::data(data),
         }
     }
 }

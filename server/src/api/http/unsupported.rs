@@ -19,6 +19,8 @@ pub const MOUNT: &[Unsupported] = &[
         &["config.user_lockout_config"],
         "enable the auth method first, then set user_lockout_config at its tune endpoint",
     ),
+    Unsupported::rejected(&["case_insensitive_aliases"], "set it inside config")
+        .with_default("false"),
     Unsupported::ignored(&["plugin_name", "config.plugin_name", "config.options"]),
     // These fields belong in `config`, and are ignored at the top level.
     Unsupported::ignored(&["force_no_cache", "listing_visibility"]).with_default("false"),
@@ -55,14 +57,6 @@ pub const POLICY: &[Unsupported] = &[
     Unsupported::rejected(&["cas"], "policies have no versions to check"),
     Unsupported::rejected(&["cas_required"], "policies have no versions to check")
         .with_default("false"),
-    Unsupported::rejected(
-        &[
-            "allow_slashes_in_identity_templates",
-            "allow_wildcards_in_identity_templates",
-        ],
-        "identity templates never expand to slashes or wildcards",
-    )
-    .with_default("false"),
 ];
 pub const CAPABILITIES: &[Unsupported] =
     &[Unsupported::rejected(&["namespace"], NO_NAMESPACES).with_default("root")];
