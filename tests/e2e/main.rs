@@ -74,6 +74,7 @@ mod reload;
 mod request_fields;
 mod requests;
 mod restart;
+mod restrictions;
 mod sdk;
 mod seal_migration;
 mod sealed;

@@ -12,19 +12,19 @@ use tenure_tests::{Process, Scenario};
 use crate::http_client::Http;
 use crate::{ensure, run, text};
 
-const ROOT: &str = "request-fields-root";
+pub const ROOT: &str = "request-fields-root";
 
 /// A development server, with a root client for each protocol.
-struct DevServer {
+pub struct DevServer {
     _process: Process,
     address: String,
     home: std::path::PathBuf,
-    http: Http,
-    grpc: Client,
+    pub http: Http,
+    pub grpc: Client,
 }
 
 impl DevServer {
-    async fn start(scenario: &Scenario) -> Outcome<Self> {
+    pub async fn start(scenario: &Scenario) -> Outcome<Self> {
         let (socket, home) = (free_address(), scenario.dir().to_owned());
         let mut command = tenure_tests::command(tenure_binary()?);
         command.args(["server", "-dev", "-dev-no-store-token"]);
@@ -56,7 +56,7 @@ impl DevServer {
     }
 
     /// Sends a request over HTTP, checks its status and returns its body.
-    async fn expect(
+    pub async fn expect(
         &mut self,
         status: u16,
         method: &str,
@@ -75,7 +75,7 @@ impl DevServer {
             .json())
     }
 
-    async fn grpc_write(
+    pub async fn grpc_write(
         &self,
         path: &str,
         body: &Value,
@@ -89,7 +89,7 @@ impl DevServer {
     }
 
     /// Runs the CLI, checks its exit code, and returns its standard output and standard error.
-    fn cli_as(&self, token: &str, code: i32, line: &str) -> Outcome<(String, String)> {
+    pub fn cli_as(&self, token: &str, code: i32, line: &str) -> Outcome<(String, String)> {
         let mut command = tenure_tests::command(tenure_binary()?);
         command.args(line.split(' ')).env("HOME", &self.home);
         command

@@ -24,6 +24,17 @@ pub struct Field {
     pub public: bool,
     /// One line of help.
     pub help: &'static str,
+    blanks: BlankEntries,
+}
+
+/// What happens to the blank entries of a list, such as those that unset variables leave behind.
+/// An empty string or an empty list has no entries, and is always accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BlankEntries {
+    Dropped,
+    /// They are dropped, unless that would leave the list empty.
+    RejectedIfAll,
+    Rejected,
 }
 
 /// The type of a field.
@@ -66,6 +77,10 @@ impl Field {
             required: false,
             public: true,
             help,
+            blanks: match kind {
+                FieldKind::Networks => BlankEntries::RejectedIfAll,
+                _ => BlankEntries::Dropped,
+            },
         }
     }
 
@@ -90,9 +105,27 @@ impl Field {
         }
     }
 
+    /// Marks a list of alternatives that allows more when it is empty. A value that has only blank
+    /// entries is rejected. Lists of networks always behave this way.
+    pub const fn restricts_unless_empty(self) -> Self {
+        Self {
+            blanks: BlankEntries::RejectedIfAll,
+            ..self
+        }
+    }
+
+    /// Marks a list in which every entry is a restriction of its own. A blank entry is rejected.
+    pub const fn each_entry_restricts(self) -> Self {
+        Self {
+            blanks: BlankEntries::Rejected,
+            ..self
+        }
+    }
+
     /// Returns how policies normalize the value, so that all spellings of a value compare equal.
     pub fn normalization(&self) -> Normalization {
         match self.kind {
+            FieldKind::StringList if self.name.ends_with("policies") => Normalization::PolicyName,
             FieldKind::Text
             | FieldKind::StringList
             | FieldKind::Statements
@@ -204,11 +237,20 @@ impl Field {
                 let items = items.into_iter().map(json::scalar);
                 items.map(|item| item.map(|text| trimmed(&text))).collect()
             }
+            None if value == "\"\"" => Some(Vec::new()),
             None => json::scalar(value).map(|text| text.split(',').map(trimmed).collect()),
         };
         let mut texts = texts.ok_or_else(|| self.invalid("must be a list of strings"))?;
+        let count = texts.len();
         texts.retain(|text| !text.is_empty());
-        Ok(texts)
+        match self.blanks {
+            BlankEntries::RejectedIfAll if count > 0 && texts.is_empty() => Err(self
+                .invalid("has only blank entries; to remove the restriction, send an empty list")),
+            BlankEntries::Rejected if texts.len() < count => {
+                Err(self.invalid("must not have a blank entry"))
+            }
+            _ => Ok(texts),
+        }
     }
 
     pub(crate) fn statements(&self, value: &str) -> Result<Vec<String>, RequestError> {
@@ -392,14 +434,20 @@ pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'
     }
 }
 
-/// Expands a comma-separated string into a list, for list fields.
+/// Returns the value of a list field as the endpoint reads it: split at commas, and trimmed.
 fn expand_list<'v>(field: &Field, value: Value<'v>) -> Value<'v> {
-    match &value {
-        Value::Text(text) if field.is_list() && text.contains(',') => {
-            let items = text.split(',').map(|item| item.trim().to_owned());
-            Value::List(items.map(|item| Value::Text(item.into())).collect())
+    let trimmed = |text: &str| Value::Text(text.trim().to_owned().into());
+    let entry = |value: Value<'v>| match value {
+        Value::Text(text) => trimmed(&text),
+        other => other,
+    };
+    match value {
+        _ if !field.is_list() => value,
+        Value::Text(text) if text.contains(',') => {
+            Value::List(text.split(',').map(trimmed).collect())
         }
-        _ => value,
+        Value::List(items) => Value::List(items.into_iter().map(entry).collect()),
+        single => entry(single),
     }
 }
 

@@ -81,7 +81,7 @@ pub fn check_unused_fields<'a>(
     let mut ignored = Vec::new();
     for (name, value) in unused {
         match declared.iter().find(|field| field.names.contains(&name)) {
-            Some(field) if is_empty(value) || field.is_default(value) => {}
+            Some(field) if is_unset(name, value) || field.is_default(value) => {}
             Some(Unsupported {
                 rejection: Some(reason),
                 ..
@@ -126,6 +126,13 @@ fn printable(name: &str) -> String {
         true => short,
         false => format!("\"{short}\""),
     }
+}
+
+/// Returns whether a field asks for nothing. In Vault, a `bound_` list of blank entries does not
+/// lift its restriction: it admits nobody.
+fn is_unset(name: &str, value: &str) -> bool {
+    let has_entries = json::items(value).is_some_and(|items| !items.is_empty());
+    is_empty(value) && !(name.starts_with("bound_") && has_entries)
 }
 
 /// Returns whether a JSON value is `null`, `""`, `{}` or a list of empty strings. Terraform sends

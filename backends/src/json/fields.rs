@@ -198,7 +198,8 @@ impl Fields {
         base64(&text).ok_or_else(|| RequestError::argument(name, "must be valid base64"))
     }
 
-    /// Takes a scalar and parses it with `read`, treating an empty string as absent.
+    /// Takes a scalar and parses it with `read`, treating an empty string as absent. A string of
+    /// whitespace is invalid, so that it cannot remove a limit.
     fn scalar<T>(
         &mut self,
         name: &'static str,
@@ -209,10 +210,10 @@ impl Fields {
             return Ok(None);
         };
         let text = text(&value);
-        match text.as_deref().map(str::trim) {
+        match text.as_deref() {
             Some("") => Ok(None),
             text => {
-                let read = text.and_then(read);
+                let read = text.map(str::trim).and_then(read);
                 read.map(Some)
                     .ok_or_else(|| RequestError::argument(name, problem))
             }

@@ -11,7 +11,7 @@ use crate::{
 };
 
 const fn list(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::StringList, help)
+    Field::new(name, FieldKind::StringList, help).restricts_unless_empty()
 }
 
 pub(super) const NAMES: Field = list(
@@ -48,7 +48,8 @@ pub(super) const EXTENSIONS: Field = list(
     "required_extensions",
     "Extensions that the certificate must all have: <oid>:<pattern> for an ASN.1 string, or \
      hex:<oid>:<pattern> for the DER value in hexadecimal.",
-);
+)
+.each_entry_restricts();
 
 /// A role's constraints, as lists of patterns.
 #[derive(prost::Message)]

@@ -40,7 +40,8 @@ pub(super) const SERVERS: Field = Field::new(
     "ocsp_servers_override",
     FieldKind::StringList,
     "URLs of the OCSP responders. Defaults to those in the client certificate.",
-);
+)
+.restricts_unless_empty();
 pub(super) const FAIL_OPEN: Field = Field::new(
     "ocsp_fail_open",
     FieldKind::Bool,

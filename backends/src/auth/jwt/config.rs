@@ -83,7 +83,8 @@ const ALGORITHMS: Field = Field::new(
     FieldKind::StringList,
     "Allowed signature algorithms. Defaults to all of RS256, RS384, RS512, PS256, PS384, PS512, \
      ES256, ES384, ES512 and EdDSA.",
-);
+)
+.restricts_unless_empty();
 const BOUND_ISSUER: Field = Field::new(
     "bound_issuer",
     FieldKind::Text,

@@ -38,7 +38,8 @@ const AUDIENCES: Field = Field::new(
     FieldKind::StringList,
     "Audiences, one of which the aud claim must contain. A jwt role without them accepts only \
      tokens that have no audience.",
-);
+)
+.restricts_unless_empty();
 const SUBJECT: Field = Field::new(
     "bound_subject",
     FieldKind::Text,

@@ -40,7 +40,8 @@ const KEYS: Field = Field::new(
     FieldKind::StringList,
     "PEM-encoded public keys or certificates. If set, each token must be signed by one of them. \
      An entry may hold several.",
-);
+)
+.restricts_unless_empty();
 const ISSUER: Field = Field::new(
     "issuer",
     FieldKind::Text,

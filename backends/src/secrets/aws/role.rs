@@ -37,7 +37,8 @@ const POLICY_ARNS: Field = Field::new(
     FieldKind::StringList,
     "ARNs of managed policies. They are attached to an IAM user, or limit the permissions \
      of temporary credentials.",
-);
+)
+.restricts_unless_empty();
 const DOCUMENT: Field = Field::new(
     "policy_document",
     FieldKind::Text,
@@ -321,7 +322,7 @@ fn is_iam_path(path: &str) -> bool {
 /// size limits.
 fn compact(document: &str) -> Result<String, RequestError> {
     let invalid = |problem: &str| RequestError::argument(DOCUMENT.name, problem);
-    if document.trim().is_empty() {
+    if document.is_empty() {
         return Ok(String::new());
     }
     if document.len() > AWS_POLICY_BYTES_MAX {

@@ -120,8 +120,11 @@ pub(super) fn add_constraints(
     extensions: &mut ExtensionList,
 ) -> Result<(), RequestError> {
     let invalid = |problem: &str| RequestError::argument(MAX_PATH_LENGTH.name, problem);
-    let length = match request.text(&MAX_PATH_LENGTH)?.unwrap_or_default().trim() {
-        "" | "-1" => inherited,
+    let written = request
+        .text(&MAX_PATH_LENGTH)?
+        .filter(|text| !text.is_empty());
+    let length = match written.as_deref().map_or("-1", str::trim) {
+        "-1" => inherited,
         text => Some(
             text.parse()
                 .map_err(|_| invalid("must be a number, or -1 for no limit"))?,

@@ -24,7 +24,7 @@ use crate::{
 const TAGS: [u8; 4] = [DNS, IP, EMAIL, URI];
 
 const fn field(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::StringList, help)
+    Field::new(name, FieldKind::StringList, help).restricts_unless_empty()
 }
 
 pub(super) const FIELDS: &[Field] = &[
@@ -44,19 +44,23 @@ pub(super) const FIELDS: &[Field] = &[
     field(
         "excluded_dns_domains",
         "DNS domains that the CA must not certify.",
-    ),
+    )
+    .each_entry_restricts(),
     field(
         "excluded_ip_ranges",
         "CIDR blocks that the CA must not certify.",
-    ),
+    )
+    .each_entry_restricts(),
     field(
         "excluded_email_addresses",
         "E-mail addresses or domains that the CA must not certify.",
-    ),
+    )
+    .each_entry_restricts(),
     field(
         "excluded_uri_domains",
         "Domains whose URIs the CA must not certify.",
-    ),
+    )
+    .each_entry_restricts(),
 ];
 
 /// Adds the constraints in the request's [`FIELDS`], if there are any.

@@ -67,7 +67,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 macro_rules! role {
     (
         flags { $($flag_tag:tt $flag:ident = $flag_default:expr, $flag_help:expr;)* }
-        lists { $($list_tag:tt $list:ident: $list_kind:ident = $list_default:expr, $list_help:expr;)* }
+        lists { $($list_tag:tt $list:ident: $list_kind:ident $(.$list_marker:ident())? = $list_default:expr, $list_help:expr;)* }
         texts { $($text_tag:tt $text:ident: $text_kind:expr => $text_default:expr, $text_help:expr;)* }
         seconds { $($time_tag:tt $time:ident = $time_default:expr, $time_help:expr;)* }
         numbers { $($number_tag:tt $number:ident, $number_help:expr;)* }
@@ -82,7 +82,7 @@ macro_rules! role {
         }
 
         const FIELDS: &[Field] = &[
-            $(Field::new(stringify!($list), FieldKind::$list_kind, $list_help),)*
+            $(Field::new(stringify!($list), FieldKind::$list_kind, $list_help)$(.$list_marker())?,)*
             $(Field::new(stringify!($flag), FieldKind::Bool, $flag_help),)*
             $(Field::new(stringify!($time), FieldKind::Duration, $time_help),)*
             $(Field::new(stringify!($text), $text_kind, $text_help),)*
@@ -168,10 +168,11 @@ role! {
         31 allowed_uri_sans: StringList = [], "The allowed URIs. `*` matches any characters.";
         32 allowed_other_sans: StringList = [],
             "The allowed other SANs, as `OID;UTF8:pattern`, or `*` for all.";
-        33 allowed_ip_sans_cidr: StringList = [], "Limits IP addresses to these CIDR blocks.";
+        33 allowed_ip_sans_cidr: StringList.restricts_unless_empty() = [],
+            "Limits IP addresses to these CIDR blocks.";
         34 allowed_serial_numbers: StringList = [], "Patterns for the subject's serialNumber.";
         35 allowed_user_ids: StringList = [], "Patterns for the subject's user IDs.";
-        36 cn_validations: StringList = ["email", "hostname"],
+        36 cn_validations: StringList.restricts_unless_empty() = ["email", "hostname"],
             "What a common name may be: `email`, `hostname` or both (the default), or `disabled` \
              to allow anything.";
         37 key_usage: StringList = extensions::DEFAULT_KEY_USAGE,

@@ -136,6 +136,16 @@ fn split_list(text: Option<String>) -> Option<Texts> {
     })
 }
 
+/// Splits a list of CIDR blocks. One with only blank entries is sent as it is, so that the server
+/// rejects it instead of allowing every address.
+fn split_networks(text: Option<String>) -> Option<Texts> {
+    let mut list = split_list(text.clone())?;
+    if list.values.is_empty() {
+        list.values.extend(text.filter(|text| !text.is_empty()));
+    }
+    Some(list)
+}
+
 fn to_proto_duration(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
     duration.and_then(|duration| tenure_client::proto::Duration::try_from(duration).ok())
 }
@@ -155,7 +165,7 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
         period: to_proto_duration(args.period),
         explicit_max_ttl: to_proto_duration(args.explicit_max_ttl),
         num_uses: args.num_uses,
-        bound_cidrs: split_list(args.bound_cidrs),
+        bound_cidrs: split_networks(args.bound_cidrs),
         token_type: TokenKind::to_proto(args.r#type),
         no_default_policy: args.no_default_policy,
     };

@@ -32,16 +32,31 @@ pub(super) fn take_string_list(
     fields: &mut Fields,
     field: &'static str,
 ) -> Result<Option<v1::Texts>, Error> {
-    let Some(texts) = fields.optional_texts(field)? else {
-        return Ok(None);
-    };
-    let values = texts
-        .iter()
-        .flat_map(|text| text.split(','))
-        .map(|text| text.trim().to_owned())
-        .filter(|text| !text.is_empty());
-    Ok(Some(v1::Texts {
-        values: values.collect(),
+    let mut texts = take_entries(fields, field)?;
+    if let Some(texts) = &mut texts {
+        texts.values.retain(|text| !text.is_empty());
+    }
+    Ok(texts)
+}
+
+/// Like [`take_string_list`], for CIDR blocks. If all entries are blank, they are kept, so that the
+/// call fails instead of allowing every address.
+fn take_networks(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
+    let mut texts = take_entries(fields, field)?;
+    if let Some(texts) = &mut texts
+        && !texts.values.iter().all(String::is_empty)
+    {
+        texts.values.retain(|text| !text.is_empty());
+    }
+    Ok(texts)
+}
+
+fn take_entries(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
+    Ok(fields.optional_texts(field)?.map(|texts| {
+        let entries = texts.iter().flat_map(|text| text.split(','));
+        v1::Texts {
+            values: entries.map(|text| text.trim().to_owned()).collect(),
+        }
     }))
 }
 
@@ -61,8 +76,8 @@ impl HttpCall for v1::WriteTokenRoleRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let name = name(input);
         let fields = &mut input.fields;
-        let bound = take_string_list(fields, "token_bound_cidrs")?;
-        let legacy_bound = take_string_list(fields, "bound_cidrs")?;
+        let bound = take_networks(fields, "token_bound_cidrs")?;
+        let legacy_bound = take_networks(fields, "bound_cidrs")?;
         let suffix = fields.optional_texts("path_suffix")?;
         Ok(Self {
             name,
