@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: tenure
 data:
   tenure.hcl: |
-    # [::] listens on all IPv4 and IPv6 addresses. Use 0.0.0.0 if the kernel has IPv6 disabled.
+    # [::] listens on all IPv4 and IPv6 addresses, or on all IPv4 ones if the kernel has no IPv6.
     listener "tcp" {
       address         = "[::]:8200"
       cluster_address = "[::]:8201"

@@ -27,6 +27,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: tenure
+        component: server
     spec:
       serviceAccountName: tenure
       automountServiceAccountToken: true

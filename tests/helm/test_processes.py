@@ -18,7 +18,7 @@ from pathlib import Path
 from chart import NAMESPACE, ROOT, VARIANTS, Resource, Resources, secret_text, variant
 
 TENURE = os.environ["TENURE_TEST_BINARY"]
-FIELDS = {"metadata.name": "tenure-0", "metadata.namespace": NAMESPACE, "status.podIP": "127.0.0.1"}
+FIELDS = {"metadata.name": "tenure-0", "metadata.namespace": NAMESPACE, "status.podIP": "127.0.0.1", "status.hostIP": "127.0.0.1"}
 SECRET_VALUE = "ab" * 32
 # The server warns about plaintext listeners, and about running outside Kubernetes.
 EXPECTED_WARNINGS = re.compile("prometheus_address|tls_disable|KUBERNETES_SERVICE")

@@ -41,6 +41,16 @@ REJECTED = [
     ("tls.source=cert-manager", "issuerRef"),
     ("tls.certManager.issuerRef.name=ca", "tls.source"),
     ("injector.certs.caBundle=Y2E=", "secretName"),
+    ("ui.enabled=true,ui.serviceType=NodePort", "ui.enabled"),
+    ("server.image.repository=hashicorp/vault", "image of Tenure"),
+    ("server.resources.limits.memory=512Mi", "requests.memory"),
+    ("server.resources.limits.cpu=0.25", "requests.cpu"),
+    (r"server.extraLabels.app\.kubernetes\.io/name=vault", "fullnameOverride"),
+    ("server.ha.apiAddr=https://$(NODE):8200", r"refers to \$\(NODE\)"),
+    ("server.ha.clusterAddr=https://$HOSTNAME:8201", r"refers to \$HOSTNAME"),
+    ("server.extraEnvironmentVars.VAULT_CACERT=/own/ca.crt", "tls.source=secret"),
+    ("server.extraEnvironmentVars.BAO_API_ADDR=https://own", "server.ha.apiAddr"),
+    ("server.extraEnvironmentVars.VAULT_RAFT_PATH=/tmp", "dataStorage.mountPath"),
 ]
 
 
@@ -124,6 +134,10 @@ class Rendering(unittest.TestCase):
     def test_the_alerts_are_included(self) -> None:
         alerts = yaml.safe_load((ROOT / "deploy/monitoring/alerts.yaml").read_text())
         *own, custom = variant("auto-unseal")["PrometheusRule/tenure"]["spec"]["groups"]
+        up = 'up{namespace="prod", job="tenure"}'
+        down = alerts["groups"][0]["rules"][0]
+        down["expr"] = down["expr"].replace('up{job="tenure"}', f"{up} or absent({up})")
+        self.assertIn("absent", down["expr"])
         self.assertEqual(own, alerts["groups"])
         self.assertEqual(custom["rules"][0]["alert"], "Custom")
 

@@ -18,6 +18,25 @@ tests:
               summary: No node of tenure responds to scrapes.
               runbook: docs/operations/runbooks.md#tenureclusterdown
       - {alertname: TenureClusterDown, eval_time: 26m}
+  # No scrape has succeeded yet.
+  - interval: 1m
+    input_series:
+      - series: up{job="tenure",instance="a"}
+        values: 0x9 1x9
+      - series: tenure_active{job="tenure",instance="a"}
+        values: _x10 1x9
+      - series: up{job="other",instance="c"}
+        values: 0x19
+    alert_rule_test:
+      - {alertname: TenureClusterDown, eval_time: 1m}
+      - alertname: TenureClusterDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: critical}
+            exp_annotations:
+              summary: No node of tenure responds to scrapes.
+              runbook: docs/operations/runbooks.md#tenureclusterdown
+      - {alertname: TenureClusterDown, eval_time: 11m}
   - interval: 1m
     input_series:
       - series: tenure_active{job="tenure",instance="a"}

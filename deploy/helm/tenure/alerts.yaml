@@ -3,10 +3,11 @@
 groups:
   - name: tenure-availability
     rules:
-      # A job counts as a Tenure cluster for a day after it last exported a Tenure metric.
+      # A job counts as a Tenure cluster for a day after it last exported a Tenure metric. The job
+      # named below always does, even if no scrape has ever succeeded: change it to yours.
       - alert: TenureClusterDown
         expr: |
-          count by (namespace, job) (last_over_time(tenure_active[1d]))
+          count by (namespace, job) (last_over_time(tenure_active[1d]) or up{job="tenure"})
           unless count by (namespace, job) (tenure_active)
         for: 2m
         labels: {severity: critical}

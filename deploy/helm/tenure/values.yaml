@@ -69,16 +69,18 @@ server:
   ha:
     enabled: "-"
     replicas: 3
-    # The advertised addresses. $(POD_NAME), $(POD_NAMESPACE) and $(POD_IP) are expanded, and an
-    # empty value selects the pod's DNS name. Peers use the IP address, because cached DNS records
-    # lag behind a restart. If pods have IPv6 addresses, write https://[$(POD_IP)]:8201.
+    # The advertised addresses. $(POD_NAME), $(POD_NAMESPACE), $(POD_IP), $(HOST_IP), $(HOSTNAME),
+    # $(VAULT_K8S_POD_NAME) and $(VAULT_K8S_NAMESPACE) are expanded, and an empty value selects the
+    # pod's DNS name. Peers use the IP address, because cached DNS records lag behind a restart. If
+    # pods have IPv6 addresses, write https://[$(POD_IP)]:8201.
     apiAddr: ""
     clusterAddr: https://$(POD_IP):8201
     raft:
       enabled: true
       setNodeId: true
       # HCL that replaces the generated listener, storage, telemetry and service_registration
-      # stanzas. Prefer extraConfig. It must keep ports 8200, 8201, 8202 (health_address) and 9200.
+      # stanzas. Prefer extraConfig. It must keep ports 8200, 8201, 8202 (health_address) and 9200,
+      # and the certificate in /etc/tenure/tls.
       config: ""
     disruptionBudget:
       enabled: true
@@ -127,6 +129,7 @@ server:
 
   # Keep the memory limit equal to the request: Kubernetes then never swaps the container, so keys
   # cannot reach the disk. There is no CPU limit, because a throttled leader misses heartbeats.
+  # The default memory limit rises to a higher request.
   resources:
     requests:
       cpu: 500m
@@ -168,7 +171,9 @@ server:
   # Of the pods.
   annotations: null
   extraLabels: {}
-  # Default: one pod per machine. Use {} to allow several.
+  # Default: one pod per machine. Use {} to allow several. A podAntiAffinity must select the pods,
+  # whose labels are app.kubernetes.io/name: FULLNAME, app.kubernetes.io/instance and
+  # component: server.
   affinity: null
   # Default: spread over zones if possible.
   topologySpreadConstraints: null

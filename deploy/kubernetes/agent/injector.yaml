@@ -24,6 +24,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: tenure-agent-injector
+        component: webhook
     spec:
       serviceAccountName: tenure-agent-injector
       automountServiceAccountToken: false

@@ -2,13 +2,16 @@
 global:
   tlsDisable: true
   imagePullSecrets: [{name: first}, second]
-ui: {enabled: false}
+ui: {enabled: false, serviceType: ClusterIP}
 csi: {enabled: false}
 server:
   dev: {enabled: false}
   dataStorage: {mountPath: /vault/data, size: 20Gi, annotations: {example.com/backup: "no"}}
+  resources: {requests: {memory: 2Gi}}
   ha:
     enabled: true
+    clusterAddr: https://$(HOSTNAME).tenure-internal:8201
+    apiAddr: http://$(HOST_IP):8200
     raft:
       enabled: true
       setNodeId: true
@@ -30,7 +33,9 @@ server:
         - topologyKey: topology.kubernetes.io/zone
           labelSelector:
             matchLabels:
+              app.kubernetes.io/name: {{ template "vault.name" . }}
               app.kubernetes.io/instance: {{ .Release.Name }}
+              component: server
   annotations: |
     example.com/release: {{ .Release.Name }}
   tolerations: [{key: dedicated, operator: Exists}]
@@ -52,6 +57,14 @@ server:
       container: "allowPrivilegeEscalation: false"
   serviceAccount: {name: secrets, annotations: {example.com/role: secrets}, extraLabels: {team: security}}
 injector:
+  affinity: |
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: {{ template "vault.name" . }}-agent-injector
+              component: webhook
   authPath: auth/cluster
   revokeOnShutdown: true
   agentImage: {tag: "0.0.9"}

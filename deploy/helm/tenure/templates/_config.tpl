@@ -2,7 +2,7 @@
 {{- define "tenure.config" -}}
 {{- $server := .Values.server -}}
 {{- $custom := include "tenure.ha" . | empty | ternary $server.standalone.config $server.ha.raft.config -}}
-{{- if $custom }}{{ tpl $custom . | trim }}{{ else }}{{ include "tenure.config.base" . }}{{ end }}
+{{- if $custom }}{{ include "tenure.tpl" (list . $custom) }}{{ else }}{{ include "tenure.config.base" . }}{{ end }}
 {{- if $server.audit.enabled }}
 
 audit "file" "file" {
@@ -24,13 +24,13 @@ snapshot_auto {{ quote $name }} {
 {{- end }}
 {{- with $server.extraConfig }}
 
-{{ tpl . $ | trim }}
+{{ include "tenure.tpl" (list $ .) }}
 {{- end }}
 {{- end }}
 
 {{- define "tenure.config.base" -}}
 {{- $name := include "tenure.fullname" . -}}
-# [::] listens on all IPv4 and IPv6 addresses. Use 0.0.0.0 if the kernel has IPv6 disabled.
+# [::] listens on all IPv4 and IPv6 addresses, or on all IPv4 ones if the kernel has no IPv6.
 listener "tcp" {
   address         = "[::]:8200"
   cluster_address = "[::]:8201"

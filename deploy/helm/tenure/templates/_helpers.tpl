@@ -74,6 +74,15 @@ labels:
 {{- end }}
 
 {{/*
+Renders a string value as a template. vault-helm's name templates are translated and not defined,
+because a parent chart that also includes vault-helm shares its definitions. Takes (list $ STRING).
+*/}}
+{{- define "tenure.tpl" -}}
+{{- $text := regexReplaceAll `(template|include)\s+"(vault|openbao)\.(full)?name"` (last .) `${1} "tenure.fullname"` -}}
+{{ tpl $text (first .) | trim }}
+{{- end }}
+
+{{/*
 Fields at the given indentation, without those that are empty. A string is rendered as a template
 that yields YAML. Takes (list $ INDENTATION (dict KEY VALUE...)).
 */}}
@@ -81,10 +90,62 @@ that yields YAML. Takes (list $ INDENTATION (dict KEY VALUE...)).
 {{- range $key, $value := last . }}
 {{- if $value }}
 {{- $yaml := kindIs "string" $value | ternary $value (toYaml $value) }}
-{{- if kindIs "string" $value }}{{ $yaml = tpl $value (first $) | trim }}{{ end }}
+{{- if kindIs "string" $value }}{{ $yaml = include "tenure.tpl" (list (first $) $value) }}{{ end }}
 {{- printf "%s:%s" $key (nindent 2 $yaml) | nindent (index $ 1) }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/*
+A pod's labels. `component` is vault-helm's label, which affinity rules select. It is in no selector,
+because those are immutable. Takes (list $ NAME COMPONENT VALUES).
+*/}}
+{{- define "tenure.podLabels" -}}
+app.kubernetes.io/name: {{ index . 1 }}
+app.kubernetes.io/instance: {{ quote (first .).Release.Name }}
+{{ mergeOverwrite (dict "component" (index . 2)) ((last .).extraLabels | default dict) | toYaml }}
+{{- end }}
+
+{{/* The value of a Kubernetes quantity, such as 512Mi or 250m. */}}
+{{- define "tenure.quantity" -}}
+{{- $units := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $unit := regexFind `[A-Za-z]*$` (toString .) }}
+{{- mulf (trimSuffix $unit (toString .)) (get $units $unit | default 1) }}
+{{- end }}
+
+{{/*
+A container's resources. The default memory limit rises to a higher request.
+Takes (list $ KEY DEFAULT_MEMORY_LIMIT), where KEY is "server" or "injector".
+*/}}
+{{- define "tenure.resources" -}}
+{{- $key := index . 1 }}{{ $resources := (get (first .).Values $key).resources | default dict | deepCopy }}
+{{- range $name, $limit := $resources.limits }}
+  {{- $request := get ($resources.requests | default dict) $name }}
+  {{- if and $limit $request (gt (include "tenure.quantity" $request | float64) (include "tenure.quantity" $limit | float64)) }}
+    {{- if ne (print $name "=" $limit) (print "memory=" (last $)) }}
+      {{- fail (printf "%s.resources.requests.%s (%v) is above the limit (%v): set both" $key $name $request $limit) }}
+    {{- end }}
+    {{- $_ := set $resources.limits $name $request }}
+  {{- end }}
+{{- end }}
+{{- include "tenure.fields" (list (first .) 10 (dict "resources" $resources)) }}
+{{- end }}
+
+{{/* The pod fields that addresses and extra variables can refer to as $(NAME), with vault-helm's names. */}}
+{{- define "tenure.podVariables" -}}
+POD_NAME: metadata.name
+POD_NAMESPACE: metadata.namespace
+POD_IP: status.podIP
+HOST_IP: status.hostIP
+HOSTNAME: metadata.name
+VAULT_K8S_POD_NAME: metadata.name
+VAULT_K8S_NAMESPACE: metadata.namespace
+BAO_K8S_POD_NAME: metadata.name
+BAO_K8S_NAMESPACE: metadata.namespace
+{{- end }}
+
+{{- define "tenure.serviceMonitor" -}}
+{{- if or .Values.global.serverTelemetry.prometheusOperator .Values.serverTelemetry.serviceMonitor.enabled }}true{{ end -}}
 {{- end }}
 
 {{/* Pod fields that the server and the injector share. Takes (list $ VALUES SECURITY_CONTEXT). */}}

@@ -15,6 +15,7 @@
 {{- end }}
 
 {{- if include "tenure.injector.enabled" . }}
+  {{- include "tenure.validate.pods" (list . (include "tenure.injector.name" .) "webhook" .Values.injector "injector" (int .Values.injector.replicas)) }}
   {{- $certs := .Values.injector.certs }}
   {{- if and (not $certs.secretName) (or $certs.caBundle (ne $certs.certName "tls.crt") (ne $certs.keyName "tls.key")) }}
     {{- fail "injector.certs.caBundle, certName and keyName need injector.certs.secretName" }}
@@ -57,22 +58,9 @@
     {{- fail (printf "server.ha.disruptionBudget.maxUnavailable above %d would let a drain break the quorum" $tolerated) }}
   {{- end }}
 
-  {{- if or $server.ha.raft.config $server.standalone.config }}
-    {{- $key := empty $ha | ternary "server.standalone.config" "server.ha.raft.config" }}
-    {{- $config := include "tenure.config.settings" . }}
-    {{- if not (regexMatch `health_address\s*=\s*"[^"]*:8202"` $config) }}
-      {{- fail (printf `%s must set health_address = "[::]:8202" in its listener, for the probes. To add to the generated configuration, use server.extraConfig instead` $key) }}
-    {{- end }}
-    {{- if not (regexMatch (printf `\bpath\s*=\s*"%s/[^"]` (regexQuoteMeta $server.dataStorage.mountPath)) $config) }}
-      {{- fail (printf "%s must set the storage path to a directory below server.dataStorage.mountPath, such as %s/data" $key $server.dataStorage.mountPath) }}
-    {{- end }}
-    {{- if ne .Values.global.tlsDisable (regexMatch `tls_disable\s*=\s*"?(1|true)` $config) }}
-      {{- fail (printf "tls_disable in %s must agree with global.tlsDisable" $key) }}
-    {{- end }}
-    {{- if and (include "tenure.discovery" .) (not (contains "service_registration" $config)) }}
-      {{- fail (printf `%s must contain service_registration "kubernetes" {} unless server.serviceAccount.serviceDiscovery.enabled is false` $key) }}
-    {{- end }}
-  {{- end }}
+  {{- include "tenure.validate.pods" (list . $name "server" $server "server" $wanted) }}
+  {{- include "tenure.validate.environment" . }}
+  {{- include "tenure.validate.config" . }}
 
   {{- range $schedule, $settings := $server.backups.schedules }}
     {{- if and (eq $settings.storage_type "local") (not $server.backups.existingClaim) (not $settings.path_prefix) }}

@@ -25,9 +25,7 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: {{ $name }}
-        app.kubernetes.io/instance: {{ quote .Release.Name }}
-        {{- with $injector.extraLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- include "tenure.podLabels" (list . $name "webhook" $injector) | nindent 8 }}
       {{- include "tenure.fields" (list . 6 (pick $injector "annotations")) }}
     spec:
       serviceAccountName: {{ $name }}
@@ -96,7 +94,7 @@ spec:
               # Let the service stop routing requests here before the webhook stops listening.
               sleep:
                 seconds: 5
-          {{- include "tenure.fields" (list . 10 (pick $injector "resources")) }}
+          {{- include "tenure.resources" (list . "injector" "256Mi") }}
           {{- include "tenure.containerSecurity" (list . $injector.securityContext) | nindent 10 }}
           volumeMounts:
             - name: tls

@@ -3,7 +3,7 @@
 {{- $both := .Values.global.serverTelemetry.prometheusOperator }}
 {{- $monitor := .Values.serverTelemetry.serviceMonitor }}
 {{- $rules := .Values.serverTelemetry.prometheusRules }}
-{{- if or $both $monitor.enabled }}
+{{- if include "tenure.serviceMonitor" . }}
 ---
 # Lists every pod once, because a sealed pod serves metrics too.
 apiVersion: v1
@@ -39,7 +39,13 @@ spec:
       scrapeTimeout: {{ $monitor.scrapeTimeout }}
 {{- end }}
 {{- if or $both $rules.enabled }}
-{{- $groups := required "alerts.yaml is missing from the chart" (.Files.Get "alerts.yaml" | fromYaml).groups }}
+{{- $alerts := .Files.Get "alerts.yaml" }}
+{{- if include "tenure.serviceMonitor" . }}
+  {{- /* The job is known, so the cluster is also down if Prometheus has found none of its pods. */}}
+  {{- $up := printf "up{namespace=%q, job=%q}" .Release.Namespace $name }}
+  {{- $alerts = replace `up{job="tenure"}` (printf "%s or absent(%s)" $up $up) $alerts }}
+{{- end }}
+{{- $groups := required "alerts.yaml is missing from the chart" (fromYaml $alerts).groups }}
 {{- with $rules.rules }}{{ $groups = append $groups (dict "name" (print $name "-custom") "rules" .) }}{{ end }}
 ---
 apiVersion: monitoring.coreos.com/v1

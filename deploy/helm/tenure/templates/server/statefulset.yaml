@@ -25,9 +25,7 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: {{ $name }}
-        app.kubernetes.io/instance: {{ quote .Release.Name }}
-        {{- with $server.extraLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- include "tenure.podLabels" (list . $name "server" $server) | nindent 8 }}
       {{- $annotations := (include "tenure.fields" (list . 0 (pick $server "annotations")) | fromYaml).annotations | default dict }}
       {{- if $server.includeConfigAnnotation }}
         {{- $_ := set $annotations "tenure.dev/config-checksum" (include "tenure.config.checksum" .) }}
@@ -72,19 +70,14 @@ spec:
             - server
             - -config=/etc/tenure/config/tenure.hcl
           env:
-            - name: POD_NAME
+            {{- $references := toJson (list "$(POD_NAME) $(POD_NAMESPACE)" $server.ha.apiAddr $server.ha.clusterAddr $server.extraEnvironmentVars) }}
+            {{- range $variable, $field := include "tenure.podVariables" . | fromYaml }}
+            {{- if contains (printf "$(%s)" $variable) $references }}
+            - name: {{ $variable }}
               valueFrom:
                 fieldRef:
-                  fieldPath: metadata.name
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
-            {{- if contains "$(POD_IP)" (toJson (list $server.ha.apiAddr $server.ha.clusterAddr $server.extraEnvironmentVars)) }}
-            - name: POD_IP
-              valueFrom:
-                fieldRef:
-                  fieldPath: status.podIP
+                  fieldPath: {{ $field }}
+            {{- end }}
             {{- end }}
             # The node's name and advertised addresses.
             - name: TENURE_RAFT_NODE_ID
@@ -159,7 +152,7 @@ spec:
               sleep:
                 seconds: {{ . }}
           {{- end }}
-          {{- include "tenure.fields" (list . 10 (pick $server "resources")) }}
+          {{- include "tenure.resources" (list . "server" "1Gi") }}
           {{- include "tenure.containerSecurity" (list . $server.statefulSet.securityContext) | nindent 10 }}
           volumeMounts:
             - name: data
