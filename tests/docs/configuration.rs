@@ -4,7 +4,7 @@ use std::{env, fmt::Write, fs, path::Path};
 
 use tenure_agent::config::keys as agent;
 use tenure_edge::config::keys::{self, ConfigKey, KeyTable, UnsupportedKey, ValueType};
-use tenure_server::config::keys::{TABLES, VARIABLES};
+use tenure_server::config::keys::{SEAL_VARIABLES, TABLES, VARIABLES};
 
 use crate::WRITE_DOCS_ENV;
 
@@ -26,6 +26,20 @@ ignoring it would be unsafe or misleading. Any other unknown key is an error. Er
 and column.
 
 `make docs` generates this page from the parser's tables.
+";
+
+const SEAL_VARIABLES_INTRO: &str = "
+### Seal variables
+
+`TENURE_SEAL_TYPE` stands for an empty `seal` stanza of that type. If an enabled stanza has another type,
+the server does not start. The variables below supply the keys that a stanza omits, and the first one that
+is set is used. Unlike in Vault, the stanza takes precedence, and the server warns about the ignored variable.
+
+Variables in parentheses also configure the CLI. Except for the token, the seal uses them only if its
+stanza has no `address`.
+
+| Seal | Key | Variables |
+|---|---|---|
 ";
 
 const AGENT_INTRO: &str = "# Agent configuration
@@ -85,10 +99,16 @@ fn every_key_is_documented() {
         )
         .unwrap();
     }
-    expected.push_str(
-        "| `VAULT_TOKEN`, `BAO_TOKEN` | `seal \"transit\": token`, only if that key is not \
-         set |\n",
-    );
+    expected.push_str(SEAL_VARIABLES_INTRO);
+    for variable in SEAL_VARIABLES {
+        let own = variable.names.iter().map(|name| format!("`{name}`"));
+        let client = variable.client_names.iter();
+        let names: Vec<_> = own
+            .chain(client.map(|name| format!("(`{name}`)")))
+            .collect();
+        let (seal, key, names) = (variable.seal, variable.key, names.join(", "));
+        writeln!(expected, "| `{seal}` | `{key}` | {names} |").unwrap();
+    }
     append_unsupported_keys(TABLES, &mut expected);
     assert_up_to_date("docs/configuration.md", &expected);
 

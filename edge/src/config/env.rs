@@ -1,32 +1,38 @@
 //! Configuration from environment variables. `TENURE_*` takes precedence over `BAO_*` and
-//! `VAULT_*`, and an empty variable counts as unset. Token variables are never read.
+//! `VAULT_*`, and an empty variable counts as unset. The values of token variables are never kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The variable name prefixes, in order of precedence.
 const PREFIXES: [&str; 3] = ["TENURE_", "BAO_", "VAULT_"];
+/// The prefixes of the seal variables that Vault and OpenBao accept besides their own.
+const SEAL_PREFIXES: [&str; 2] = ["AWSKMS_WRAPPER_", "TRANSIT_WRAPPER_"];
 
 /// The environment variables and host name available to a configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     variables: BTreeMap<String, String>,
+    /// The names of the variables that hold a token or a seal key.
+    secrets: BTreeSet<String>,
     host_name: Option<String>,
 }
 
 impl Environment {
     /// Captures the current process's environment and the host name.
     pub fn from_process() -> Self {
-        let has_prefix = |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .filter(|(name, _)| has_prefix(name) && !name.ends_with("_TOKEN"))
-            .collect();
+        let mut environment = Self::default();
+        for (name, value) in std::env::vars_os() {
+            let mut prefixes = PREFIXES.iter().chain(&SEAL_PREFIXES);
+            if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
+                && prefixes.any(|prefix| name.starts_with(prefix))
+            {
+                environment.insert(name, value);
+            }
+        }
         // This works only on Linux. Elsewhere, `node_id` must be configured.
         let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-        Self {
-            variables,
-            host_name: host_name.map(|name| name.trim().to_owned()),
-        }
+        environment.host_name = host_name.map(|name| name.trim().to_owned());
+        environment
     }
 
     /// Creates an environment from explicit values.
@@ -34,13 +40,33 @@ impl Environment {
         variables: [(&str, &str); N],
         host_name: Option<&str>,
     ) -> Self {
-        let variables = variables
-            .iter()
-            .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-            .collect();
-        Self {
-            variables,
+        let mut environment = Self {
             host_name: host_name.map(str::to_owned),
+            ..Self::default()
+        };
+        for (name, value) in variables {
+            environment.insert(name, value);
+        }
+        environment
+    }
+
+    fn insert(&mut self, name: &str, value: &str) {
+        if value.is_empty() {
+            return;
+        }
+        if name.ends_with("_TOKEN") || name.contains("_STATIC_SEAL_") && name.ends_with("_KEY") {
+            self.secrets.insert(name.to_owned());
+        } else {
+            self.variables.insert(name.to_owned(), value.to_owned());
+        }
+    }
+
+    /// Returns the value of the variable with exactly this name. For a token or a seal key, returns
+    /// the reference `env://NAME` instead.
+    pub fn get_exact(&self, name: &str) -> Option<String> {
+        match self.secrets.contains(name) {
+            true => Some(format!("env://{name}")),
+            false => self.variables.get(name).cloned(),
         }
     }
 
@@ -54,10 +80,7 @@ impl Environment {
     pub fn get(&self, name: &str) -> Option<(String, &str)> {
         PREFIXES.into_iter().find_map(|prefix| {
             let full = format!("{prefix}{name}");
-            let value = self
-                .variables
-                .get(&full)
-                .filter(|value| !value.is_empty())?;
+            let value = self.variables.get(&full)?;
             Some((full, value.as_str()))
         })
     }

@@ -12,7 +12,7 @@ use tenure_core::hcl::{Document, Item, NodeKind, Position, Word};
 
 use super::error::{ConfigError, Origin};
 use super::keys::{self, KeyTable, UnsupportedKey, ValueType};
-use super::values::{Value, as_bool, as_duration, as_integer, as_number, as_string};
+use super::values::{Value, as_bool, as_duration, as_integer, as_number, as_string, text_value};
 
 /// A configured value and where it was set.
 #[derive(Clone, Debug)]
@@ -25,7 +25,8 @@ pub struct Configured<T> {
 
 /// One stanza, or the top level of a file.
 pub struct Section {
-    file: Arc<Path>,
+    /// The file, or the environment variable that stands for the stanza.
+    source: Origin,
     at: Option<Position>,
     /// The stanza's name, such as `listener "tcp"`. Empty at the top level.
     name: String,
@@ -38,21 +39,42 @@ pub struct Section {
     warnings: Vec<String>,
     /// Block labels after the type that have not been consumed.
     labels: Vec<Word>,
+    /// The key, name and value of each variable that supplies a key which the stanza omits.
+    variables: Vec<(&'static str, &'static str, String)>,
 }
 
 impl Section {
     /// Creates the top-level section of a file, with the keys that it may contain.
     pub fn top_level(file: Arc<Path>, document: Document, table: &'static KeyTable) -> Self {
-        Self {
-            file,
+        let source = Origin::File {
+            path: file,
             at: None,
-            name: String::new(),
+        };
+        Self {
             items: document.items,
+            ..Self::empty(source, String::new(), table)
+        }
+    }
+
+    /// Creates a stanza without keys, such as one that an environment variable stands for.
+    pub fn empty(source: Origin, name: String, table: &'static KeyTable) -> Self {
+        Self {
+            source,
+            at: None,
+            name,
+            items: Vec::new(),
             table,
             read_keys: Vec::new(),
             warnings: Vec::new(),
             labels: Vec::new(),
+            variables: Vec::new(),
         }
+    }
+
+    /// Supplies `key` from an environment variable, unless the stanza or an earlier variable sets
+    /// it. A variable that loses to a different value causes a warning.
+    pub fn add_variable(&mut self, key: &'static str, variable: &'static str, value: String) {
+        self.variables.push((key, variable, value));
     }
 
     /// Sets the keys that the stanza may contain. Call it before reading any.
@@ -90,9 +112,9 @@ impl Section {
     }
 
     fn origin_at(&self, at: Option<Position>) -> Origin {
-        Origin::File {
-            path: self.file.clone(),
-            at,
+        match self.source.clone() {
+            Origin::File { path, .. } => Origin::File { path, at },
+            other => other,
         }
     }
 
@@ -242,6 +264,35 @@ impl Section {
         read: impl FnOnce(&Value) -> Result<T, String>,
     ) -> Result<Option<Configured<T>>, ConfigError> {
         self.mark_read(key);
+        let mut setting = self.take_last(key)?;
+        let variables = self
+            .variables
+            .extract_if(.., |(supplied, ..)| *supplied == key);
+        for (_, variable, text) in variables.collect::<Vec<_>>() {
+            let origin = Origin::Environment(variable.to_owned());
+            match &setting {
+                None => setting = Some((origin, text_value(text))),
+                Some((_, value)) if as_string(value).is_ok_and(|value| value == text) => {}
+                Some((winner, _)) => {
+                    self.warn(
+                        &origin,
+                        key,
+                        &format!("ignored: the key is set by {winner}"),
+                    );
+                }
+            }
+        }
+        let Some((origin, value)) = setting else {
+            return Ok(None);
+        };
+        match read(&value) {
+            Ok(value) => Ok(Some(Configured { value, origin })),
+            Err(problem) => Err(self.error_at(origin, key, problem)),
+        }
+    }
+
+    /// Consumes all occurrences of a key, and returns the last one's value unless it is `null`.
+    fn take_last(&mut self, key: &str) -> Result<Option<(Origin, Value)>, ConfigError> {
         let mut found = self.take_all(key);
         let Some(item) = found.pop() else {
             return Ok(None);
@@ -254,13 +305,8 @@ impl Section {
         if !item.labels.is_empty() {
             return Err(self.error_at(origin, key, "is not a stanza; write key = value"));
         }
-        if matches!(item.node.kind, NodeKind::Null) {
-            return Ok(None);
-        }
-        match read(&item.node) {
-            Ok(value) => Ok(Some(Configured { value, origin })),
-            Err(problem) => Err(self.error_at(origin, key, problem)),
-        }
+        let is_null = matches!(item.node.kind, NodeKind::Null);
+        Ok((!is_null).then_some((origin, item.node)))
     }
 
     /// Finishes reading the stanza. A leftover Vault key produces a warning or an error as the

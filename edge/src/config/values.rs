@@ -3,12 +3,19 @@
 
 use std::time::Duration;
 
-use tenure_core::hcl::{self, Node, NodeKind, Scalar};
+use tenure_core::hcl::{self, Node, NodeKind, Position, Scalar, Word};
 
 use super::units::parse_duration;
 
 /// An unconverted configuration value.
 pub type Value = Node;
+
+/// Creates a string value that does not come from a file.
+pub(super) fn text_value(text: String) -> Value {
+    let (at, raw) = (Position { line: 1, column: 1 }, String::new());
+    let kind = NodeKind::Text(Word { text, raw, at });
+    Node { at, kind }
+}
 
 fn mismatch(expected: &str, actual: &Value) -> String {
     let actual = match &actual.kind {

@@ -28,6 +28,7 @@ pub use layers::{
 pub use methods::Methods;
 pub use protocol::{Protocol, is_upload};
 pub use shedding::Shedding;
+pub use socket::bindable_address;
 pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
 pub use tls::{CertificateValidity, TlsError, TlsReload};
 

@@ -3,12 +3,13 @@
 
 use std::fs;
 use std::io::{Error, ErrorKind, Result};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixSocket, UnixStream};
 use tokio_util::either::Either;
 
@@ -80,7 +81,26 @@ impl Socket {
     }
 }
 
+/// Returns the address to bind for a configured one. On a kernel without IPv6, `[::]` becomes
+/// `0.0.0.0`, as in Vault. Any other address is returned unchanged.
+pub fn bindable_address(address: SocketAddr) -> SocketAddr {
+    with_ipv4_fallback(address, || TcpSocket::new_v6().map(drop))
+}
+
+fn with_ipv4_fallback(address: SocketAddr, open_ipv6: impl FnOnce() -> Result<()>) -> SocketAddr {
+    let lacks_ipv6 = |error: Error| {
+        let errno = Errno::from_io_error(&error);
+        matches!(errno, Some(Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT))
+    };
+    if address.ip() != Ipv6Addr::UNSPECIFIED || !open_ipv6().is_err_and(lacks_ipv6) {
+        return address;
+    }
+    tracing::info!(%address, "IPv6 is not available; listening on IPv4 only");
+    (Ipv4Addr::UNSPECIFIED, address.port()).into()
+}
+
 fn bind_tcp(address: SocketAddr) -> Result<TcpListener> {
+    let address = bindable_address(address);
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -134,6 +154,26 @@ impl Drop for SocketFile {
         if file_id(&self.path).is_ok_and(|id| id == self.id) {
             // On failure, the stale file is replaced at the next start.
             let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_wildcard_falls_back_and_only_without_ipv6() {
+        for (address, errno, expected) in [
+            ("[::]:1", Some(Errno::AFNOSUPPORT), "0.0.0.0:1"),
+            ("[::]:1", Some(Errno::MFILE), "[::]:1"),
+            ("[::]:1", None, "[::]:1"),
+            ("[::1]:1", Some(Errno::AFNOSUPPORT), "[::1]:1"),
+            ("127.0.0.1:1", Some(Errno::AFNOSUPPORT), "127.0.0.1:1"),
+        ] {
+            let open_ipv6 = || errno.map_or(Ok(()), |errno| Err(errno.into()));
+            let bound = with_ipv4_fallback(address.parse().unwrap(), open_ipv6);
+            assert_eq!(bound.to_string(), expected);
         }
     }
 }

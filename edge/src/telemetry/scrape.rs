@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Metrics;
 use crate::limits::{ACCEPT_BACKOFF_MS, METRICS_CONNECTIONS_MAX, METRICS_REQUEST_MS_MAX};
+use crate::listen::bindable_address;
 
 /// The media type of the encoded metrics.
 pub const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -34,7 +35,7 @@ pub struct MetricsListener {
 impl MetricsListener {
     /// Binds the address.
     pub async fn bind(address: SocketAddr) -> std::io::Result<Self> {
-        let tcp = TcpListener::bind(address).await?;
+        let tcp = TcpListener::bind(bindable_address(address)).await?;
         let address = tcp.local_addr()?;
         Ok(Self { tcp, address })
     }

@@ -262,6 +262,7 @@ impl Node {
             leads: response.leads,
             peer_address: response.peer_address,
             api_address: response.api_address,
+            snapshot_schedules: response.snapshot_schedules,
         })
     }
 

@@ -194,6 +194,8 @@ pub(crate) struct Shared {
     no_campaign_until: Mutex<Option<Instant>>,
     /// Identifies this process among processes with the same data: see [`duplicate`].
     started_ns: u64,
+    /// See [`Node::announce_snapshot_schedules`].
+    snapshot_schedules: OnceLock<Vec<String>>,
     leadership: watch::Sender<Leadership>,
     stop: CancellationToken,
 }

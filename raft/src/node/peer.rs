@@ -125,6 +125,7 @@ impl PeerHandler for Node {
             found: Vec::new(),
             disk_stalled: self.is_disk_stalled(),
             started_ns: self.shared.started_ns,
+            snapshot_schedules: (self.shared.snapshot_schedules.get().cloned()).unwrap_or_default(),
         }
     }
 

@@ -30,4 +30,6 @@ pub(crate) struct PeerSample {
     pub disk_stalled: bool,
     /// Addresses at which the peer has reached this node.
     pub own_addresses: Vec<String>,
+    /// The names of its snapshot schedules.
+    pub snapshot_schedules: Vec<String>,
 }

@@ -77,6 +77,7 @@ impl Node {
                 lagging: AtomicBool::new(false),
                 no_campaign_until: Mutex::default(),
                 started_ns: super::duplicate::now_ns(),
+                snapshot_schedules: OnceLock::new(),
                 leadership: watch::Sender::default(),
                 stop: CancellationToken::new(),
             }),

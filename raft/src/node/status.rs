@@ -1,6 +1,7 @@
 //! Status reporting for a node and its peers.
 
 use std::{
+    collections::BTreeSet,
     io,
     sync::{PoisonError, atomic::Ordering},
 };
@@ -156,6 +157,22 @@ impl Node {
             rows_read: core.state.rows_read(),
             members,
         })
+    }
+
+    /// Reports the names of this node's snapshot schedules to its peers. Only the first call has an
+    /// effect, because a change of schedules needs a restart.
+    pub fn announce_snapshot_schedules(&self, names: Vec<String>) {
+        self.shared.snapshot_schedules.get_or_init(|| names);
+    }
+
+    /// Returns the names of the snapshot schedules that the other members last reported. A member
+    /// that has stopped responding still counts, until it is removed.
+    pub fn snapshot_schedules_of_peers(&self) -> BTreeSet<String> {
+        let samples = self.shared.samples();
+        let names = samples
+            .values()
+            .flat_map(|sample| &sample.snapshot_schedules);
+        names.cloned().collect()
     }
 
     /// Samples free disk space periodically. A hung disk blocks only this task and one thread.

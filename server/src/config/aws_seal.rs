@@ -30,16 +30,7 @@ pub(super) fn read(
     let access_key = section.parse("access_key", as_string)?;
     let secret_key = section.parse("secret_key", as_key_source)?;
     let session_token = section.parse("session_token", as_key_source)?;
-    let variables = ["VAULT_AWSKMS_SEAL_KEY_ID", "BAO_AWSKMS_SEAL_KEY_ID"];
-    let from_environment = || {
-        variables
-            .into_iter()
-            .find_map(|name| std::env::var(name).ok())
-    };
-    let key_id = key_id
-        .map(|setting| setting.value)
-        .or_else(from_environment);
-    let key_id = key_id.filter(|id| !id.is_empty());
+    let key_id = key_id.map(|setting| setting.value);
     let key_id = key_id.ok_or_else(|| {
         section.error(
             "kms_key_id",

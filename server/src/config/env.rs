@@ -7,10 +7,10 @@ use tenure_edge::config::{
     expand_address_templates,
 };
 
-use super::defaults;
 use super::keys::{VARIABLES, Variable};
 use super::read::Draft;
 use super::registration::object_name;
+use super::{SealStanza, defaults, seal, seal_variables};
 
 pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
     let parse_api_addr = |text: &str| ApiUrl::parse(&expand_address_templates(text)?);
@@ -43,6 +43,10 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             "K8S_POD_NAME" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
                 apply_override(&mut stanza.pod_name, object_name(text), &origin)
             }),
+            "SEAL_TYPE" => {
+                seal::select(text, origin, env, &mut draft.seal, &mut draft.warnings)?;
+                continue;
+            }
             _ => Err("this variable is documented but not implemented".to_owned()),
         };
         result.map_err(|problem| ConfigError::Key {
@@ -51,6 +55,9 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             problem,
         })?;
     }
+    let stanzas = [&draft.seal.enabled, &draft.seal.disabled].into_iter();
+    let kinds: Vec<_> = stanzas.flatten().map(SealStanza::kind).collect();
+    seal_variables::warn_about_unused(&kinds, env, &mut draft.warnings);
     Ok(())
 }
 

@@ -12,6 +12,7 @@ mod listener;
 mod read;
 mod registration;
 mod seal;
+mod seal_variables;
 mod settings;
 mod snapshots;
 mod storage;
@@ -26,6 +27,7 @@ use tenure_edge::config::{
     LogConfig, LogFormat, LogLevel, NodeName, ProxyTrust, source,
 };
 use tenure_edge::limits::EdgeLimits;
+use tenure_edge::listen::bindable_address;
 use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
 pub use audit::{AuditConfig, AuditDevice};
@@ -45,7 +47,7 @@ impl Config {
         let mut draft = read::Draft::default();
         for file in source::expand_paths(paths)? {
             let (path, document) = source::read(&file)?;
-            draft.merge(read::read(path, document)?);
+            draft.merge(read::read(path, document, env)?);
         }
         env::apply(env, &mut draft)?;
         draft.check(env)
@@ -60,7 +62,7 @@ impl Config {
         let mut draft = read::Draft::default();
         for file in source::expand_paths(paths)? {
             let (path, document) = source::read(&file)?;
-            draft.merge(read::read(path, document)?);
+            draft.merge(read::read(path, document, &Environment::default())?);
         }
         draft.for_dev(self)
     }
@@ -71,7 +73,7 @@ impl Config {
         let data = TemporaryData::new()?;
         // Resolve port 0 now, because the advertised addresses need a real port.
         let resolved = |addr: SocketAddr| match addr.port() {
-            0 => std::net::TcpListener::bind(addr)?.local_addr(),
+            0 => std::net::TcpListener::bind(bindable_address(addr))?.local_addr(),
             _ => Ok(addr),
         };
         let listen = resolved(options.address)?;

@@ -333,7 +333,11 @@ fn cluster_listen(first: &Listener) -> Result<SocketAddr, ConfigError> {
 }
 
 /// Reads the top level of one file.
-pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, ConfigError> {
+pub(super) fn read(
+    file: Arc<Path>,
+    mut document: Document,
+    env: &Environment,
+) -> Result<Draft, ConfigError> {
     // `backend` is the original name of the `storage` stanza.
     for item in &mut document.items {
         if item.key.text.eq_ignore_ascii_case("backend") {
@@ -352,7 +356,7 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
         }
         draft.storage = Some(storage::read(&kind, section, &mut draft.warnings)?);
     }
-    draft.seal = seal::read(top.stanzas("seal", true)?, &mut draft.warnings)?;
+    draft.seal = seal::read(top.stanzas("seal", true)?, env, &mut draft.warnings)?;
     for (kind, section) in top.stanzas("audit", true)? {
         let device = audit::read(&kind, section, &mut draft.warnings)?;
         draft.audits.push(device);

@@ -4,14 +4,19 @@
 use std::{fmt, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use tenure_core::types::{Secret, text};
-use tenure_edge::config::{ApiUrl, ConfigError, Section, Value, as_bool, as_string};
+use tenure_edge::config::keys::KeyTable;
+use tenure_edge::config::{
+    ApiUrl, ConfigError, Environment, Origin, Section, Value, as_bool, as_string,
+};
 use tenure_edge::limits::FILE_BYTES_MAX;
 use zeroize::Zeroizing;
 
-use super::{aws_seal, aws_seal::AwsKmsSeal, keys};
+use super::{aws_seal, aws_seal::AwsKmsSeal, keys, seal_variables};
 
 /// The key size of `seal "static"`.
 const KEY_BYTES: usize = 32;
+const UNSUPPORTED_TYPE: &str =
+    "only seal \"static\", seal \"transit\" and seal \"awskms\" are supported";
 
 /// The `seal` stanzas of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +36,17 @@ pub enum SealStanza {
     Transit(TransitSeal),
     /// `seal "awskms"`.
     AwsKms(AwsKmsSeal),
+}
+
+impl SealStanza {
+    /// Returns the stanza's type.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Static(_) => "static",
+            Self::Transit(_) => "transit",
+            Self::AwsKms(_) => "awskms",
+        }
+    }
 }
 
 /// `seal "static"`: auto-unseal with a key that is stored locally.
@@ -165,26 +181,17 @@ pub(super) fn as_key_source(value: &Value) -> Result<KeySource, String> {
 /// Reads the `seal` stanzas of one file, given with their types.
 pub(super) fn read(
     sections: impl IntoIterator<Item = (String, Section)>,
+    env: &Environment,
     warnings: &mut Vec<String>,
 ) -> Result<SealStanzas, ConfigError> {
     let (mut stanzas, mut missing_new_seal_error) = (SealStanzas::default(), None);
     for (kind, section) in sections {
-        let table = match kind.as_str() {
-            "shamir" => &keys::SEAL_SHAMIR,
-            "static" => &keys::SEAL_STATIC,
-            "transit" => &keys::SEAL_TRANSIT,
-            "awskms" => &keys::SEAL_AWSKMS,
-            _ => {
-                let problem =
-                    "only seal \"static\", seal \"transit\" and seal \"awskms\" are supported";
-                return Err(section.error("type", problem));
-            }
-        };
+        let table = key_table(&kind).ok_or_else(|| section.error("type", UNSUPPORTED_TYPE))?;
         let mut section = section.with_table(table);
         let is_disabled = section.flag("disabled")?;
         // `seal "shamir"` is the same as having no seal stanza.
         if kind == "shamir" {
-            if is_disabled {
+            if is_disabled && env.get("SEAL_TYPE").is_none() {
                 let problem = "needs the stanza of the new seal in the same file";
                 missing_new_seal_error = Some(section.error("disabled", problem));
             }
@@ -204,16 +211,69 @@ pub(super) fn read(
         if slot.is_some() {
             return Err(section.error("type", problem));
         }
-        *slot = Some(match kind.as_str() {
-            "static" => SealStanza::Static(read_static(section, warnings)?),
-            "transit" => SealStanza::Transit(read_transit(section, warnings)?),
-            _ => SealStanza::AwsKms(aws_seal::read(section, warnings)?),
-        });
+        *slot = Some(read_provider(&kind, section, env, warnings)?);
     }
     match missing_new_seal_error {
         Some(error) if stanzas.enabled.is_none() => Err(error),
         _ => Ok(stanzas),
     }
+}
+
+/// Applies `VAULT_SEAL_TYPE`, which stands for an empty stanza of the type `kind`.
+pub(super) fn select(
+    kind: &str,
+    variable: Origin,
+    env: &Environment,
+    stanzas: &mut SealStanzas,
+    warnings: &mut Vec<String>,
+) -> Result<(), ConfigError> {
+    let kind = kind.to_lowercase();
+    let error = |problem| ConfigError::Key {
+        origin: variable.clone(),
+        key: "seal".to_owned(),
+        problem,
+    };
+    let table = key_table(&kind).ok_or_else(|| error(UNSUPPORTED_TYPE.to_owned()))?;
+    match stanzas.enabled.as_ref().map(SealStanza::kind) {
+        Some(configured) if configured != kind => {
+            return Err(error(format!(
+                "selects seal {kind:?}, but the configuration has seal {configured:?}; remove one \
+                 of them or, to migrate, set disabled = true in the stanza"
+            )));
+        }
+        None if kind != "shamir" => {
+            let mut section = Section::empty(variable, table.stanza.to_owned(), table);
+            // Every key of the table must be read.
+            section.flag("disabled")?;
+            stanzas.enabled = Some(read_provider(&kind, section, env, warnings)?);
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn key_table(kind: &str) -> Option<&'static KeyTable> {
+    match kind {
+        "shamir" => Some(&keys::SEAL_SHAMIR),
+        "static" => Some(&keys::SEAL_STATIC),
+        "transit" => Some(&keys::SEAL_TRANSIT),
+        "awskms" => Some(&keys::SEAL_AWSKMS),
+        _ => None,
+    }
+}
+
+fn read_provider(
+    kind: &str,
+    mut section: Section,
+    env: &Environment,
+    warnings: &mut Vec<String>,
+) -> Result<SealStanza, ConfigError> {
+    seal_variables::supply(kind, &mut section, env, warnings);
+    Ok(match kind {
+        "static" => SealStanza::Static(read_static(section, warnings)?),
+        "transit" => SealStanza::Transit(read_transit(section, warnings)?),
+        _ => SealStanza::AwsKms(aws_seal::read(section, warnings)?),
+    })
 }
 
 fn read_static(
@@ -284,28 +344,15 @@ fn read_transit(
     let server_name = section.parse("tls_server_name", as_string)?;
     let address = address.ok_or_else(|| section.error("address", "is required"))?;
     let key_name = key_name.ok_or_else(|| section.error("key_name", "is required"))?;
-    let token = match token {
-        Some(setting) => {
-            if matches!(setting.value, KeySource::Inline(_)) {
-                warnings.push(format!(
-                    "{}: token: the token is inline in the configuration; store it in a \
-                     file and use file://…",
-                    setting.origin
-                ));
-            }
-            setting.value
-        }
-        None => ["VAULT_TOKEN", "BAO_TOKEN"]
-            .into_iter()
-            .find(|name| std::env::var_os(name).is_some())
-            .map(|name| KeySource::Env(name.to_owned()))
-            .ok_or_else(|| {
-                section.error(
-                    "token",
-                    "is required unless VAULT_TOKEN or BAO_TOKEN is set",
-                )
-            })?,
-    };
+    let token_required = "is required unless VAULT_TOKEN or BAO_TOKEN is set";
+    let token = token.ok_or_else(|| section.error("token", token_required))?;
+    if matches!(token.value, KeySource::Inline(_)) {
+        warnings.push(format!(
+            "{}: token: the token is inline in the configuration; store it in a file and use \
+             file://…",
+            token.origin
+        ));
+    }
     let tls_client = match (client_cert, client_key) {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some((certificate.value, key.value)),
@@ -323,7 +370,7 @@ fn read_transit(
     section.finish(warnings)?;
     Ok(TransitSeal {
         address: address.value,
-        token,
+        token: token.value,
         key_name: key_name.value,
         mount_path: mount_path.map_or_else(|| "transit".to_owned(), |setting| setting.value),
         namespace: namespace.map(|setting| setting.value),

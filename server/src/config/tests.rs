@@ -1,6 +1,7 @@
 //! Table-driven tests of valid and invalid configurations.
 
 mod real_world;
+mod seal_variables;
 mod snapshots;
 
 use super::*;

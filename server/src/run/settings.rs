@@ -6,7 +6,7 @@ use tenure_core::{
     token::{TtlConfig, TtlConfigError},
     types::{Ttl, TtlError},
 };
-use tenure_edge::process;
+use tenure_edge::{listen::bindable_address, process};
 use tenure_raft::{clock::SystemClock, node::NodeConfig, options::Timing, tls::PeerTlsOptions};
 
 use super::RunError;
@@ -36,7 +36,7 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
     NodeConfig {
         data_dir: config.storage.path.clone(),
         name: config.storage.node_id.as_str().to_owned(),
-        peer_listen: config.cluster_listen,
+        peer_listen: bindable_address(config.cluster_listen),
         peer_address: config.cluster_addr.to_string(),
         api_address: config.api_addr.to_string(),
         seeds: config

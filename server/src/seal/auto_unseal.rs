@@ -153,8 +153,8 @@ impl Sealer {
     /// seal migration.
     async fn unseal_with_provider(&self, provider: &dyn SealProvider) -> Result<bool, Error> {
         // A pending migration needs an operator. But if the old and the new seal have the same
-        // type, the stored type cannot show whether the migration is still pending, so try to
-        // decrypt the root key with the new provider.
+        // type, the stored type cannot show whether the migration is still pending, so ask the
+        // providers.
         let old_kind = self.seals.disabled.as_ref().map(|old| old.kind());
         if old_kind != Some(provider.kind()) && self.seal_match()? == SealMatch::Migration {
             return Ok(false);
@@ -172,7 +172,17 @@ impl Sealer {
         let Some(stored) = &info.stored else {
             return Ok(false);
         };
+        if self.seals.has_disabled_key(stored).await? {
+            // This is an error, so that the caller backs off before it asks the providers again.
+            return SealMatch::Migration.require_same().map(|()| false);
+        }
         let root = decrypt_stored_key(provider, stored).await?;
+        if old_kind == Some(provider.kind()) {
+            tracing::warn!(
+                "no seal migration is pending, because the enabled seal already protects the root \
+                 key; remove the disabled seal stanza"
+            );
+        }
         self.seals.set_confirmed(&info);
         *self.approval() = None;
         self.unseal_with_root_key(&root).await?;

@@ -1,14 +1,18 @@
 //! The seals in this node's configuration, and how they relate to the seal of its cluster.
 //!
 //! **Invariant:** a node wraps keys for the cluster only with a provider that has decrypted the
-//! cluster's root key since the last migration. A node that still runs with the old configuration
-//! therefore cannot undo a migration, even between two providers of one type.
+//! cluster's root key since the last migration. If that migration happened while the node was
+//! unsealed, the provider must also be configured with the new key. A node that still runs with the
+//! old configuration therefore cannot undo a migration, even between two keys of one provider.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tenure_core::state::StoredRootKey;
 use tonic::Code;
 
-use super::provider::{SealProvider, decrypt_stored_key, provider_from_config, provider_mismatch};
+use super::provider::{
+    SealProvider, decrypt_stored_key, provider_failed, provider_from_config, provider_mismatch,
+};
 use crate::{config::SealStanzas, error::Error, state::SealInfo};
 
 /// The providers of a node's `seal` stanzas.
@@ -92,6 +96,24 @@ impl ConfiguredSeals {
         })
     }
 
+    /// Returns whether the root key was wrapped with the disabled stanza's key, and not with the
+    /// enabled one's. Such a migration is pending even if the enabled provider can decrypt the root
+    /// key, as AWS KMS does with any key that the node may use.
+    ///
+    /// # Errors
+    /// A provider is unreachable or rejects the request.
+    pub(super) async fn has_disabled_key(&self, stored: &StoredRootKey) -> Result<bool, Error> {
+        let (Some(new), Some(old)) = (&self.provider, &self.disabled) else {
+            return Ok(false);
+        };
+        if [new.kind(), old.kind()] != [stored.provider.as_str(); 2]
+            || (new.is_configured_key(stored).await).map_err(provider_failed)?
+        {
+            return Ok(false);
+        }
+        old.is_configured_key(stored).await.map_err(provider_failed)
+    }
+
     /// Records that the provider has decrypted this seal's root key.
     pub(super) fn set_confirmed(&self, cluster: &SealInfo) {
         *self.confirmed() = Some(cluster.clone());
@@ -117,11 +139,11 @@ impl ConfiguredSeals {
             && provider.kind() == stored.provider
             && !self.is_confirmed(cluster)
         {
-            if let Err(error) = decrypt_stored_key(provider.as_ref(), stored).await {
+            if let Err(error) = check_wrapped_by(provider.as_ref(), stored).await {
                 // The error must not be UNAVAILABLE, which clients retry: a client would resend the
                 // last share of a rekey, and never see this error.
                 let message = format!(
-                    "this node's seal cannot decrypt the cluster's root key; its seal stanza may \
+                    "this node's seal does not protect the cluster's root key; its seal stanza may \
                      predate a seal migration: {}",
                     error.message
                 );
@@ -137,6 +159,19 @@ impl ConfiguredSeals {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Checks that the provider decrypts `stored`, and is configured with the key that wrapped it.
+async fn check_wrapped_by(
+    provider: &dyn SealProvider,
+    stored: &StoredRootKey,
+) -> Result<(), Error> {
+    decrypt_stored_key(provider, stored).await?;
+    if (provider.is_configured_key(stored).await).map_err(provider_failed)? {
+        return Ok(());
+    }
+    let message = format!("the cluster uses key {:?}", stored.key_id);
+    Err(Error::new(Code::FailedPrecondition, "OTHER_SEAL", message))
 }
 
 #[cfg(test)]

@@ -67,6 +67,16 @@ impl Sealer {
             check_decrypts(provider, &stored, snapshot).await,
             known_root,
         ) {
+            // The provider may decrypt with a key that the cluster has since left. Keep the current
+            // seal, as the restore would otherwise undo a migration.
+            (Ok(()), Some(root))
+                if provider
+                    .is_configured_key(&stored)
+                    .await
+                    .is_ok_and(|is| !is) =>
+            {
+                return encrypt_and_verify(provider, &root).await.map(Some);
+            }
             (Ok(()), _) => return Ok(None),
             (Err(error), None) => error,
             (Err(_), Some(root)) => match encrypt_and_verify(provider, &root).await {

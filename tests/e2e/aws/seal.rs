@@ -1,11 +1,12 @@
 //! Auto-unseal with AWS KMS.
 
 use tenure_client::Health;
-use tenure_tests::server_cluster::ServerOptions;
+use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT};
 
 use super::*;
 use crate::backup::seals::static_seal;
-use crate::{auto_unseal, run, seal_migration::migrate};
+use crate::seal_migration::{approve, disabled, migrate, restart_with};
+use crate::{auto_unseal, run, text};
 
 const PAGE: &str = include_str!("../../../docs/aws.md");
 
@@ -64,5 +65,45 @@ fn a_cluster_migrates_from_and_to_kms() {
         auto_unseal::init_auto_unsealed(&mut cluster).await?;
         migrate(&mut cluster, &kms, &key_file).await?;
         migrate(&mut cluster, &key_file, &kms).await
+    });
+}
+
+/// KMS lets either stanza decrypt with the other's key.
+#[test]
+fn a_migration_between_two_kms_keys_needs_key_holders_and_is_not_undone() {
+    run("aws::seal::migrates_between_keys", async |scenario| {
+        let moto = Moto::start(&scenario.logs())?;
+        let create = "print(client('kms').create_key()['KeyMetadata']['KeyId'])";
+        let new_key = moto.run(&moto.admin, create)?;
+        let options = kms_options(&moto, 3)?;
+        let old = options.extra_config.clone();
+        let both = disabled(&old) + &old.replace(&moto.kms_key, new_key.trim());
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        auto_unseal::init_auto_unsealed(&mut cluster).await?;
+        let wait_log = async |cluster: &mut ServerCluster, index: usize, line: &str| {
+            wait_until(line, WAIT_TIMEOUT, async || {
+                let log = cluster.node_mut(index)?.process()?.log_tail(usize::MAX);
+                ensure(log.contains(line), || "it is not logged".to_owned())
+            })
+            .await
+        };
+        let former = cluster.wait_active().await?;
+        for index in crate::other_nodes_of(former) {
+            restart_with(&mut cluster, index, &both).await?;
+            wait_log(&mut cluster, index, "SEAL_MIGRATION_PENDING").await?;
+            approve(&cluster, index).await?;
+        }
+        wait_until("a standby takes over", WAIT_TIMEOUT, async || {
+            if cluster.wait_active().await? != former {
+                return Ok(());
+            }
+            cluster.root_at(former)?.step_down().await.map_err(text)?;
+            Err("the former node was still active".to_owned())
+        })
+        .await?;
+        let active = cluster.wait_active().await?;
+        wait_log(&mut cluster, active, "seal migration complete").await?;
+        // The node with only the old stanza can decrypt the new root key, but must not rewrap it.
+        wait_log(&mut cluster, former, "seal_mismatch").await
     });
 }

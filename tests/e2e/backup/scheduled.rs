@@ -196,6 +196,28 @@ fn the_next_active_node_continues_the_schedule() {
     });
 }
 
+#[test]
+fn an_active_node_without_the_schedule_reports_it() {
+    run("backup::scheduled::missing_schedule", async |scenario| {
+        let mut cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
+        let active = cluster.wait_active().await?;
+        let standby = (active + 1) % 3;
+        let schedule = local(&scenario.dir().join("backups"), "1d", 1);
+        for (stanza, expected) in [(schedule, 1), (String::new(), 0)] {
+            cluster.options.extra_config = stanza;
+            // The standby stays sealed, so it cannot become active and run the schedule.
+            cluster.restart(standby).await?;
+            wait_until("the problem changes", WAIT_TIMEOUT, async || {
+                let active = cluster.wait_active().await?;
+                let value = metric(&cluster, active, OVERDUE).await?;
+                ensure(value.unwrap_or(0) == expected, || format!("{value:?}"))
+            })
+            .await?;
+        }
+        Ok(())
+    });
+}
+
 /// Returns the key, encryption and ETag of each object in moto's bucket.
 fn objects(moto: &Moto) -> Outcome<Vec<String>> {
     let script = "s3 = client('s3')

@@ -31,7 +31,7 @@ pub async fn submit_shares(cluster: &ServerCluster, index: usize) -> Result<Seal
 }
 
 /// Unseals a node with `migrate`, unless an election has already let another node migrate.
-async fn approve(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+pub async fn approve(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     wait_until("the node is unsealed", WAIT_TIMEOUT, async || {
         let status = submit_shares(cluster, index).await.map_err(text)?;
         ensure(!status.sealed, || format!("{status:?}"))

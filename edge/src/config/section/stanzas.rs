@@ -134,7 +134,8 @@ impl Section {
             None => key.to_owned(),
         };
         let section = Section {
-            file: self.file.clone(),
+            source: self.source.clone(),
+            variables: Vec::new(),
             at: Some(block.at),
             name: self.full_key(&name),
             items: block.items,

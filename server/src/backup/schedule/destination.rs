@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use tenure_raft::backup::Decoder;
+use tenure_raft::backup::{Decoder, FormatError};
 
 /// The content of a snapshot that is being taken.
 pub(super) type Content = BoxStream<'static, Result<Bytes, String>>;
@@ -17,45 +17,97 @@ pub(super) trait Destination: Send + Sync {
     async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String>;
 
     /// Writes a snapshot durably, verifies it, and returns its size. An incomplete snapshot never
-    /// appears under `name`, even if the future is dropped or the process is killed.
+    /// appears under `name`, even if the future is dropped or the process is killed. After a
+    /// failure, `name` may hold a file that is not verified.
     async fn store(&self, name: &str, content: Content) -> Result<u64, String>;
 
     /// Reads a file and checks that it is a complete snapshot of `size` bytes.
-    async fn verify(&self, name: &str, size: u64) -> Result<(), String>;
+    async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError>;
 
     /// Deletes a file. Succeeds even if it does not exist.
     async fn delete(&self, name: &str) -> Result<(), String>;
 }
 
-/// Checks a snapshot's structure and checksums as a restore does, in bounded memory.
-#[derive(Default)]
-pub(super) struct Verifier(Decoder);
+/// Why a file failed verification.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum VerifyError {
+    /// The content was read, and is truncated or corrupt. Only this justifies deleting the file.
+    #[error("verification failed: {0}")]
+    Damaged(FormatError),
+    /// The file may be intact. For example, it is archived, access is denied, or a newer release
+    /// wrote it.
+    #[error("verification failed: {0}")]
+    Unreadable(String),
+}
 
-impl Verifier {
-    /// Checks the next chunk of the file.
-    pub fn push(&mut self, chunk: &[u8]) -> Result<(), String> {
-        self.0.push(chunk);
-        while self.0.next_frame().map_err(damaged)?.is_some() {}
-        Ok(())
-    }
-
-    /// Checks that the file is complete and has the expected size.
-    pub fn finish(self, size: u64) -> Result<(), String> {
-        match self.0.finish().map_err(damaged)?.bytes {
-            found if found == size => Ok(()),
-            found => Err(damaged(format!("read {found} bytes instead of {size}"))),
+impl From<FormatError> for VerifyError {
+    fn from(error: FormatError) -> Self {
+        match error {
+            FormatError::Truncated | FormatError::Checksum | FormatError::Malformed(_) => {
+                Self::Damaged(error)
+            }
+            other => Self::Unreadable(other.to_string()),
         }
     }
 }
 
-fn damaged(problem: impl std::fmt::Display) -> String {
-    format!("verification failed: {problem}")
+impl From<String> for VerifyError {
+    fn from(problem: String) -> Self {
+        Self::Unreadable(problem)
+    }
+}
+
+/// Checks a snapshot's structure and checksums as a restore does, in bounded memory.
+#[derive(Default)]
+pub(super) struct Verifier {
+    decoder: Decoder,
+    bytes_read: u64,
+}
+
+impl Verifier {
+    /// Checks the next chunk of the file.
+    pub fn push(&mut self, chunk: &[u8]) -> Result<(), VerifyError> {
+        self.bytes_read += chunk.len() as u64;
+        self.decoder.push(chunk);
+        while self.decoder.next_frame()?.is_some() {}
+        Ok(())
+    }
+
+    /// Checks that all `size` bytes of the file were read, and that they are a complete snapshot.
+    pub fn finish(self, size: u64) -> Result<(), VerifyError> {
+        if self.bytes_read != size {
+            return Err(format!("read {} bytes instead of {size}", self.bytes_read).into());
+        }
+        self.decoder.finish()?;
+        Ok(())
+    }
 }
 
 /// Runs file I/O or hashing outside the async runtime.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
+pub(super) async fn blocking<T: Send + 'static, E: From<String> + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, E> {
     let result = tokio::task::spawn_blocking(work).await;
     result.map_err(|_| "the task was interrupted".to_owned())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_corrupt_content_counts_as_damaged() {
+        let is_damaged = |error| matches!(error, VerifyError::Damaged(_));
+        for (error, expected) in [
+            (FormatError::Checksum, true),
+            (FormatError::Truncated, true),
+            (FormatError::Newer { found: 99 }, false),
+            (FormatError::NotASnapshot, false),
+        ] {
+            assert_eq!(is_damaged(error.into()), expected);
+        }
+        // An empty file is truncated, but an empty read of a longer file proves nothing.
+        assert!(is_damaged(Verifier::default().finish(0).unwrap_err()));
+        assert!(!is_damaged(Verifier::default().finish(1).unwrap_err()));
+    }
 }

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    destination::{Content, Destination, Verifier, blocking},
+    destination::{Content, Destination, Verifier, VerifyError, blocking},
     names::PARTIAL_SUFFIX,
 };
 
@@ -57,7 +57,7 @@ impl Destination for Directory {
             let file = file.open(&partial).map_err(failed("create", &partial))?;
             let written = write(file, content).map_err(failed("write", &partial));
             let published = written.and_then(|size| {
-                verify(&partial, size)?;
+                verify(&partial, size).map_err(|error| error.to_string())?;
                 fs::rename(&partial, &path).map_err(failed("rename", &partial))?;
                 Ok(size)
             });
@@ -72,7 +72,7 @@ impl Destination for Directory {
         .await
     }
 
-    async fn verify(&self, name: &str, size: u64) -> Result<(), String> {
+    async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError> {
         let path = self.0.join(name);
         blocking(move || verify(&path, size)).await
     }
@@ -134,7 +134,7 @@ fn check_free_space(file: &File) -> io::Result<()> {
     }
 }
 
-fn verify(path: &Path, size: u64) -> Result<(), String> {
+fn verify(path: &Path, size: u64) -> Result<(), VerifyError> {
     let mut file = File::open(path).map_err(failed("open", path))?;
     let (mut verifier, mut buffer) = (Verifier::default(), vec![0; READ_BYTES]);
     loop {

@@ -1,22 +1,25 @@
 //! A schedule's files at its destination. A file that failed verification is never reported as a
-//! snapshot and never causes retention to delete a valid one, and failed attempts do not accumulate
-//! files.
+//! snapshot and never causes retention to delete a valid one. It is deleted ahead of retention only
+//! if its content is damaged, never because it could not be read. Failed attempts leave at most one
+//! file per interval.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use prometheus_client::metrics::counter::Counter;
 
 use super::{
-    destination::{Content, Destination},
+    destination::{Content, Destination, VerifyError},
     names::{Names, Snapshot},
 };
 
 /// The names of files that are not known to be snapshots.
 #[derive(Default)]
 struct Unverified {
-    /// The file that failed verification when the schedule resumed. The failure may have been a
-    /// read error, so the file is kept until there is a newer snapshot.
-    suspect: Option<String>,
+    /// The files that failed verification. They are verified again after each new snapshot.
+    suspects: BTreeSet<String>,
     /// The file that the latest attempt may have left, if it failed or timed out.
     leftover: Option<String>,
 }
@@ -47,7 +50,7 @@ impl History {
         self.destination.list(self.names.prefix()).await
     }
 
-    async fn verify(&self, snapshot: &Snapshot) -> Result<(), String> {
+    async fn verify(&self, snapshot: &Snapshot) -> Result<(), VerifyError> {
         self.destination.verify(&snapshot.name, snapshot.size).await
     }
 
@@ -66,17 +69,18 @@ impl History {
         if let Err(error) = self.verify(&newest).await {
             self.failures.inc();
             let file = self.locate(&newest);
-            tracing::warn!(file, error, "the last snapshot is unusable; taking another");
-            self.unverified().suspect = Some(newest.name);
+            tracing::warn!(file, %error, "the last snapshot is unusable; taking another");
+            self.unverified().suspects.insert(newest.name);
             return Ok(None);
         }
         Ok(Some(newest))
     }
 
-    /// Deletes the files that failed attempts left behind. If a complete file cannot be deleted,
-    /// returns it as the new snapshot if it passes verification, and fails otherwise. Must precede
+    /// Deletes the incomplete and damaged files that failed attempts left behind. If the latest
+    /// attempt left a valid file, returns it as the new snapshot. If it left an unreadable one that
+    /// is dated after `replace_until`, fails, so that retries do not accumulate files. Must precede
     /// each [`Self::store`].
-    pub async fn clean_up(&self) -> Result<Option<Snapshot>, String> {
+    pub async fn clean_up(&self, replace_until: u64) -> Result<Option<Snapshot>, String> {
         let files = self.list().await?;
         for (name, _) in &files {
             if self.names.is_partial(name)
@@ -90,15 +94,18 @@ impl History {
         let Some(leftover) = snapshots.find(|found| Some(&found.name) == name.as_ref()) else {
             return Ok(None);
         };
-        let Err(delete_error) = self.destination.delete(&leftover.name).await else {
-            return Ok(None);
-        };
-        self.verify(&leftover).await.map_err(|error| {
-            let file = self.locate(&leftover);
-            format!("{file} can be neither verified ({error}) nor deleted ({delete_error})")
-        })?;
+        let (file, verified) = (self.locate(&leftover), self.verify(&leftover).await);
+        match &verified {
+            Ok(()) => {}
+            Err(VerifyError::Damaged(_)) => {
+                let deleted = self.destination.delete(&leftover.name).await;
+                deleted.map_err(|error| format!("{file} is damaged, and {error}"))?;
+            }
+            Err(error) if leftover.time > replace_until => return Err(format!("{file}: {error}")),
+            Err(_) => drop(self.unverified().suspects.insert(leftover.name.clone())),
+        }
         self.unverified().leftover = None;
-        Ok(Some(leftover))
+        Ok(verified.is_ok().then_some(leftover))
     }
 
     /// Writes and verifies the snapshot taken at `time`.
@@ -116,33 +123,46 @@ impl History {
         Ok(Snapshot { time, name, size })
     }
 
-    /// Deletes the files before `verified` that are unusable or exceed `retain`.
+    /// Deletes the files before `verified` that are damaged or exceed `retain`.
     pub async fn apply_retention(&self, verified: &Snapshot, retain: u64) -> Result<(), String> {
-        let mut files = self.list().await?;
-        let name = self.unverified().suspect.clone();
-        let mut snapshots = self.names.snapshots(files.clone()).into_iter();
-        let mut unusable = snapshots
-            .find(|found| Some(&found.name) == name.as_ref() && found.time < verified.time);
-        // Verify the suspect file again. The new snapshot has just been read from the destination,
-        // so a second failure means that the file itself is damaged.
-        if let Some(suspect) = &unusable {
-            if self.verify(suspect).await.is_ok() {
-                self.unverified().suspect = None;
-                unusable = None;
-            } else {
-                files.retain(|(name, _)| *name != suspect.name);
+        let mut older = self.names.snapshots(self.list().await?);
+        older.retain(|snapshot| snapshot.time < verified.time);
+        // Only older files are deleted, so the verified snapshot survives even if two nodes overlap
+        // or a clock was wrong.
+        let (mut kept, mut obsolete, mut result) = (1, Vec::new(), Ok(()));
+        for snapshot in older.into_iter().rev() {
+            if kept >= retain {
+                obsolete.push(snapshot);
+                continue;
+            }
+            match self.verify_if_suspect(&snapshot).await {
+                Ok(()) => kept += 1,
+                Err(VerifyError::Damaged(_)) => obsolete.push(snapshot),
+                // It does not count, and stays until `retain` newer snapshots exist.
+                Err(VerifyError::Unreadable(_)) => {}
             }
         }
-        let (expired, mut result) = (self.names.expired(files, verified, retain), Ok(()));
         // If one file cannot be deleted, still delete the others.
-        for old in unusable.into_iter().chain(expired) {
+        for old in obsolete.into_iter().rev() {
             let file = self.locate(&old);
             match self.destination.delete(&old.name).await {
-                Ok(()) => tracing::info!(file, "deleted an old snapshot"),
+                Ok(()) => {
+                    self.unverified().suspects.remove(&old.name);
+                    tracing::info!(file, "deleted an old snapshot");
+                }
                 Err(error) => result = Err(error),
             }
         }
         result
+    }
+
+    async fn verify_if_suspect(&self, snapshot: &Snapshot) -> Result<(), VerifyError> {
+        let is_suspect = self.unverified().suspects.contains(&snapshot.name);
+        if is_suspect {
+            self.verify(snapshot).await?;
+            self.unverified().suspects.remove(&snapshot.name);
+        }
+        Ok(())
     }
 }
 

@@ -37,6 +37,8 @@ impl Scheduler {
         problems: Arc<Problems>,
     ) -> Self {
         let reporter = Reporter::new(&schedules, metrics, problems);
+        let names = schedules.iter().map(|schedule| schedule.name.clone());
+        node.announce_snapshot_schedules(names.collect());
         Self {
             node,
             schedules,
@@ -49,10 +51,7 @@ impl Scheduler {
         let Some(cluster_id) = self.node.cluster_id() else {
             return;
         };
-        if self.schedules.is_empty() {
-            return;
-        }
-        let reporter = self.reporter.clone();
+        let (node, reporter) = (self.node.clone(), self.reporter.clone());
         let runner = |schedule: &SnapshotSchedule| {
             let failures = reporter.failures(schedule);
             Runner::new(self.node.clone(), cluster_id, schedule.clone(), failures)
@@ -60,9 +59,9 @@ impl Scheduler {
         let runners: Vec<_> = self.schedules.iter().map(runner).collect();
         tokio::spawn(async move {
             // The reporter runs concurrently with the schedules, so that it also notices a schedule
-            // that hangs.
+            // that hangs. It runs even without schedules, to notice those that this node lacks.
             let schedules = join_all(runners.iter().map(Runner::run));
-            let work = async { tokio::join!(schedules, reporter.follow(&runners)) };
+            let work = async { tokio::join!(schedules, reporter.follow(&node, &runners)) };
             deactivated.run_until_cancelled(work).await;
             reporter.withdraw();
         });

@@ -1,6 +1,6 @@
-//! Names snapshot files, and selects those that retention deletes. A file belongs to a schedule
-//! only if this cluster would have given it exactly that name. The cluster ID in the name keeps a
-//! new, empty cluster from deleting the snapshots of the cluster that it replaces.
+//! Names snapshot files. A file belongs to a schedule only if this cluster would have given it
+//! exactly that name. The cluster ID in the name keeps a new, empty cluster from deleting the
+//! snapshots of the cluster that it replaces.
 
 use time::{UtcDateTime, format_description::well_known::Iso8601};
 
@@ -70,21 +70,6 @@ impl Names {
         snapshots.sort_by_key(|snapshot| snapshot.time);
         snapshots
     }
-
-    /// Returns the snapshots to delete once `verified` is stored. All of them are older than it, so
-    /// the newest verified snapshot survives even if two nodes overlap or a clock was wrong.
-    pub fn expired(
-        &self,
-        files: Vec<(String, u64)>,
-        verified: &Snapshot,
-        retain: u64,
-    ) -> Vec<Snapshot> {
-        let mut older = self.snapshots(files);
-        older.retain(|snapshot| snapshot.time < verified.time);
-        let kept = usize::try_from(retain.saturating_sub(1)).unwrap_or(usize::MAX);
-        older.truncate(older.len().saturating_sub(kept));
-        older
-    }
 }
 
 #[cfg(test)]
@@ -108,18 +93,6 @@ mod tests {
             "a-hourly-abababab.snap",
         ] {
             assert_eq!(names.parse(other), None, "{other}");
-        }
-    }
-
-    #[test]
-    fn retention_spares_the_verified_snapshot_and_later_ones() {
-        let names = Names::new("a", [0; 16]);
-        let files = [30, 10, 90, 40, 20].map(|time| (names.format(time).unwrap(), 1));
-        let verified = names.snapshots(files.to_vec()).remove(3);
-        for (retain, expected) in [(1, &[10, 20, 30][..]), (3, &[10]), (4, &[]), (99, &[])] {
-            let expired = names.expired(files.to_vec(), &verified, retain);
-            let times: Vec<_> = expired.iter().map(|snapshot| snapshot.time).collect();
-            assert_eq!(times, expected, "retain {retain}");
         }
     }
 }

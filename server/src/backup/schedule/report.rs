@@ -8,12 +8,13 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
 };
 use tenure_edge::telemetry::Metrics;
+use tenure_raft::node::Node;
 use tokio::time::{Instant, sleep};
 
 use super::runner::{Progress, Runner, TICK, now};
 use crate::{config::SnapshotSchedule, problems::Problems};
 
-/// A scheduled snapshot is late.
+/// A scheduled snapshot is late, or the active node lacks a schedule that another member has.
 const OVERDUE: &str = "backup_overdue";
 /// How late a snapshot may be before it is overdue. A shorter schedule interval replaces this
 /// limit.
@@ -83,12 +84,13 @@ impl Reporter {
     }
 
     /// Reports on the runners until it is dropped.
-    pub async fn follow(&self, runners: &[Runner]) {
+    pub async fn follow(&self, node: &Node, runners: &[Runner]) {
         let activated = Instant::now();
         loop {
-            let mut overdue = Vec::new();
+            let (mut overdue, mut missing) = (Vec::new(), node.snapshot_schedules_of_peers());
             for runner in runners {
                 let (schedule, progress) = (&runner.schedule, runner.progress().clone());
+                missing.remove(&schedule.name);
                 self.set_gauges(schedule, &progress);
                 if is_overdue(schedule.interval, &progress, activated.elapsed(), now()) {
                     let cause = match progress.has_failed {
@@ -98,6 +100,13 @@ impl Reporter {
                     overdue.push(format!("snapshot {:?} is overdue: {cause}", schedule.name));
                 }
             }
+            overdue.extend(missing.iter().map(|name| {
+                format!(
+                    "snapshot {name:?} is not being saved: another node has this snapshot_auto \
+                     stanza, but the active node does not; restart every node with the same \
+                     schedules"
+                )
+            }));
             match overdue.is_empty() {
                 true => self.problems.clear(OVERDUE),
                 false => self.problems.set(OVERDUE, overdue.join("; ")),

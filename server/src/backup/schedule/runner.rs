@@ -142,7 +142,8 @@ impl Runner {
     }
 
     async fn take_snapshot(&self) -> Result<Snapshot, String> {
-        if let Some(snapshot) = self.history.clean_up().await? {
+        let replace_until = now().saturating_sub(self.schedule.interval.as_secs());
+        if let Some(snapshot) = self.history.clean_up(replace_until).await? {
             let file = self.history.locate(&snapshot);
             tracing::info!(file, "verified the snapshot of an earlier attempt");
             return Ok(snapshot);

@@ -1,12 +1,12 @@
 //! Stores snapshots in an S3 bucket, one part at a time. An object appears only when its upload is
-//! complete, and is deleted again if it fails verification.
+//! complete.
 
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use tenure_outbound::{
     aws::{
         AwsEndpoint, AwsKeys,
-        keys::CredentialChain,
+        keys::{AwsService, CredentialChain},
         s3::{Bucket, Upload},
     },
     limits::S3_RESPONSE_BYTES_MAX,
@@ -14,11 +14,8 @@ use tenure_outbound::{
 use tenure_url::HttpUrl;
 use tokio::runtime::Handle;
 
-use super::destination::{Content, Destination, Verifier, blocking};
+use super::destination::{Content, Destination, Verifier, VerifyError, blocking};
 use crate::config::{KeySource, S3Storage};
-
-/// The region used if neither the configuration nor the environment sets one.
-const DEFAULT_REGION: &str = "us-east-1";
 
 /// Returns the size of the part that follows `parts` others. S3 allows 10,000 parts, so these sizes
 /// limit a snapshot to 351 GiB.
@@ -73,17 +70,15 @@ impl S3 {
             },
             None => self.credential_chain.find().await?,
         };
-        let region = match &self.config.region {
-            Some(region) => Some(region.clone()),
-            None => self.credential_chain.region().await,
-        };
+        let (region, url) = (self.config.region.clone(), self.config.endpoint.clone());
+        let service = (self.credential_chain.endpoint(AwsService::S3, region, url)).await;
         let ca_certs = match &self.config.ca_file {
             Some(path) => (tokio::fs::read_to_string(path).await)
                 .map_err(|error| format!("failed to read {}: {error}", path.display()))?,
             None => self.credential_chain.ca_certs().await?,
         };
         Ok(Bucket {
-            endpoint: bucket_endpoint(&self.config, region.as_deref().unwrap_or(DEFAULT_REGION)),
+            endpoint: bucket_endpoint(&self.config, service),
             keys,
             ca_certs,
         })
@@ -133,26 +128,21 @@ impl Destination for S3 {
         let mut upload = bucket.start_upload(&self.key(name), &headers).await?;
         let mut guard = AbortGuard(Some((bucket, upload.clone())));
         let size = self.upload_parts(&mut upload, content).await?;
-        let verified = async {
-            self.bucket().await?.complete_upload(&upload).await?;
-            guard.0 = None;
-            self.verify(name, size).await
-        };
-        let verified = verified.await;
-        if verified.is_err()
-            && let Err(error) = self.delete(name).await
-        {
-            let file = self.locate(name);
-            tracing::warn!(file, error, "failed to delete an unverified snapshot");
-        }
-        verified.map(|()| size)
+        self.bucket().await?.complete_upload(&upload).await?;
+        guard.0 = None;
+        let verified = self.verify(name, size).await;
+        verified.map(|()| size).map_err(|error| error.to_string())
     }
 
-    async fn verify(&self, name: &str, size: u64) -> Result<(), String> {
+    async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError> {
         let (key, mut verifier) = (self.key(name), Verifier::default());
         for start in (0..size).step_by(S3_RESPONSE_BYTES_MAX) {
             let end = size.min(start.saturating_add(S3_RESPONSE_BYTES_MAX as u64));
             let chunk = self.bucket().await?.read(&key, start..end).await?;
+            // A short response would shift the following chunks and look like corruption.
+            if chunk.len() as u64 != end - start {
+                return Err(format!("S3 GetObject did not return bytes {start} to {end}").into());
+            }
             verifier = blocking(move || verifier.push(&chunk).map(|()| verifier)).await?;
         }
         verifier.finish(size)
@@ -165,11 +155,10 @@ impl Destination for S3 {
 
 /// Returns the bucket's URL. Like the AWS SDKs, it puts the bucket in the host name if the result
 /// can be resolved and matches a wildcard certificate.
-fn bucket_endpoint(config: &S3Storage, region: &str) -> AwsEndpoint {
-    let mut endpoint = AwsEndpoint::s3(region, config.endpoint.as_deref().unwrap_or_default());
+fn bucket_endpoint(config: &S3Storage, mut endpoint: AwsEndpoint) -> AwsEndpoint {
     let bucket = &config.bucket;
     let is_label = (bucket.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
-    endpoint.url = match HttpUrl::parse(&endpoint.url) {
+    endpoint.url = match HttpUrl::parse(&endpoint.url).and_then(HttpUrl::require_no_path) {
         Ok(url) if !config.force_path_style && url.ip().is_none() && is_label => {
             format!("{}://{bucket}.{}/", url.scheme(), url.authority())
         }
@@ -190,20 +179,22 @@ mod tests {
             ("b", "http://minio:9000", false, "http://b.minio:9000/"),
             ("b", "http://minio:9000", true, "http://minio:9000/b/"),
             ("b", "https://10.0.0.1:9", false, "https://10.0.0.1:9/b/"),
+            ("b", "https://gateway/s3", false, "https://gateway/s3/b/"),
             ("b", "https://[::1]:9", false, "https://[::1]:9/b/"),
         ] {
             let config = S3Storage {
                 bucket: bucket.to_owned(),
                 key_prefix: String::new(),
                 region: None,
-                endpoint: (!endpoint.is_empty()).then(|| endpoint.to_owned()),
+                endpoint: None,
                 force_path_style,
                 ca_file: None,
                 encryption: None,
                 kms_key: None,
                 keys: None,
             };
-            assert_eq!(bucket_endpoint(&config, "eu-west-1").url, expected);
+            let service = AwsEndpoint::s3("eu-west-1", endpoint);
+            assert_eq!(bucket_endpoint(&config, service).url, expected);
         }
     }
 }

@@ -9,6 +9,8 @@ use tenure_edge::config::keys::{
 const NO_PLUGINS: &str = "Tenure does not support plugins";
 const SINKS: &str = "metrics are not pushed; set prometheus_address and scrape them";
 const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
+const WEB_IDENTITY: &str = "for a web identity, set AWS_ROLE_ARN, AWS_WEB_IDENTITY_TOKEN_FILE and \
+     AWS_ROLE_SESSION_NAME; otherwise let the node's own AWS credentials use the KMS key";
 
 const DISABLED: ConfigKey = key(
     "disabled",
@@ -132,7 +134,9 @@ pub const SEAL_AWSKMS: KeyTable = KeyTable {
         key(
             "endpoint",
             URL,
-            || "`AWS_KMS_ENDPOINT`, or the AWS endpoint".into(),
+            || {
+                "`AWS_KMS_ENDPOINT`, `AWS_ENDPOINT_URL_KMS`, `AWS_ENDPOINT_URL`, or the AWS endpoint".into()
+            },
             "Custom KMS endpoint.",
         ),
         key(
@@ -200,6 +204,14 @@ const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
     ("health_check_interval", Ignored(HEALTH_CHECKS)),
     ("health_check_interval_unhealthy", Ignored(HEALTH_CHECKS)),
     ("plugin", Rejected(NO_PLUGINS)),
+    ("role_arn", Rejected(WEB_IDENTITY)),
+    ("role_session_name", Rejected(WEB_IDENTITY)),
+    ("web_identity_token_file", Rejected(WEB_IDENTITY)),
+    (
+        "shared_creds_filename",
+        Rejected("set AWS_SHARED_CREDENTIALS_FILE instead"),
+    ),
+    ("shared_creds_profile", Rejected("set AWS_PROFILE instead")),
 ];
 
 /// Telemetry keys of Vault and OpenBao that Tenure ignores.

@@ -63,7 +63,7 @@ pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
         key(
             "aws_s3_endpoint",
             URL,
-            || "the region's endpoint".into(),
+            || "`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, or the region's endpoint".into(),
             "Endpoint of an S3-compatible service or a VPC endpoint.",
         ),
         key(

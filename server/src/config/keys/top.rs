@@ -317,6 +317,10 @@ pub const VARIABLES: &[Variable] = &[
         key: "storage \"raft\": path",
     },
     Variable {
+        name: "SEAL_TYPE",
+        key: "seal",
+    },
+    Variable {
         name: "K8S_NAMESPACE",
         key: "service_registration \"kubernetes\": namespace",
     },

@@ -1,13 +1,17 @@
 //! The `seal "awskms"` provider. AWS KMS encrypts the root key, and decrypts it for any principal
 //! that may use the KMS key.
 
-use std::time::Duration;
+use std::{sync::Once, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 use tenure_core::{barrier::RootKey, outbound::HttpsRequest, state::StoredRootKey};
 use tenure_outbound::{
-    aws::{AwsEndpoint, AwsKeys, keys::CredentialChain, signature},
+    aws::{
+        AwsEndpoint, AwsKeys,
+        keys::{AwsService, CredentialChain},
+        signature,
+    },
     https::{Delivery, EgressPolicy, request},
 };
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
@@ -16,8 +20,6 @@ use super::interface::{PROBE, ProviderError, SealProvider};
 use crate::{config::AwsKmsSeal, limits::SEAL_REQUEST_MS_MAX};
 
 const KIND: &str = "awskms";
-/// The region used if neither the configuration nor the environment sets one, as in Vault.
-const DEFAULT_REGION: &str = "us-east-1";
 /// There is nothing to renew, so this interval is arbitrary.
 const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 /// The request buffer's initial capacity. Reallocating it would leave a copy of the root key in
@@ -28,6 +30,7 @@ const REQUEST_CAPACITY: usize = 4 * 1_024;
 pub struct AwsKms {
     config: AwsKmsSeal,
     credential_chain: CredentialChain,
+    plain_text_warning: Once,
 }
 
 #[derive(Serialize, Zeroize, ZeroizeOnDrop)]
@@ -72,22 +75,33 @@ fn provider_error(problem: impl std::fmt::Display) -> ProviderError {
 }
 
 fn endpoint_from_env() -> Option<String> {
-    std::env::var("AWS_KMS_ENDPOINT").ok()
+    let url = std::env::var("AWS_KMS_ENDPOINT").ok();
+    url.filter(|url| !url.is_empty())
+}
+
+/// Returns the region in a key's ARN, `arn:PARTITION:kms:REGION:ACCOUNT:key/ID`.
+fn key_region(arn: &str) -> Option<&str> {
+    arn.strip_prefix("arn:")?.split(':').nth(2)
+}
+
+/// Returns the ARN of a key's replica in `region`. Only a multi-Region key has replicas, so any
+/// other ARN is returned unchanged.
+fn replica_arn(arn: &str, region: &str) -> String {
+    match key_region(arn) {
+        Some(own) if arn.contains(":key/mrk-") => {
+            arn.replacen(&format!(":kms:{own}:"), &format!(":kms:{region}:"), 1)
+        }
+        _ => arn.to_owned(),
+    }
 }
 
 impl AwsKms {
     /// Creates the provider from its configuration.
     pub fn new(config: AwsKmsSeal) -> Self {
-        let lacks_tls = |url: &String| url.starts_with("http://");
-        if config.endpoint.is_none() && endpoint_from_env().is_some_and(|url| lacks_tls(&url)) {
-            tracing::warn!(
-                "AWS_KMS_ENDPOINT does not use TLS, so the root key crosses the network in \
-                 plain text"
-            );
-        }
         Self {
             config,
             credential_chain: CredentialChain::default(),
+            plain_text_warning: Once::new(),
         }
     }
 
@@ -107,16 +121,9 @@ impl AwsKms {
     }
 
     async fn endpoint(&self) -> AwsEndpoint {
-        let region = match &self.config.region {
-            Some(region) => Some(region.clone()),
-            None => self.credential_chain.region().await,
-        };
-        let url = self.config.endpoint.clone();
-        let url = url.or_else(endpoint_from_env);
-        AwsEndpoint::kms(
-            region.as_deref().unwrap_or(DEFAULT_REGION),
-            &url.unwrap_or_default(),
-        )
+        let url = self.config.endpoint.clone().or_else(endpoint_from_env);
+        let chain = &self.credential_chain;
+        (chain.endpoint(AwsService::Kms, self.config.region.clone(), url)).await
     }
 
     async fn call<Q: Serialize, A: for<'a> Deserialize<'a>>(
@@ -130,6 +137,15 @@ impl AwsKms {
             self.keys().await.map_err(provider_error)?,
             self.endpoint().await,
         );
+        // The configuration warns about its own endpoint.
+        if self.config.endpoint.is_none() && endpoint.url.starts_with("http://") {
+            self.plain_text_warning.call_once(|| {
+                tracing::warn!(
+                    "the KMS endpoint in AWS_KMS_ENDPOINT or AWS_ENDPOINT_URL does not use TLS, so \
+                     the root key crosses the network in plain text"
+                );
+            });
+        }
         let text = |text: &str| Zeroizing::new(text.to_owned());
         let mut headers = vec![
             (
@@ -192,11 +208,21 @@ impl SealProvider for AwsKms {
     }
 
     async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
+        let region = self.endpoint().await.region;
+        let key_id = replica_arn(&stored.key_id, &region);
         let input = DecryptRequest {
-            key_id: &stored.key_id,
+            key_id: &key_id,
             ciphertext_blob: STANDARD.encode(&stored.sealed),
         };
-        let response: DecryptResponse = self.call("Decrypt", &input).await?;
+        let response = self.call("Decrypt", &input).await;
+        let response: DecryptResponse = response.map_err(|error| match key_region(&key_id) {
+            Some(own) if own != region => provider_error(format!(
+                "the root key is encrypted with a single-Region key in {own}, but this node uses \
+                 KMS in {region}: {}",
+                error.problem
+            )),
+            _ => error,
+        })?;
         let bytes = STANDARD.decode(&response.plaintext).map(Zeroizing::new);
         let bytes = bytes.map_err(|_| provider_error("the plaintext is not base64"))?;
         RootKey::from_slice(&bytes).ok_or_else(|| provider_error("the plaintext is not a root key"))
@@ -204,7 +230,14 @@ impl SealProvider for AwsKms {
 
     /// Detects a changed `kms_key_id` and an alias that points to another key.
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
-        Ok(self.encrypt(PROBE).await?.key_id != stored.key_id)
+        Ok(!self.is_configured_key(stored).await?)
+    }
+
+    /// The replicas of a multi-Region key count as one key, so that nodes in different regions do
+    /// not keep rewrapping the root key.
+    async fn is_configured_key(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
+        let configured = self.encrypt(PROBE).await?.key_id;
+        Ok(replica_arn(&configured, "") == replica_arn(&stored.key_id, ""))
     }
 
     async fn renew(&self) -> Result<Duration, ProviderError> {
@@ -218,6 +251,48 @@ mod tests {
 
     use super::*;
     use crate::{config::KeySource, effects::mock_server::mock_server};
+
+    fn provider(url: String) -> AwsKms {
+        AwsKms::new(AwsKmsSeal {
+            region: Some("eu-west-1".to_owned()),
+            key_id: "alias/tenure".to_owned(),
+            endpoint: Some(url),
+            keys: Some((
+                "A".to_owned(),
+                KeySource::Inline(Secret::new("S".to_owned())),
+                None,
+            )),
+        })
+    }
+
+    #[tokio::test]
+    async fn only_a_multi_region_key_decrypts_in_another_region() {
+        let kms = |request: &str| match request {
+            request if request.contains("trentservice.encrypt") => {
+                r#"{"KeyId":"arn:aws:kms:eu-west-1:1:key/mrk-a","CiphertextBlob":"bmV3"}"#
+            }
+            request if request.contains(r#""keyid":"arn:aws:kms:eu-west-1:1:key/mrk-"#) => {
+                r#"{"Plaintext":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}"#
+            }
+            _ => r#"{"__type":"NotFoundException"}"#,
+        };
+        let provider = provider(mock_server(kms).await.0);
+        for (key, decrypts, is_outdated) in [
+            ("mrk-a", true, false),
+            ("mrk-b", true, true),
+            ("a", false, true),
+        ] {
+            let stored = StoredRootKey {
+                provider: KIND.to_owned(),
+                key_id: format!("arn:aws:kms:us-east-2:1:key/{key}"),
+                sealed: Vec::new(),
+            };
+            let error = provider.decrypt_key(&stored).await.err();
+            assert_eq!(error.is_none(), decrypts, "{key}");
+            assert!(error.is_none_or(|error| error.problem.contains("key in us-east-2")));
+            assert_eq!(provider.is_outdated(&stored).await.unwrap(), is_outdated);
+        }
+    }
 
     /// The stored key ID must be the key's ARN, because the alias can later point to another key.
     #[tokio::test]
@@ -236,18 +311,6 @@ mod tests {
                 r#"{"Plaintext":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}"#
             }
             _ => r#"{"__type":"IncorrectKeyException"}"#,
-        };
-        let provider = |url| {
-            AwsKms::new(AwsKmsSeal {
-                region: Some("eu-west-1".to_owned()),
-                key_id: "alias/tenure".to_owned(),
-                endpoint: Some(url),
-                keys: Some((
-                    "A".to_owned(),
-                    KeySource::Inline(Secret::new("S".to_owned())),
-                    None,
-                )),
-            })
         };
         let root = RootKey::from_slice(&[7; 32]).unwrap();
         let before = provider(mock_server(first_key).await.0);

@@ -57,6 +57,16 @@ pub trait SealProvider: Send + Sync {
     /// The provider is unreachable or rejects the request.
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError>;
 
+    /// Returns whether `stored` was wrapped with the key that the stanza selects for encryption, in
+    /// any version. Decrypting does not prove that if the provider can also decrypt with other
+    /// keys. The default is for providers that cannot.
+    ///
+    /// # Errors
+    /// The provider is unreachable or rejects the request.
+    async fn is_configured_key(&self, _stored: &StoredRootKey) -> Result<bool, ProviderError> {
+        Ok(true)
+    }
+
     /// Returns the interval between calls to [`SealProvider::is_outdated`].
     fn check_interval(&self) -> Duration {
         Duration::from_millis(SEAL_KEY_CHECK_MS)

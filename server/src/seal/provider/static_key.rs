@@ -61,6 +61,10 @@ impl SealProvider for StaticKey {
         Ok(stored.key_id != self.0.current_key_id)
     }
 
+    async fn is_configured_key(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
+        Ok(stored.key_id == self.0.current_key_id)
+    }
+
     async fn renew(&self) -> Result<Duration, ProviderError> {
         Ok(RENEW_INTERVAL)
     }

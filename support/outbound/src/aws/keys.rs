@@ -2,6 +2,7 @@
 //! a web identity token, shared files, the container credentials endpoint, and IMDSv2. The first
 //! source that has credentials wins.
 
+mod endpoints;
 mod files;
 mod services;
 
@@ -10,6 +11,8 @@ use std::time::{Duration, SystemTime};
 use tenure_aws_types::AwsKeys;
 use tenure_core::types::Secret;
 use tokio::sync::Mutex;
+
+pub use self::endpoints::AwsService;
 
 /// How long before their expiry temporary credentials are refreshed.
 const REFRESH_MARGIN: Duration = Duration::from_secs(5 * 60);

@@ -4,12 +4,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 
+use tenure_raft::backup::FormatError;
+
 use super::*;
+
+const INTERVAL: u64 = 10;
 
 #[derive(Default)]
 struct State {
     /// Whether each file is intact.
     files: BTreeMap<String, bool>,
+    /// Files that cannot be read, whatever their content.
+    archived: BTreeSet<String>,
+    corrupts_writes: bool,
     denies_read: bool,
     denies_delete: bool,
 }
@@ -45,14 +52,18 @@ impl Destination for Bucket {
     }
 
     async fn store(&self, name: &str, _: Content) -> Result<u64, String> {
-        self.state().files.insert(name.to_owned(), true);
-        self.verify(name, 1).await.map(|()| 1)
+        let is_intact = !self.state().corrupts_writes;
+        self.state().files.insert(name.to_owned(), is_intact);
+        let verified = self.verify(name, 1).await;
+        verified.map(|()| 1).map_err(|error| error.to_string())
     }
 
-    async fn verify(&self, name: &str, _: u64) -> Result<(), String> {
+    async fn verify(&self, name: &str, _: u64) -> Result<(), VerifyError> {
         let state = self.state();
-        let is_verified = !state.denies_read && state.files[name];
-        is_verified.then_some(()).ok_or("unreadable".to_owned())
+        if state.denies_read || state.archived.contains(name) {
+            return Err("unreadable".to_owned().into());
+        }
+        (state.files[name].then_some(())).ok_or(FormatError::Checksum.into())
     }
 
     async fn delete(&self, name: &str) -> Result<(), String> {
@@ -79,7 +90,7 @@ fn history_of(files: &[(u64, bool)]) -> (History, Bucket) {
 }
 
 async fn attempt(history: &History, time: u64) -> Result<Snapshot, String> {
-    match history.clean_up().await? {
+    match history.clean_up(time - INTERVAL).await? {
         Some(snapshot) => Ok(snapshot),
         None => history.store(time, stream::empty().boxed()).await,
     }
@@ -95,31 +106,64 @@ async fn only_a_verified_file_is_resumed_from() {
 }
 
 #[tokio::test]
-async fn failed_attempts_leave_one_file_and_displace_no_snapshot() {
-    let (history, bucket) = history_of(&[(10, true), (20, true)]);
-    bucket.deny_rule(true, true);
-    for time in 30..35 {
-        attempt(&history, time).await.unwrap_err();
-        assert_eq!(bucket.times().await, [10, 20, 30]);
+async fn retention_spares_the_verified_snapshot_and_later_ones() {
+    for (retain, expected) in [
+        (1, &[40, 90][..]),
+        (3, &[20, 30, 40, 90]),
+        (4, &[10, 20, 30, 40, 90]),
+        (99, &[10, 20, 30, 40, 90]),
+    ] {
+        let (history, bucket) = history_of(&[30, 10, 90, 20].map(|time| (time, true)));
+        let snapshot = attempt(&history, 40).await.unwrap();
+        history.apply_retention(&snapshot, retain).await.unwrap();
+        assert_eq!(bucket.times().await, expected, "retain {retain}");
     }
-    bucket.deny_rule(false, false);
-    let snapshot = attempt(&history, 40).await.unwrap();
-    history.apply_retention(&snapshot, 3).await.unwrap();
-    assert_eq!(bucket.times().await, [10, 20, 40]);
-    attempt(&history, 50).await.unwrap();
-    assert_eq!(bucket.times().await, [10, 20, 40, 50]);
 }
 
 #[tokio::test]
-async fn a_leftover_that_cannot_be_deleted_counts_once_it_is_verified() {
-    let (history, bucket) = history_of(&[]);
-    bucket.deny_rule(true, true);
-    attempt(&history, 10).await.unwrap_err();
-    bucket.deny_rule(false, true);
-    assert_eq!(attempt(&history, 20).await.unwrap().time, 10);
+async fn unreadable_uploads_are_kept_one_per_interval() {
+    let (history, bucket) = history_of(&[(10, true), (20, true)]);
+    bucket.deny_rule(true, false);
+    for time in 30..45 {
+        attempt(&history, time).await.unwrap_err();
+    }
+    assert_eq!(bucket.times().await, [10, 20, 30, 40]);
     bucket.deny_rule(false, false);
-    attempt(&history, 30).await.unwrap();
-    assert_eq!(bucket.times().await, [10, 30]);
+    let snapshot = attempt(&history, 45).await.unwrap();
+    history.apply_retention(&snapshot, 3).await.unwrap();
+    assert_eq!(bucket.times().await, [20, 30, 40]);
+}
+
+#[tokio::test]
+async fn damaged_uploads_leave_one_file_and_displace_no_snapshot() {
+    let (history, bucket) = history_of(&[(10, true), (20, true)]);
+    bucket.state().corrupts_writes = true;
+    for (time, denies_delete, left) in [(30, false, 30), (31, false, 31), (50, true, 31)] {
+        bucket.deny_rule(false, denies_delete);
+        attempt(&history, time).await.unwrap_err();
+        assert_eq!(bucket.times().await, [10, 20, left]);
+    }
+    bucket.deny_rule(false, false);
+    bucket.state().corrupts_writes = false;
+    let snapshot = attempt(&history, 60).await.unwrap();
+    history.apply_retention(&snapshot, 3).await.unwrap();
+    assert_eq!(bucket.times().await, [10, 20, 60]);
+}
+
+#[tokio::test]
+async fn an_archived_snapshot_is_kept_until_retention_reaches_it() {
+    let (history, bucket) = history_of(&[(10, true), (20, true)]);
+    bucket.state().archived.insert(names().format(20).unwrap());
+    assert_eq!(history.resume(30).await, Ok(None));
+    for (time, expected) in [
+        (30, &[10, 20, 30][..]),
+        (40, &[10, 20, 30, 40]),
+        (50, &[30, 40, 50]),
+    ] {
+        let snapshot = attempt(&history, time).await.unwrap();
+        history.apply_retention(&snapshot, 3).await.unwrap();
+        assert_eq!(bucket.times().await, expected);
+    }
 }
 
 #[tokio::test]

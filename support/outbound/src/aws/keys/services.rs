@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use tenure_aws_types::{AwsEndpoint, AwsKeys};
+use tenure_aws_types::AwsKeys;
 use tenure_core::{
     outbound::HttpsRequest,
     types::{Secret, UnixMillis},
@@ -15,7 +15,7 @@ use tenure_core::{
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
-use super::{CredentialChain, ResolvedKeys, files::Profile};
+use super::{AwsService, CredentialChain, ResolvedKeys, endpoints::is_true, files::Profile};
 use crate::{
     aws::query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
     https::{Delivery, EgressPolicy, request},
@@ -109,11 +109,7 @@ impl CredentialChain {
         let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
         let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
         let session = setting("AWS_ROLE_SESSION_NAME", "role_session_name");
-        let region = self.region().await.unwrap_or_default();
-        let sts = AwsEndpoint::sts(
-            &region,
-            &self.env("AWS_ENDPOINT_URL_STS").unwrap_or_default(),
-        );
+        let sts = self.endpoint(AwsService::Sts, None, None).await;
         let body = encode_form(
             [
                 ("Action", "AssumeRoleWithWebIdentity"),
@@ -203,8 +199,7 @@ impl CredentialChain {
     }
 
     async fn imds_session(&self) -> Result<ImdsSession, String> {
-        let disabled = self.env("AWS_EC2_METADATA_DISABLED");
-        if disabled.is_some_and(|text| text.eq_ignore_ascii_case("true")) {
+        if is_true(self.env("AWS_EC2_METADATA_DISABLED")) {
             return Err("AWS_EC2_METADATA_DISABLED is set".to_owned());
         }
         let endpoint = self.env("AWS_EC2_METADATA_SERVICE_ENDPOINT");
