@@ -392,9 +392,12 @@ fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError
     let invalid = |field, problem: String| Err(MountError::argument(field, problem));
     let is_printable = |text: &String| !text.chars().any(char::is_control);
     let text = &record.description;
-    if text.len() > MOUNT_DESCRIPTION_BYTES_MAX || !is_printable(text) {
+    // A description from a file or a heredoc has line breaks.
+    let is_text = |letter: char| !letter.is_control() || letter.is_ascii_whitespace();
+    if text.len() > MOUNT_DESCRIPTION_BYTES_MAX || !text.chars().all(is_text) {
         let problem = format!(
-            "must be at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, without control characters"
+            "must be at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, without control characters \
+             other than line breaks and tabs"
         );
         return invalid("description", problem);
     }

@@ -94,7 +94,7 @@ fn node_config_json(
 
 /// Returns the environment variables that are set and must not reach a node. For example,
 /// `VAULT_RAFT_PATH` would point it at a real server's data.
-fn conflicting_variables() -> impl Iterator<Item = String> {
+pub(crate) fn conflicting_variables() -> impl Iterator<Item = String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     names.filter(|name| match name.split_once('_') {
         Some((_, "LOG_LEVEL" | "LOG_FORMAT" | "ADDR" | "TOKEN")) | None => false,

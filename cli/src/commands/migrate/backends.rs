@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
+    database, dependencies,
     error::{Error, Result},
     fields::{self, Adapter},
     kv, leftovers,
@@ -11,6 +12,7 @@ use super::{
     record::Record,
     report::{Kind, Outcome},
     transit,
+    withdrawal::Withdrawal,
 };
 
 const STATIC_ROLES: (&str, &str) = (
@@ -18,6 +20,9 @@ const STATIC_ROLES: (&str, &str) = (
      manages.",
     "When you move its clients, delete the role on the source and create it in Tenure.",
 );
+
+/// A CIDR block that contains no client.
+const NO_CLIENT: &str = "0.0.0.0/32";
 
 /// The contents of one mount. Paths are relative to the mount.
 struct Contents<'a> {
@@ -39,8 +44,7 @@ impl Contents<'_> {
         match mount.backend.as_str() {
             "kv" => {
                 if mount.is_versioned {
-                    self.settings("config", Some(json!({})), fields::kv_config)
-                        .await;
+                    self.copy_kv_config().await;
                 }
                 kv::copy(migration, mount).await;
             }
@@ -50,7 +54,7 @@ impl Contents<'_> {
                 transit::copy(migration, mount).await;
             }
             "database" => {
-                self.each(Kind::Settings, "config/", fields::database_connection)
+                self.each(Kind::Settings, "config/", database::connection)
                     .await;
                 self.roles("roles/", fields::unchanged).await;
                 self.report("static-roles/", STATIC_ROLES).await;
@@ -75,6 +79,30 @@ impl Contents<'_> {
             }
             _ => {}
         }
+    }
+
+    /// Copies the settings of a kv version 2 mount. Their path is also the name of the secret
+    /// `config`, so they get another name.
+    async fn copy_kv_config(&self) {
+        let (migration, path) = (self.migration, format!("{}config", self.mount.path));
+        let name = format!("{}/config", self.mount.api_path());
+        let copy = async {
+            // Earlier releases recorded the settings under their path.
+            let paths = migration.state.get(&path).and_then(|entry| entry.paths);
+            if paths.is_some_and(|(source, _)| source == path) {
+                migration.state.set(&path, None)?;
+            }
+            let mut fields = migration.source.fields(&path).await?;
+            fields::limit_versions(migration, &name, &mut fields);
+            let mut record = Record {
+                name: name.clone(),
+                source_path: None,
+                defaults: Some(json!({})),
+                ..Record::at(&path, fields)
+            };
+            Ok(record.copy(migration).await?.0)
+        };
+        migration.copy(Kind::Settings, &name, copy).await;
     }
 
     async fn copy_pki(&self) {
@@ -107,6 +135,13 @@ impl Contents<'_> {
              if you have it. Keep serving the old CRL until its certificates expire.",
         );
         self.report("issuers/", finding).await;
+        for protocol in ["acme", "cmp", "est", "scep"] {
+            let path = format!("{}config/{protocol}", self.mount.path);
+            let problem = format!("Tenure has no {} server.", protocol.to_uppercase());
+            let remedy =
+                "Keep its clients on the source, or move them to the issue and sign endpoints.";
+            leftovers::report_enabled(self.migration, &path, &problem, remedy).await;
+        }
     }
 
     async fn copy_auth_method(&self) {
@@ -115,44 +150,88 @@ impl Contents<'_> {
             "userpass" => self.roles("users/", fields::user).await,
             "approle" => self.copy_approles().await,
             "kubernetes" => {
-                self.settings("config", None, fields::kubernetes_config)
-                    .await;
+                self.login_settings(fields::kubernetes_config).await;
                 self.roles("role/", fields::kubernetes_role).await;
             }
-            "github" => {
-                self.settings("config", None, fields::role).await;
-                self.roles("map/teams/", fields::github_mapping).await;
-                self.roles("map/users/", fields::github_mapping).await;
-            }
+            "github" => self.copy_github().await,
             "aws" => {
                 // Its server ID header restricts logins, so roles must not exist without it.
-                let config = self.settings("config/client", None, fields::aws_config);
-                let is_configured = config.await;
-                if is_configured {
-                    self.each(Kind::Settings, "config/sts/", fields::aws_sts)
-                        .await;
-                    self.roles("role/", fields::aws_role).await;
-                }
+                self.settings("config/client", None, fields::aws_config)
+                    .await;
+                self.require("config/client");
+                self.each(Kind::Settings, "config/sts/", fields::aws_sts)
+                    .await;
+                self.roles("role/", fields::aws_role).await;
             }
             "jwt" => {
-                self.settings("config", None, fields::jwt_config).await;
+                self.login_settings(fields::jwt_config).await;
                 self.roles("role/", fields::role).await;
             }
             "cert" => {
                 self.settings("config", Some(json!({})), fields::unchanged)
                     .await;
+                self.require("config");
                 let name = format!("{}certs", self.mount.path);
-                if self
-                    .migration
-                    .step(&name, self.require_crls())
-                    .await
-                    .is_some()
-                {
-                    self.roles("certs/", fields::role).await;
-                }
+                self.migration.step(&name, self.require_crls()).await;
+                self.require("certs");
+                self.roles("certs/", fields::role).await;
             }
             _ => {}
         }
+    }
+
+    /// Copies a `config` without which nobody can log in. If that fails and Tenure has another
+    /// one, the roles are withheld.
+    async fn login_settings(&self, adapt: Adapter) {
+        let (migration, path) = (self.migration, format!("{}config", self.mount.path));
+        self.settings("config", None, adapt).await;
+        if migration.failure(&path).is_some()
+            && !matches!(migration.target.read(&path).await, Ok(None))
+        {
+            self.require("config");
+        }
+    }
+
+    /// The configuration admits the whole organization, so it depends on every mapping.
+    async fn copy_github(&self) {
+        let (migration, mount) = (self.migration, self.mount);
+        self.roles("map/teams/", fields::github_mapping).await;
+        self.roles("map/users/", fields::github_mapping).await;
+        let mapping = migration.failure_under(&format!("{}map/", mount.path));
+        let blocker = mapping.and_then(|name| dependencies::on(migration, &name));
+        dependencies::block_mount(migration, mount, blocker);
+        let path = format!("{}config", mount.path);
+        let Some(Some(data)) = migration.step(&path, migration.source.read(&path)).await else {
+            return;
+        };
+        let copy = async {
+            let mut record = Record::at(&path, data.parse()?);
+            fields::role(migration, &mut record)?;
+            self.guard_role(&mut record);
+            Ok(record.copy(migration).await?.0)
+        };
+        migration.copy(Kind::Settings, &path, copy).await;
+    }
+
+    /// Withholds the mount's roles if the step at this path has failed.
+    fn require(&self, path: &str) {
+        let blocker = dependencies::on(self.migration, &format!("{}{path}", self.mount.path));
+        dependencies::block_mount(self.migration, self.mount, blocker);
+    }
+
+    /// Makes a role depend on its mount and its policies, and chooses how to withdraw it.
+    fn guard_role(&self, record: &mut Record) {
+        record.blocker = dependencies::for_role(self.migration, self.mount, &record.fields);
+        record.withdrawal = match self.mount.backend.as_str() {
+            "github" if record.fields.contains_key("value") => Withdrawal::Keep,
+            "github" | "userpass" => {
+                Withdrawal::Disable(json!({ "token_bound_cidrs": [NO_CLIENT] }))
+            }
+            "approle" => Withdrawal::Disable(
+                json!({ "secret_id_bound_cidrs": [NO_CLIENT], "token_bound_cidrs": [NO_CLIENT] }),
+            ),
+            _ => Withdrawal::Delete,
+        };
     }
 
     /// Fails if Tenure lacks one of the source's CRLs, because revoked certificates could log in.
@@ -166,7 +245,7 @@ impl Contents<'_> {
         }
         match missing.is_empty() {
             true => Ok(()),
-            false => Err(Error::new(
+            false => Err(Error::rejection(
                 format!(
                     "The roles are not copied, because they would accept certificates that these \
                      CRLs revoke: {}. A CRL cannot be read back.",
@@ -189,6 +268,7 @@ impl Contents<'_> {
             let role = async {
                 let mut record = Record::at(&path, migration.source.fields(&path).await?);
                 fields::approle(migration, &mut record)?;
+                self.guard_role(&mut record);
                 // The role is created with its ID, so that an interruption leaves no other one.
                 record
                     .on_create
@@ -196,7 +276,7 @@ impl Contents<'_> {
                 Ok(record.copy(migration).await?.0)
             };
             let role_id = async {
-                let record = Record {
+                let mut record = Record {
                     source_path: None,
                     ..Record::at(&id_path, migration.source.fields(&id_path).await?)
                 };
@@ -212,14 +292,11 @@ impl Contents<'_> {
         migration.for_each(&directory, &names, copy_one).await;
     }
 
-    /// Copies the settings at a path, if the source has them. Returns whether that succeeded.
-    /// `defaults` are those of [`Record`].
-    async fn settings(&self, path: &str, defaults: Option<Value>, adapt: Adapter) -> bool {
+    /// Copies the settings at a path, if the source has them. `defaults` are those of [`Record`].
+    async fn settings(&self, path: &str, defaults: Option<Value>, adapt: Adapter) {
         let (migration, path) = (self.migration, format!("{}{path}", self.mount.path));
-        let data = match migration.step(&path, migration.source.read(&path)).await {
-            Some(Some(data)) => data,
-            Some(None) => return true,
-            None => return migration.skips(&path),
+        let Some(Some(data)) = migration.step(&path, migration.source.read(&path)).await else {
+            return;
         };
         let copy = async {
             let mut record = Record::at(&path, data.parse()?);
@@ -229,7 +306,7 @@ impl Contents<'_> {
                 false => Ok(Outcome::Unchanged),
             }
         };
-        migration.copy(Kind::Settings, &path, copy).await.is_some()
+        migration.copy(Kind::Settings, &path, copy).await;
     }
 
     async fn roles(&self, directory: &str, adapt: Adapter) {
@@ -243,10 +320,13 @@ impl Contents<'_> {
             let path = format!("{directory}{name}");
             let copy = async {
                 let mut record = Record::at(&path, migration.source.fields(&path).await?);
-                match adapt(migration, &mut record)? {
-                    true => Ok(record.copy(migration).await?.0),
-                    false => Ok(Outcome::Skipped),
+                if !adapt(migration, &mut record)? {
+                    return Ok(Outcome::Skipped);
                 }
+                if kind == Kind::Roles {
+                    self.guard_role(&mut record);
+                }
+                Ok(record.copy(migration).await?.0)
             };
             migration.copy(kind, &path, copy).await;
         };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, value::RawValue};
+use zeroize::Zeroizing;
 
 use crate::duration;
 
@@ -90,6 +91,30 @@ fn is_same_json(a: &str, b: &str, depth: usize) -> bool {
     both::<String>(a, b).is_some_and(|(a, b)| a == b)
 }
 
+/// Returns a JSON text without the escapes that Go's encoder adds for HTML. They make a secret up to
+/// six times as long as it was written, which can exceed the size limit.
+pub(super) fn without_html_escapes(json: &str) -> Zeroizing<String> {
+    const ESCAPES: [(&str, &str); 6] = [
+        (r"\\", r"\\"),
+        (r"\u003c", "<"),
+        (r"\u003e", ">"),
+        (r"\u0026", "&"),
+        (r"\u2028", "\u{2028}"),
+        (r"\u2029", "\u{2029}"),
+    ];
+    let (mut out, mut rest) = (Zeroizing::new(String::with_capacity(json.len())), json);
+    while let Some((before, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
+        let known = ESCAPES
+            .into_iter()
+            .find(|(from, _)| escape.starts_with(from));
+        let (from, to) = known.unwrap_or((r"\", r"\"));
+        out.extend([before, to]);
+        rest = escape.get(from.len()..).unwrap_or_default();
+    }
+    out.push_str(rest);
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -112,6 +137,14 @@ mod tests {
             assert_eq!(is_equivalent(&a, &b), expected, "{a} {b}");
             assert_eq!(is_equivalent(&b, &a), expected, "{b} {a}");
         }
+    }
+
+    #[test]
+    fn only_the_escapes_for_html_are_removed() {
+        let escaped = r#"{"\u003ca\u003e":"\u0026 \\u003c \\\u003c \"\n\u0000"}"#;
+        let plain = without_html_escapes(escaped);
+        assert_eq!(*plain, r#"{"<a>":"& \\u003c \\< \"\n\u0000"}"#);
+        assert!(is_same_secret(escaped, &plain));
     }
 
     #[test]

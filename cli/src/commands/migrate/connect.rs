@@ -5,6 +5,7 @@ use std::fs;
 use clap::Args;
 use serde_json::Value;
 use tenure_client::Secret;
+use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
 use tenure_outbound::https::HttpClient;
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
@@ -116,8 +117,9 @@ pub(super) async fn connect(
         let Error { problem, .. } = error;
         Failure::not_found(format!("Error reading Tenure's mounts: {problem}"))
     })?;
+    check_cluster_version(&target).await?;
     Ok(Servers {
-        source: Source::new(source),
+        source: Source::new(source, source_status.tenure_version.is_some()),
         target,
         pair,
         state_key,
@@ -141,7 +143,8 @@ fn missing(setting: &str, sources: &str) -> Failure {
     Failure::local(format!("Error: no {setting}; set {sources}"))
 }
 
-fn client(
+/// Creates a client for the nodes at these comma-separated addresses.
+pub(super) fn client(
     name: &'static str,
     addresses: &str,
     tls: &TlsSettings,
@@ -215,6 +218,23 @@ fn pair_name(source: &Status, namespace: &str, target: &Status) -> Result<String
     };
     let name = format!("{}{namespace}-to-{}", source.cluster_id, target.cluster_id);
     Ok(name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
+}
+
+/// Checks that Tenure can store the settings that make policies and aliases behave as on the source.
+async fn check_cluster_version(target: &Target) -> Result<(), Failure> {
+    let status = target.read("sys/cluster-version").await;
+    let status = status.and_then(|data| data.map(|data| data.parse::<Value>()).transpose());
+    let status = status.map_err(|Error { problem, .. }| {
+        Failure::not_found(format!("Error reading Tenure's cluster version: {problem}"))
+    })?;
+    let required = ClusterVersion::V5;
+    match status.unwrap_or_default()["cluster_version"].as_u64() >= Some(required.get().into()) {
+        true => Ok(()),
+        false => Err(Failure::local(format!(
+            "Error: a migration requires cluster version {required}: upgrade every node, then run \
+             `{RAISE_COMMAND}`"
+        ))),
+    }
 }
 
 /// Returns the UUID of `sys/`, which Tenure derives from its barrier keys.

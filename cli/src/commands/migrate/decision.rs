@@ -55,7 +55,7 @@ impl Observed<'_> {
                     Some(_) => "Conflict: it has changed both on the source and in Tenure.",
                     None => "Conflict: it already exists in Tenure, with other contents.",
                 },
-                "Replace Tenure's with -overwrite, or keep it with -exclude.",
+                "Replace Tenure's with -overwrite-path=PATH, or keep it with -exclude=PATH.",
             )),
         }
     }

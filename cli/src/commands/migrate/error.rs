@@ -6,12 +6,15 @@ use std::borrow::Cow;
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
 /// Why an object was not copied, and what the user can do about it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Error {
     pub problem: String,
     pub remedy: Cow<'static, str>,
     /// Whether later steps would fail too, so that the migration must stop.
     pub is_fatal: bool,
+    /// Whether Tenure cannot hold the object as the source has it, so that an earlier copy is out
+    /// of date. Conflicts and outages are not rejections.
+    pub is_rejection: bool,
     /// The HTTP status, if a server rejected a request.
     pub status: Option<u16>,
 }
@@ -22,7 +25,16 @@ impl Error {
             problem: problem.into(),
             remedy: remedy.into(),
             is_fatal: false,
+            is_rejection: false,
             status: None,
+        }
+    }
+
+    /// Creates the error for an object that Tenure cannot hold.
+    pub fn rejection(problem: impl Into<String>, remedy: impl Into<Cow<'static, str>>) -> Self {
+        Self {
+            is_rejection: true,
+            ..Self::new(problem, remedy)
         }
     }
 
@@ -54,7 +66,7 @@ impl Error {
 
     /// Creates the error for a copy that does not read back as it was written.
     pub fn not_verified(difference: &str) -> Self {
-        Self::new(
+        Self::rejection(
             format!("Verification failed: the copy differs from the source in {difference}."),
             "Check that no client writes to it in Tenure, and run the migration again. If it \
              still differs, review the copy and skip it with -exclude.",

@@ -14,14 +14,6 @@ use super::{
 /// Adapts a record and reports what differs. Returns whether to copy it.
 pub(super) type Adapter = fn(&Migration, &mut Record) -> Result<bool>;
 
-const DATABASE_PLUGINS: [&str; 5] = [
-    "mysql-aurora-database-plugin",
-    "mysql-database-plugin",
-    "mysql-legacy-database-plugin",
-    "mysql-rds-database-plugin",
-    "postgresql-database-plugin",
-];
-
 pub(super) fn unchanged(_: &Migration, _: &mut Record) -> Result<bool> {
     Ok(true)
 }
@@ -130,6 +122,7 @@ pub(super) fn user(migration: &Migration, record: &mut Record) -> Result<bool> {
 }
 
 pub(super) fn kubernetes_config(migration: &Migration, record: &mut Record) -> Result<bool> {
+    record.secret_marker = Some("token_reviewer_jwt_set");
     if record.fields.remove("token_reviewer_jwt_set") == Some(Value::Bool(true)) {
         migration.not_copied(
             &record.name,
@@ -156,6 +149,7 @@ pub(super) fn github_mapping(_: &Migration, record: &mut Record) -> Result<bool>
 
 pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<bool> {
     record.fields.remove("status");
+    record.secret_marker = Some("oidc_client_id");
     // A client ID is valid only together with its secret.
     if record
         .fields
@@ -206,12 +200,13 @@ pub(super) fn aws_role(migration: &Migration, record: &mut Record) -> Result<boo
         return Ok(false);
     }
     record.fields.remove("role_id");
+    // The temporary server must not call AWS with the credentials of the operator's machine.
+    if migration.is_rehearsal {
+        record
+            .fields
+            .insert("resolve_aws_unique_ids".into(), false.into());
+    }
     role(migration, record)
-}
-
-pub(super) fn kv_config(migration: &Migration, record: &mut Record) -> Result<bool> {
-    limit_versions(migration, &record.name, &mut record.fields);
-    Ok(true)
 }
 
 /// Lowers `max_versions` to Tenure's limit.
@@ -226,85 +221,8 @@ pub(super) fn limit_versions(migration: &Migration, name: &str, fields: &mut Fie
     }
 }
 
-pub(super) fn database_connection(migration: &Migration, record: &mut Record) -> Result<bool> {
-    let plugin = text(&record.fields, "plugin_name").to_owned();
-    if !DATABASE_PLUGINS.contains(&plugin.as_str()) {
-        let problem = format!("Tenure does not support {plugin}.");
-        migration.not_copied(
-            &record.name,
-            &problem,
-            "Keep this connection and its roles on the source.",
-        );
-        return Ok(false);
-    }
-    normalize_both(record, flatten_connection);
-    drop_root_rotation(migration, record);
-    record.fields.remove("skip_static_role_import_rotation");
-    record.fields.remove("verify_connection");
-    // Tenure does not contact the database during the migration.
-    record
-        .on_write
-        .insert("verify_connection".into(), false.into());
-    record.update_body = Some(|changed| changed);
-    migration.not_copied(
-        &record.name,
-        "The database password and client key cannot be read.",
-        "Write username and password. Use a new account, so that rotate-root on one server does \
-         not lock out the other.",
-    );
-    let url = text(&record.fields, "connection_url");
-    let is_postgres = plugin.starts_with("postgresql");
-    let tls_settings: &[&str] = match is_postgres {
-        true => &["sslmode=disable", "sslmode=verify-"],
-        false => &["tls="],
-    };
-    if !tls_settings.iter().any(|setting| url.contains(setting)) {
-        migration.differs(
-            &record.name,
-            "Tenure requires TLS to the database, and verifies its certificate.",
-            "Set tls_ca for a private CA. Without TLS, add sslmode=disable (PostgreSQL) or \
-             tls=false (MySQL) to connection_url.",
-        );
-    }
-    Ok(true)
-}
-
-/// Converts a connection's response to the fields of a write request.
-fn flatten_connection(fields: &mut Fields) {
-    if let Some(Value::Object(details)) = fields.remove("connection_details") {
-        fields.extend(details);
-    }
-    if let Some(statements) = fields.remove("root_credentials_rotate_statements") {
-        fields.insert("root_rotation_statements".into(), statements);
-    }
-    // A client certificate is valid only together with its key.
-    for name in [
-        "tls_certificate",
-        "tls_certificate_key",
-        "private_key",
-        "password",
-    ] {
-        fields.remove(name);
-    }
-    if let Some((user, url)) = without_inline_password(text(fields, "connection_url")) {
-        fields.insert("username".into(), user.into());
-        fields.insert("connection_url".into(), url.into());
-    }
-}
-
-/// Returns the user of a URL with a literal or redacted password, and the URL with placeholders.
-fn without_inline_password(url: &str) -> Option<(String, String)> {
-    let start = url.find("://").map_or(0, |index| index + "://".len());
-    let (scheme, rest) = url.split_at_checked(start)?;
-    let (credentials, address) = rest.rsplit_once('@')?;
-    let (user, password) = credentials.split_once(':')?;
-    let url = format!("{scheme}{{{{username}}}}:{{{{password}}}}@{address}");
-    let user = percent_encoding::percent_decode_str(user).decode_utf8_lossy();
-    (!password.contains("{{password}}") && !user.contains("{{")).then(|| (user.into_owned(), url))
-}
-
 /// Drops the schedule on which the source rotates its own credential.
-fn drop_root_rotation(migration: &Migration, record: &mut Record) {
+pub(super) fn drop_root_rotation(migration: &Migration, record: &mut Record) {
     let names = [
         "rotation_period",
         "rotation_policy",
@@ -321,33 +239,4 @@ fn drop_root_rotation(migration: &Migration, record: &mut Record) {
     record
         .fields
         .retain(|name, _| !names.contains(&name.as_str()));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_in_a_connection_url_becomes_a_placeholder() {
-        for (url, expected) in [
-            (
-                "postgresql://a%40b:xxxxx@db/app",
-                Some(("a@b", "postgresql://{{username}}:{{password}}@db/app")),
-            ),
-            (
-                "root:p@ss@tcp(db:3306)/",
-                Some(("root", "{{username}}:{{password}}@tcp(db:3306)/")),
-            ),
-            ("postgresql://{{username}}:{{password}}@db/app", None),
-            ("postgresql://db:5432/app", None),
-        ] {
-            let found = without_inline_password(url);
-            assert_eq!(
-                found
-                    .as_ref()
-                    .map(|(user, url)| (user.as_str(), url.as_str())),
-                expected
-            );
-        }
-    }
 }

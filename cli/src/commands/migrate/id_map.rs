@@ -70,9 +70,36 @@ impl IdMap {
     }
 }
 
+/// Returns the UUIDs in a string, wherever they start.
+pub(super) fn uuids(text: &str) -> impl Iterator<Item = &str> {
+    const LENGTH: usize = 36;
+    let is_uuid = |candidate: &&str| {
+        candidate
+            .bytes()
+            .enumerate()
+            .all(|(index, byte)| match index {
+                8 | 13 | 18 | 23 => byte == b'-',
+                _ => byte.is_ascii_hexdigit(),
+            })
+    };
+    let starts = text
+        .match_indices('-')
+        .filter_map(|(index, _)| index.checked_sub(8));
+    starts
+        .filter_map(|start| text.get(start..start + LENGTH))
+        .filter(is_uuid)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn uuids_are_found_inside_a_segment() {
+        let id = "c9d10594-ff14-c46e-577a-6695a38d628d";
+        let path = format!("é-a/user-{id}_{id}.json/{}", &id[1..]);
+        assert_eq!(uuids(&path).collect::<Vec<_>>(), [id, id]);
+    }
 
     #[test]
     fn whole_identifiers_are_replaced_except_in_the_paths_of_secrets() {

@@ -1,23 +1,38 @@
-//! Copies entities, groups and their aliases. Tenure assigns new IDs, so objects are matched by
-//! name.
+//! Copies entities and groups. Tenure assigns new IDs, so they are matched by name.
 
-use std::{cell::RefCell, collections::HashSet};
+use std::{
+    cell::RefCell,
+    collections::{HashMap, HashSet},
+};
 
-use serde_json::Value;
+use serde_json::json;
+use tenure_core::types::Path;
 
 use super::{
-    compare::{Fields, select, strings, text},
+    aliases::{alias_name, aliases, copy_aliases, mount_of},
+    compare::{Fields, is_set, select, strings, text},
+    dependencies,
     error::{Error, Result},
+    http::check_path,
     migration::Migration,
     mounts::Mount,
     record::Record,
     report::{Kind, Outcome},
+    withdrawal::Withdrawal,
 };
 
 /// The start of the names of the state's entries for IDs. Their `target` is the new ID.
 const ID_ENTRY: &str = "ID ";
 
-pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
+/// The source's entities and groups.
+pub(super) struct Identities {
+    entities: Vec<Fields>,
+    /// The IDs of the entities that an earlier run disabled, and that have not been copied yet.
+    withdrawn: HashSet<String>,
+    groups: HashMap<String, Fields>,
+}
+
+pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities {
     // Policies and groups keep referring to a copy even if this run skips it or fails to read it.
     for (name, entry) in migration.state.under(ID_ENTRY) {
         let old_id = name.trim_start_matches(ID_ENTRY);
@@ -27,9 +42,19 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
             .insert(old_id, Some(&entry.target));
     }
     let entities = read_all(migration, "entity").await;
+    // These stay disabled until their groups and policies have been copied.
+    let withdrawn = entities.iter().filter(|entity| {
+        let last = migration.state.get(&name_of("entity", entity));
+        last.is_some_and(|last| last.source.is_empty())
+    });
+    let withdrawn: HashSet<_> = withdrawn
+        .map(|entity| text(entity, "id").to_owned())
+        .collect();
     let copy_entity = async |entity: &Fields| {
-        let fields = select(entity.clone(), &["metadata", "policies", "disabled"]);
-        copy_owner(migration, mounts, "entity", entity, fields).await;
+        if !withdrawn.contains(text(entity, "id")) {
+            copy_owner(migration, "entity", entity, None).await;
+            copy_aliases(migration, mounts, "entity", entity).await;
+        }
     };
     migration
         .for_each("identity/entity", &entities, copy_entity)
@@ -37,6 +62,14 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
 
     // A group is written with the IDs of its member groups, so those are copied first.
     let mut groups = read_all(migration, "group").await;
+    let by_id = groups
+        .iter()
+        .map(|group| (text(group, "id").to_owned(), group.clone()));
+    let identities = Identities {
+        entities,
+        withdrawn,
+        groups: by_id.collect(),
+    };
     while !groups.is_empty() {
         let waiting: HashSet<_> = groups
             .iter()
@@ -50,20 +83,124 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
             ready = std::mem::take(&mut rest);
         }
         let copy_group = async |group: &Fields| {
-            copy_owner(
-                migration,
-                mounts,
-                "group",
-                group,
-                group_fields(migration, group),
-            )
-            .await;
+            copy_owner(migration, "group", group, None).await;
+            copy_aliases(migration, mounts, "group", group).await;
         };
         migration
             .for_each("identity/group", &ready, copy_group)
             .await;
         groups = rest;
     }
+    identities
+}
+
+impl Identities {
+    /// Disables each entity that lacks a policy or a group. Where that is not enough, because a
+    /// login would not find the entity or its external group, blocks the auth method.
+    pub async fn enforce_dependencies(&self, migration: &Migration, mounts: &[Mount]) {
+        let mut pending = Vec::new();
+        for entity in &self.entities {
+            let name = name_of("entity", entity);
+            let policies = dependencies::on_policies(migration, strings(entity, "policies"));
+            let groups = self.group_failure(migration, strings(entity, "group_ids"));
+            let mut blocker = dependencies::worst(policies.into_iter().chain(groups));
+            // This run wrote the entity before it knew of the failure.
+            if let Some(error) = &mut blocker {
+                error.is_rejection |= migration.has_written(&name);
+            }
+            let must_disable = blocker.as_ref().is_some_and(|error| error.is_rejection);
+            if self.is_withdrawn(entity) || must_disable && migration.failure(&name).is_none() {
+                pending.push((entity, blocker));
+            }
+        }
+        let settle = async |(entity, blocker): &(&Fields, Option<Error>)| {
+            copy_owner(migration, "entity", entity, blocker.clone()).await;
+            if self.is_withdrawn(entity) {
+                copy_aliases(migration, mounts, "entity", entity).await;
+            }
+        };
+        migration
+            .for_each("identity/entity", &pending, settle)
+            .await;
+        self.block_mounts(migration, mounts);
+    }
+
+    fn is_withdrawn(&self, entity: &Fields) -> bool {
+        self.withdrawn.contains(text(entity, "id"))
+    }
+
+    fn block_mounts(&self, migration: &Migration, mounts: &[Mount]) {
+        let block = |alias: &Fields, error: Option<Error>| {
+            if let Some(mount) = mount_of(mounts, alias) {
+                dependencies::block_mount(migration, mount, error);
+            }
+        };
+        for entity in &self.entities {
+            let has_copy = migration.ids.borrow().get(text(entity, "id")).is_some();
+            for alias in aliases(entity) {
+                let step = match has_copy {
+                    true => alias_name("entity", alias),
+                    false => name_of("entity", entity),
+                };
+                block(alias, dependencies::on(migration, &step));
+            }
+        }
+        for (id, group) in &self.groups {
+            for alias in aliases(group) {
+                block(alias, self.group_failure(migration, [id.as_str()]));
+                block(
+                    alias,
+                    dependencies::on(migration, &alias_name("group", alias)),
+                );
+            }
+        }
+        // An entity or group that could not be read may restrict any login.
+        for directory in ["identity/entity/id/", "identity/group/id/"] {
+            let unread = migration.failure_under(directory);
+            let error = unread.and_then(|name| dependencies::on(migration, &name));
+            for mount in mounts.iter().filter(|mount| mount.is_auth()) {
+                dependencies::block_mount(migration, mount, error.clone());
+            }
+        }
+    }
+
+    /// Returns the error for a member of these groups, if one of them, of their ancestors or of
+    /// their policies has failed.
+    fn group_failure<'a>(
+        &'a self,
+        migration: &Migration,
+        ids: impl IntoIterator<Item = &'a str>,
+    ) -> Option<Error> {
+        let groups = with_ancestors(&self.groups, ids).into_iter();
+        let errors = groups.flat_map(|group| {
+            let policies = dependencies::on_policies(migration, strings(group, "policies"));
+            [
+                dependencies::on(migration, &name_of("group", group)),
+                policies,
+            ]
+        });
+        dependencies::worst(errors.flatten())
+    }
+}
+
+/// Returns the groups with these IDs, and all groups that contain one of them.
+pub(super) fn with_ancestors<'a>(
+    groups: &'a HashMap<String, Fields>,
+    ids: impl IntoIterator<Item = &'a str>,
+) -> Vec<&'a Fields> {
+    let (mut found, mut seen, mut pending) = (Vec::new(), HashSet::new(), Vec::from_iter(ids));
+    while let Some(id) = pending.pop() {
+        if let Some(group) = groups.get(id).filter(|_| seen.insert(id)) {
+            pending.extend(strings(group, "parent_group_ids"));
+            found.push(group);
+        }
+    }
+    found
+}
+
+/// Returns the report's name for an `entity` or `group`.
+pub(super) fn name_of(owner: &str, object: &Fields) -> String {
+    format!("identity/{owner}/name/{}", text(object, "name"))
 }
 
 /// Reads every `entity` or `group` of the source.
@@ -88,7 +225,14 @@ async fn read_all(migration: &Migration, owner: &str) -> Vec<Fields> {
 fn group_fields(migration: &Migration, group: &Fields) -> Fields {
     let mut fields = select(group.clone(), &["metadata", "policies", "type"]);
     if text(group, "type") == "external" {
-        // Logins maintain the members.
+        if is_set(group, "member_entity_ids") && is_set(group, "alias") {
+            migration.not_copied(
+                &name_of("group", group),
+                "Only a login can add a member to an external group, so its members join it again \
+                 at their next login through its auth method.",
+                "Have its members log in that way before they use another auth method.",
+            );
+        }
         return fields;
     }
     for list in ["member_entity_ids", "member_group_ids"] {
@@ -98,7 +242,7 @@ fn group_fields(migration: &Migration, group: &Fields) -> Fields {
         let members: Vec<_> = members.map(|id| ids.get(id)).collect();
         if members.contains(&None) {
             migration.differs(
-                &format!("identity/group/name/{}", text(group, "name")),
+                &name_of("group", group),
                 "Some members of the group are missing, because they were not copied.",
                 "Copy those entities and groups, and run the migration again.",
             );
@@ -110,132 +254,65 @@ fn group_fields(migration: &Migration, group: &Fields) -> Fields {
     fields
 }
 
-/// Copies an `entity` or `group`, and then its aliases.
-async fn copy_owner(
-    migration: &Migration,
-    mounts: &[Mount],
-    owner: &str,
-    object: &Fields,
-    fields: Fields,
-) {
-    let kind = if owner == "group" {
-        Kind::Groups
-    } else {
-        Kind::Entities
+/// Returns the record of an `entity` or `group`.
+async fn owner_record(migration: &Migration, owner: &str, object: &Fields) -> Result<Record> {
+    let name = name_of(owner, object);
+    let mut record = match owner {
+        "group" => Record::at(&name, group_fields(migration, object)),
+        _ => Record {
+            withdrawal: Withdrawal::CreateDisabled(json!({ "disabled": true })),
+            ..Record::at(
+                &name,
+                select(object.clone(), &["metadata", "policies", "disabled"]),
+            )
+        },
+    };
+    if check_path(&name).is_err() || Path::parse_logical(&name).is_err() {
+        // A name such as `/engineering/platform` cannot be part of a path, so it goes in the body.
+        let criteria = select(object.clone(), &["name"]);
+        let found = migration
+            .target
+            .lookup(owner, criteria.clone().into())
+            .await?;
+        let by_id = |object: &Fields| format!("identity/{owner}/id/{}", text(object, "id"));
+        record.read_path = found.as_ref().map(by_id);
+        record.source_path = Some(by_id(object));
+        record.write_path = format!("identity/{owner}");
+        record.on_write = criteria;
+    }
+    Ok(record)
+}
+
+/// Copies an `entity` or `group`, and records its ID in Tenure. `blocker` is that of [`Record`].
+async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker: Option<Error>) {
+    let kind = match owner {
+        "group" => Kind::Groups,
+        _ => Kind::Entities,
     };
     let old_id = text(object, "id");
-    let path = format!("identity/{owner}/name/{}", text(object, "name"));
+    let id_entry = format!("{ID_ENTRY}{old_id}");
     let copy = async {
-        let (outcome, id) = Record::at(&path, fields).copy(migration).await?;
-        // In a dry run, the old ID stands in for the one that Tenure would assign.
-        let planned = (outcome == Outcome::Created).then_some(old_id);
-        migration
-            .ids
-            .borrow_mut()
-            .insert(old_id, id.as_deref().or(planned));
-        let name = format!("{ID_ENTRY}{old_id}");
-        match id {
-            Some(id) => migration.remember(&name, "", &id, None)?,
-            None => migration.state.set(&name, None)?,
-        }
-        Ok(outcome)
-    };
-    if migration.copy(kind, &path, copy).await.is_none() {
-        return;
-    }
-    let Some(new_id) = migration.ids.borrow().get(old_id) else {
-        return;
-    };
-    for alias in aliases(object) {
-        // The alias's name is not reported, because it can be a role ID.
-        let name = format!("identity/{owner}-alias/id/{}", text(alias, "id"));
-        let mount = mounts
-            .iter()
-            .find(|mount| mount.accessor == text(alias, "mount_accessor"));
-        let Some(mount) = mount.filter(|mount| mount.is_ready) else {
-            migration.not_copied(
-                &path,
-                "It has an alias in an auth method that was not copied.",
-                "Add an alias in the auth method that replaces it.",
-            );
-            continue;
+        let mut record = owner_record(migration, owner, object).await?;
+        record.blocker = blocker;
+        let (result, id) = match record.copy(migration).await {
+            Ok((outcome, id)) => (Ok(outcome), id),
+            // A disabled entity needs its aliases, so that its logins are denied.
+            Err(error) if error.is_rejection => {
+                let (_, copy) = record.read(migration).await?;
+                (Err(error), copy.map(|copy| text(&copy, "id").to_owned()))
+            }
+            Err(error) => return Err(error),
         };
-        if mount.backend == "aws" {
-            migration.differs(
-                &mount.path,
-                "Tenure names AWS aliases by the principal's unique ID, so logins may not find \
-                 the copied aliases.",
-                "Rename each alias to the unique ID of its IAM user or role.",
-            );
+        // In a dry run, the old ID stands in for the one that Tenure would assign.
+        let is_planned = !matches!(result, Ok(Outcome::Skipped))
+            && (migration.rehearsal.as_ref()).is_some_and(|run| run.state.get(&id_entry).is_some());
+        let new_id = id.as_deref().or(is_planned.then_some(old_id));
+        migration.ids.borrow_mut().insert(old_id, new_id);
+        match id {
+            Some(id) => migration.remember(&id_entry, "", &id, None)?,
+            None => migration.state.set(&id_entry, None)?,
         }
-        let copy = copy_alias(migration, owner, &name, alias, &new_id);
-        migration.copy(Kind::Aliases, &name, copy).await;
-    }
-}
-
-/// Returns an entity's aliases, or a group's alias.
-fn aliases(object: &Fields) -> impl Iterator<Item = &Fields> {
-    let list = object.get("aliases").and_then(Value::as_array);
-    let aliases = list.into_iter().flatten().chain(object.get("alias"));
-    aliases
-        .filter_map(Value::as_object)
-        .filter(|alias| !text(alias, "id").is_empty())
-}
-
-async fn copy_alias(
-    migration: &Migration,
-    owner: &str,
-    name: &str,
-    alias: &Fields,
-    owner_id: &str,
-) -> Result<Outcome> {
-    let old_accessor = text(alias, "mount_accessor");
-    let accessor = migration
-        .ids
-        .borrow()
-        .get(old_accessor)
-        .ok_or_else(Error::source_changed)?;
-    // In a dry run, the auth method may not exist yet.
-    let found = match migration.options.dry_run && accessor == old_accessor {
-        true => None,
-        false => {
-            migration
-                .target
-                .lookup(owner, &accessor, text(alias, "name"))
-                .await?
-        }
+        result
     };
-    let found: Fields = found
-        .map(|data| data.parse())
-        .transpose()?
-        .unwrap_or_default();
-    let found = aliases(&found).find(|alias| text(alias, "mount_accessor") == accessor);
-    let directory = format!("identity/{owner}-alias");
-    let mut path = found.map(|found| format!("{directory}/id/{}", text(found, "id")));
-    let last = migration.state.get(name);
-    match last.as_ref().and_then(|last| last.paths.as_ref()) {
-        // The alias may have been renamed on the source.
-        Some((_, copy)) if path.is_none() && migration.target.read(copy).await?.is_some() => {
-            path = Some(copy.clone());
-        }
-        _ => {}
-    }
-    let mut fields = select(alias.clone(), &["name", "custom_metadata"]);
-    fields.insert("canonical_id".into(), owner_id.into());
-    fields.insert("mount_accessor".into(), accessor.into());
-    let mut record = Record {
-        write_path: path.clone().unwrap_or(directory),
-        read_path: path,
-        normalize: lowercase_name,
-        ..Record::at(name, fields)
-    };
-    // Tenure stores the names of case-insensitive auth methods in lower case.
-    record.on_write = select(record.fields.clone(), &["name"]);
-    lowercase_name(&mut record.fields);
-    Ok(record.copy(migration).await?.0)
-}
-
-fn lowercase_name(fields: &mut Fields) {
-    let name = text(fields, "name").to_lowercase();
-    fields.insert("name".into(), name.into());
+    migration.copy(kind, &name_of(owner, object), copy).await;
 }

@@ -8,11 +8,12 @@ use tenure_core::types::limits::KV_VERSIONS_DEFAULT;
 use zeroize::Zeroizing;
 
 use super::{
-    compare::{Fields, is_empty, is_same_secret, select},
+    compare::{Fields, is_empty, is_same_secret, select, without_html_escapes},
     decision::{Comparison, Observed},
     error::{Error, Result},
     fields::limit_versions,
     http::Data,
+    id_map::uuids,
     kv_plan::{History, PLACEHOLDER, Plan, VERSIONS_MAX, Version},
     migration::Migration,
     mounts::Mount,
@@ -74,8 +75,8 @@ async fn read_version_limit(migration: &Migration, mount: &Mount) -> Result<u64>
 }
 
 /// Reports a path that a policy template such as `{{identity.entity.id}}` no longer matches.
-fn report_ids_in_path(migration: &Migration, name: &str) {
-    for segment in name.split('/') {
+pub(super) fn report_ids_in_path(migration: &Migration, name: &str) {
+    for segment in uuids(name) {
         let Some(new) = migration.ids.borrow().get(segment) else {
             continue;
         };
@@ -111,7 +112,8 @@ async fn copy_unversioned(migration: &Migration, path: &str) -> Result<Outcome> 
     if let Some(outcome) = migration.resolve(path, &observed, paths.clone())? {
         return Ok(outcome);
     }
-    migration.target.write_text(path, wanted.text()).await?;
+    let body = without_html_escapes(wanted.text());
+    migration.target.write_text(path, &body).await?;
     let written = migration.target.read(path).await?.filter(is_copy);
     let written = written.ok_or_else(|| Error::not_verified("its data"))?;
     migration.remember(path, observed.source, &fingerprint(&written), paths)?;
@@ -217,7 +219,15 @@ impl VersionedSecret<'_> {
         migration.state.set(name, Some(unfinished))?;
         let written = self
             .write(&source, found.is_some().then_some(&target), &plan)
-            .await?;
+            .await;
+        // Part of a history would present an old version or a placeholder as the current one.
+        if written.as_ref().is_err_and(|error| error.is_rejection)
+            && (found.is_none() || plan.rebuild)
+        {
+            migration.target.delete(&self.endpoint("metadata")).await?;
+            migration.state.set(name, None)?;
+        }
+        let written = written?;
         migration.remember(
             name,
             &source_print,
@@ -296,6 +306,8 @@ impl VersionedSecret<'_> {
         }
         for number in plan.append.clone() {
             let (data, cas) = (source.data(number).unwrap_or(PLACEHOLDER), number - 1);
+            let data = without_html_escapes(data);
+            let data = data.as_str();
             let body = Zeroizing::new(format!(r#"{{"options":{{"cas":{cas}}},"data":{data}}}"#));
             target.write_text(&self.endpoint("data"), &body).await?;
         }

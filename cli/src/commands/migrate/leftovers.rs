@@ -2,13 +2,19 @@
 
 use std::collections::HashSet;
 
+use serde_json::Value;
+
 use super::{
-    compare::Fields, error::Result, migration::Migration, mounts::Mount, record::fingerprint,
+    compare::{Fields, is_set},
+    error::{Error, Result},
+    migration::Migration,
+    mounts::Mount,
+    record::fingerprint,
     state::Entry,
 };
 
 /// The directories outside mounts whose objects are not copied, with the problem and the remedy.
-const UNSUPPORTED: [(&str, &str, &str); 8] = [
+const UNSUPPORTED: [(&str, &str, &str); 9] = [
     (
         "sys/namespaces/",
         "Tenure has no namespaces.",
@@ -23,6 +29,11 @@ const UNSUPPORTED: [(&str, &str, &str); 8] = [
         "Tenure has no MFA, so these logins need no second factor.",
         "Use an OIDC provider that enforces MFA, and disable the other auth methods.",
     ),
+    (
+        "sys/storage/raft/snapshot-auto/config/",
+        "Snapshot schedules are part of each Tenure node's configuration.",
+        "Add a schedule to the configuration file.",
+    ),
     ("identity/oidc/role/", IDENTITY_TOKENS.0, IDENTITY_TOKENS.1),
     (
         "identity/oidc/client/",
@@ -30,6 +41,11 @@ const UNSUPPORTED: [(&str, &str, &str); 8] = [
         IDENTITY_TOKENS.1,
     ),
 ];
+const HEADERS: &str = "sys/config/auditing/request-headers";
+/// The headers that Vault audits without being configured to.
+const BUILT_IN_HEADERS: [&str; 3] = ["correlation-id", "user-agent", "x-correlation-id"];
+const DELETED: &str =
+    "It was deleted on the source after it was copied, and still exists in Tenure.";
 const SENTINEL: (&str, &str) = (
     "Tenure does not enforce Sentinel policies.",
     "Express the restrictions in ACL policies.",
@@ -70,6 +86,50 @@ pub(super) async fn report_unsupported(migration: &Migration) {
         Ok(())
     };
     migration.step("sys/audit", devices).await;
+    migration
+        .step(HEADERS, report_audited_headers(migration))
+        .await;
+    let remedy = "Add the CORS headers in a proxy in front of Tenure.";
+    report_enabled(
+        migration,
+        "sys/config/cors",
+        "Tenure does not support CORS.",
+        remedy,
+    )
+    .await;
+}
+
+/// Reports the headers that the source audits and Tenure does not.
+async fn report_audited_headers(migration: &Migration) -> Result<()> {
+    let Some(source) = optional(migration, HEADERS, migration.source.read(HEADERS).await)? else {
+        return Ok(());
+    };
+    let target = migration.target.read(HEADERS).await?;
+    let source: Value = source.parse()?;
+    let target: Value = target.ok_or_else(Error::malformed)?.parse()?;
+    for (name, settings) in source["headers"].as_object().into_iter().flatten() {
+        let is_built_in = BUILT_IN_HEADERS.contains(&name.as_str()) && settings["hmac"] == false;
+        if !is_built_in && target["headers"][name] != *settings {
+            migration.not_copied(
+                &format!("{HEADERS}/{name}"),
+                "Audited request headers are not copied.",
+                "Write the same path and hmac setting to Tenure.",
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Reports a feature that Tenure lacks, if the source's settings at `path` enable it.
+pub(super) async fn report_enabled(migration: &Migration, path: &str, problem: &str, remedy: &str) {
+    let read = async {
+        let settings = optional(migration, path, migration.source.read(path).await)?;
+        settings.map(|data| data.parse::<Fields>()).transpose()
+    };
+    let settings = migration.step(path, read).await.flatten();
+    if settings.is_some_and(|settings| is_set(&settings, "enabled")) {
+        migration.not_copied(path, problem, remedy);
+    }
 }
 
 /// Reports each object in one of the source's directories as not copied.
@@ -112,6 +172,9 @@ pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
     for (name, entry) in &unseen {
         // If a mount is gone, its clients have probably moved, and Tenure has the only copy.
         let is_in_mount = |mount: &Mount| name.starts_with(&mount.path);
+        let is_in_transit = |mount: &Mount| {
+            mount.backend == "transit" && name.starts_with(&format!("{}keys/", mount.path))
+        };
         let has_mount = name.starts_with("sys/")
             || name.starts_with("identity/")
             || mounts.iter().any(is_in_mount);
@@ -121,6 +184,11 @@ pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
                 "The mount no longer exists on the source.",
                 "If it is no longer needed, disable it in Tenure.",
             ),
+            None if mounts.iter().any(is_in_transit) => {
+                migration
+                    .step(name, report_deleted_key(migration, name))
+                    .await;
+            }
             // An alias that was created again has a new name here, but the same copy.
             Some(paths) if has_mount && !in_use.contains(&paths.1) => {
                 candidates.push((name, entry, paths))
@@ -138,6 +206,17 @@ pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
         .await;
 }
 
+/// Reports a transit key that only Tenure still has. Deleting it could make data unreadable.
+async fn report_deleted_key(migration: &Migration, path: &str) -> Result<()> {
+    if migration.source.read(path).await?.is_none() && migration.target.read(path).await?.is_some()
+    {
+        let remedy =
+            "-prune deletes no transit keys. If it is no longer needed, delete it in Tenure.";
+        migration.differs(path, DELETED, remedy);
+    }
+    Ok(())
+}
+
 async fn handle_one(
     migration: &Migration,
     name: &str,
@@ -149,12 +228,10 @@ async fn handle_one(
         return Ok(());
     }
     if let Some(copy) = migration.target.read(target_path).await? {
-        let problem =
-            "It was deleted on the source after it was copied, and still exists in Tenure.";
         if fingerprint(migration, name, &copy)? != entry.target {
             migration.differs(
                 name,
-                problem,
+                DELETED,
                 "If it is no longer needed, delete it in Tenure.",
             );
             return Ok(());
@@ -162,7 +239,7 @@ async fn handle_one(
         if !migration.options.prune {
             migration.differs(
                 name,
-                problem,
+                DELETED,
                 "To delete it, run the migration with -prune.",
             );
             return Ok(());

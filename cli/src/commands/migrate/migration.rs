@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::HashSet,
+    collections::{BTreeMap, HashMap},
     time::{Duration, Instant},
 };
 
@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 
 use super::{
     decision::{Decision, Observed},
-    error::Result,
+    error::{Error, Result},
     http::check_path,
     id_map::IdMap,
     report::{Kind, Level, Outcome, Summary},
@@ -25,16 +25,21 @@ use crate::{console::Console, output::escape_controls};
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The flags that control what is written.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(super) struct Options {
     /// Report what would be copied, and write nothing
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Also replace objects that were created, changed or deleted in Tenure. Mounts and transit key
-    /// versions are never replaced
+    /// Also replace objects that were created, changed or deleted in Tenure. Mounts, transit key
+    /// versions and credentials that you wrote are never replaced
     #[arg(long)]
-    pub overwrite: bool,
+    overwrite: bool,
+
+    /// Apply -overwrite only to this path and everything under it, as the report names it. Can be
+    /// repeated
+    #[arg(long, value_name = "PATH", conflicts_with = "overwrite")]
+    overwrite_path: Vec<String>,
 
     /// Delete unchanged copies of objects that have since been deleted on the source, except mounts
     /// and transit keys
@@ -57,9 +62,16 @@ pub(super) struct Migration {
     pub state: State,
     pub options: Options,
     pub ids: RefCell<IdMap>,
+    /// Whether the target is the temporary server of a dry run.
+    pub is_rehearsal: bool,
+    /// In a dry run: the finished run against the temporary server.
+    pub rehearsal: Option<Box<Self>>,
+    /// The failures that keep a mount's roles from being copied, by the mount's path.
+    pub blocked_mounts: RefCell<HashMap<String, Error>>,
     summary: RefCell<Summary>,
-    /// The objects that this run found on the source.
-    seen: RefCell<HashSet<String>>,
+    /// The objects that this run found on the source, with their outcomes.
+    seen: RefCell<HashMap<String, (Kind, Option<Outcome>)>>,
+    failures: RefCell<BTreeMap<String, Error>>,
     is_stopped: Cell<bool>,
 }
 
@@ -71,6 +83,10 @@ impl Migration {
             state,
             options,
             ids: RefCell::default(),
+            is_rehearsal: false,
+            rehearsal: None,
+            blocked_mounts: RefCell::default(),
+            failures: RefCell::default(),
             summary: RefCell::default(),
             seen: RefCell::default(),
             is_stopped: Cell::new(false),
@@ -78,22 +94,70 @@ impl Migration {
     }
 
     pub fn finish(self) -> Summary {
-        let mut summary = self.summary.into_inner();
+        let seen = self.seen.take();
+        let mut summary = self.summary.take();
+        for (name, (kind, outcome)) in seen {
+            if outcome.is_some() || self.failure(&name).is_some() {
+                summary.count(kind, outcome);
+            }
+        }
         summary.dry_run = self.options.dry_run;
         summary
     }
 
     /// Returns whether steps for this object are not run.
     pub fn skips(&self, name: &str) -> bool {
-        let covers = |excluded: &String| {
-            let rest = name.strip_prefix(excluded.trim_matches('/'));
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        self.is_stopped.get() || self.options.exclude.iter().any(covers)
+        self.is_stopped.get() || is_under_any(name, &self.options.exclude)
+    }
+
+    /// Returns whether changes to this object in Tenure may be replaced.
+    pub fn overwrites(&self, name: &str) -> bool {
+        self.options.overwrite || is_under_any(name, &self.options.overwrite_path)
     }
 
     pub fn has_seen(&self, name: &str) -> bool {
-        self.seen.borrow().contains(name)
+        self.seen.borrow().contains_key(name)
+    }
+
+    /// Calls `visit` with the name, kind and outcome of each object found so far.
+    pub fn visit_seen(&self, mut visit: impl FnMut(&str, Kind, Option<Outcome>)) {
+        for (name, (kind, outcome)) in self.seen.borrow().iter() {
+            visit(name, *kind, *outcome);
+        }
+    }
+
+    /// Returns whether this run wrote the object or, in a dry run, would write it.
+    pub fn has_written(&self, name: &str) -> bool {
+        let outcome = self
+            .seen
+            .borrow()
+            .get(name)
+            .and_then(|(_, outcome)| *outcome);
+        outcome.is_some_and(Outcome::is_write)
+    }
+
+    /// Returns the error of the step with this name, if it failed.
+    pub fn failure(&self, name: &str) -> Option<Error> {
+        self.failures.borrow().get(name).cloned()
+    }
+
+    /// Returns the name of a failed step that starts with `prefix`.
+    pub fn failure_under(&self, prefix: &str) -> Option<String> {
+        let failures = self.failures.borrow();
+        let (name, _) = failures.range(prefix.to_owned()..).next()?;
+        name.starts_with(prefix).then(|| name.clone())
+    }
+
+    /// Returns the error that stopped the run, if one did.
+    pub fn fatal_error(&self) -> Option<Error> {
+        let failures = self.failures.borrow();
+        failures.values().find(|error| error.is_fatal).cloned()
+    }
+
+    /// Fails if this is a dry run, and the object failed in its rehearsal.
+    pub fn check_rehearsal(&self, name: &str) -> Result<()> {
+        let failure = (self.rehearsal.as_ref()).and_then(|rehearsal| rehearsal.failure(name));
+        failure.map_or(Ok(()), Err)
     }
 
     /// Runs a step for an object unless it is excluded, and reports its failure.
@@ -110,6 +174,7 @@ impl Migration {
             let mut summary = self.summary.borrow_mut();
             summary.add(Level::Failed, name, &error.problem, &error.remedy);
         }
+        self.failures.borrow_mut().insert(name.to_owned(), error);
         None
     }
 
@@ -120,19 +185,22 @@ impl Migration {
         name: &str,
         step: impl Future<Output = Result<Outcome>>,
     ) -> Option<Outcome> {
-        self.seen.borrow_mut().insert(name.to_owned());
-        if self.skips(name) {
-            return None;
-        }
         let checked = async {
             // Only a mount's name ends in a slash, and an object with an empty name would too.
-            if kind != Kind::Mounts {
+            // Entities and groups can have any name.
+            if !matches!(kind, Kind::Mounts | Kind::Entities | Kind::Groups) {
                 check_path(name)?;
             }
-            step.await
+            let outcome = step.await?;
+            if outcome.is_write() {
+                self.check_rehearsal(name)?;
+            }
+            Ok(outcome)
         };
         let outcome = self.step(name, checked).await;
-        self.summary.borrow_mut().count(kind, outcome);
+        self.seen
+            .borrow_mut()
+            .insert(name.to_owned(), (kind, outcome));
         outcome
     }
 
@@ -146,7 +214,7 @@ impl Migration {
     ) -> Result<Option<Outcome>> {
         let last = self.state.get(name);
         Ok(
-            match observed.decide(last.as_ref(), self.options.overwrite)? {
+            match observed.decide(last.as_ref(), self.overwrites(name))? {
                 Decision::Skip => Some(Outcome::Unchanged),
                 Decision::Adopt => {
                     self.remember(name, observed.source, observed.target, paths)?;
@@ -156,7 +224,7 @@ impl Migration {
                     self.differs(
                     name,
                     "It was changed or deleted in Tenure after it was copied, and stays that way.",
-                    "To copy it again, use -overwrite.",
+                    "To copy it again, use -overwrite-path=PATH.",
                 );
                     Some(Outcome::Skipped)
                 }
@@ -188,6 +256,10 @@ impl Migration {
         self.summary.borrow_mut().pruned += 1;
     }
 
+    pub fn count_compared(&self) {
+        self.summary.borrow_mut().compared += 1;
+    }
+
     /// Reports that an object behaves differently in Tenure.
     pub fn differs(&self, name: &str, problem: &str, remedy: &str) {
         self.note(Level::Differs, name, problem, remedy);
@@ -203,7 +275,8 @@ impl Migration {
         self.note(Level::NotCopied, name, problem, remedy);
     }
 
-    fn note(&self, level: Level, name: &str, problem: &str, remedy: &str) {
+    /// Reports a finding, unless its object is excluded.
+    pub fn note(&self, level: Level, name: &str, problem: &str, remedy: &str) {
         if !self.skips(name) {
             self.summary.borrow_mut().add(level, name, problem, remedy);
         }
@@ -256,4 +329,12 @@ impl Migration {
         objects.sort_unstable();
         objects
     }
+}
+
+/// Returns whether a name equals one of these paths, or is under one.
+fn is_under_any(name: &str, paths: &[String]) -> bool {
+    paths.iter().any(|path| {
+        let rest = name.strip_prefix(path.trim_matches('/'));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    })
 }

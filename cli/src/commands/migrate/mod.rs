@@ -2,11 +2,18 @@
 //!
 //! Every object goes through the same steps: read it from both servers, decide whether it may be
 //! written (`decision`), write it, read it back, and record both sides' fingerprints (`state`).
+//! An object is withheld if one that restricts it has failed (`dependencies`). At the end, `access`
+//! compares the capabilities on both servers. A dry run first writes everything to a temporary
+//! server (`rehearsal`).
 
+mod access;
+mod aliases;
 mod backends;
 mod compare;
 mod connect;
+mod database;
 mod decision;
+mod dependencies;
 mod error;
 mod fields;
 mod http;
@@ -19,11 +26,13 @@ mod migration;
 mod mounts;
 mod policies;
 mod record;
+mod rehearsal;
 mod report;
 mod source;
 mod state;
 mod target;
 mod transit;
+mod withdrawal;
 
 use std::path::PathBuf;
 
@@ -32,6 +41,8 @@ use clap::Args;
 use self::{
     connect::SourceArgs,
     migration::{Migration, Options},
+    mounts::Mount,
+    rehearsal::TemporaryServer,
     state::State,
 };
 use super::common::Context;
@@ -48,8 +59,11 @@ the source. It updates its own copies, and reports a conflict for anything else 
 The VAULT_ and BAO_ variables and ~/.vault-token apply only to the source. Tenure is selected only
 by the connection flags, the TENURE_ variables and ~/.tenure-token.
 
-The report lists what failed, what cannot be copied and what behaves differently, each with a
-remedy. The exit code is 2 if anything failed or is in conflict.";
+The report lists what failed, what cannot be copied, what behaves differently and whose access
+differs, each with a remedy. The exit code is 2 if anything failed, is in conflict, or has more
+access than on the source.
+
+A dry run rehearses the migration on a temporary server, which stores its encrypted data in TMPDIR.";
 
 /// Flags of `tenure migrate`.
 #[derive(Args, Debug)]
@@ -79,8 +93,30 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
     let path = path.ok_or_else(|| Failure::local("Error: HOME is not set; use -state"))?;
     let state = State::open(&path, &servers.pair, &servers.state_key, dry_run)
         .map_err(|error| Failure::local(format!("Error in {}: {error}", path.display())))?;
-    let migration = Migration::new(servers.source, servers.target, state, args.options);
-    copy_all(&migration).await;
+    let mut migration = Migration::new(servers.source, servers.target, state, args.options);
+    // The server must run until access has been compared.
+    let mut server = None;
+    if dry_run {
+        let started = TemporaryServer::start(&migration.target).await?;
+        let rehearsal = server.insert(started).migration(&migration)?;
+        context.console.error("Rehearsing on a temporary server");
+        copy_all(&rehearsal).await;
+        if let Some(error) = rehearsal.fatal_error() {
+            migration
+                .step::<()>("The rehearsal", async { Err(error) })
+                .await;
+        }
+        migration.rehearsal = Some(Box::new(rehearsal));
+        context.console.error("Comparing with Tenure");
+    }
+    if let Some(mounts) = copy_all(&migration).await {
+        leftovers::report_unsupported(&migration).await;
+        leftovers::handle_deleted(&migration, &mounts).await;
+        access::compare(&migration, &mounts).await;
+    }
+    if let Some(server) = server {
+        server.stop().await;
+    }
     let summary = migration.finish();
     args.output
         .show(&summary.report()?, context.env, context.console)?;
@@ -91,16 +127,14 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
 }
 
 /// Copies everything, in dependency order: policies refer to mount accessors and identity IDs, and
-/// a role must not allow logins before its policies exist.
-async fn copy_all(migration: &Migration) {
-    let Some(mounts) = mounts::copy(migration).await else {
-        return;
-    };
-    identity::copy(migration, &mounts).await;
+/// a role must not allow logins before its policies exist. Returns the source's mounts.
+async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
+    let mounts = mounts::copy(migration).await?;
+    let identities = identity::copy(migration, &mounts).await;
     policies::copy(migration, &mounts).await;
+    identities.enforce_dependencies(migration, &mounts).await;
     for mount in mounts.iter().filter(|mount| mount.is_ready) {
         backends::copy(migration, mount).await;
     }
-    leftovers::report_unsupported(migration).await;
-    leftovers::handle_deleted(migration, &mounts).await;
+    Some(mounts)
 }

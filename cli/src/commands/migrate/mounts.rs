@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tenure_core::types::limits::MOUNT_DESCRIPTION_BYTES_MAX;
 
 use super::{
     compare::{Fields, is_equivalent, is_set, select, text},
+    dependencies,
     error::{Error, Result},
     migration::Migration,
     record::Record,
@@ -26,11 +28,14 @@ const AUTH_METHODS: [&str; 8] = [
 ];
 /// The engines that every server has, and that cannot be mounted.
 const BUILT_IN_ENGINES: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];
+/// Tenure's setting for matching aliases in any case, as Vault and OpenBao always do.
+pub(super) const ALIAS_CASE: &str = "case_insensitive_aliases";
 /// The settings that can be changed after a mount is created.
-const TUNABLE: [&str; 10] = [
+const TUNABLE: [&str; 11] = [
     "allowed_response_headers",
     "audit_non_hmac_request_keys",
     "audit_non_hmac_response_keys",
+    ALIAS_CASE,
     "default_lease_ttl",
     "description",
     "listing_visibility",
@@ -78,7 +83,7 @@ impl Mount {
     }
 
     /// Returns the path that creates and describes the mount.
-    fn api_path(&self) -> String {
+    pub fn api_path(&self) -> String {
         let prefix = if self.is_auth() { "sys" } else { "sys/mounts" };
         format!("{prefix}/{}", self.path.trim_end_matches('/'))
     }
@@ -115,6 +120,7 @@ pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         } else if BUILT_IN_ENGINES.contains(&mount.backend.as_str()) {
             continue;
         }
+        adapt(migration, mount);
         let outcome = migration
             .copy(
                 Kind::Mounts,
@@ -131,6 +137,34 @@ pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         .step("sys/mounts/cubbyhole/tune", compare_system_ttls(migration))
         .await;
     Some(mounts)
+}
+
+/// Gives a mount the settings with which Tenure accepts it, and treats it as the source does.
+fn adapt(migration: &Migration, mount: &mut Mount) {
+    if mount.is_auth() && mount.backend != "token" && !migration.source.is_tenure {
+        mount.entry.insert(ALIAS_CASE.into(), true.into());
+    }
+    let original = text(&mount.entry, "description");
+    let mut description = String::new();
+    for letter in original.chars() {
+        if description.len() + letter.len_utf8() > MOUNT_DESCRIPTION_BYTES_MAX {
+            break;
+        }
+        if !letter.is_control() || letter.is_ascii_whitespace() {
+            description.push(letter);
+        }
+    }
+    if description != original {
+        migration.differs(
+            &mount.path,
+            &format!(
+                "Its description is limited to {MOUNT_DESCRIPTION_BYTES_MAX} bytes of text, and \
+                 the rest is dropped."
+            ),
+            "Shorten the description on the source.",
+        );
+        mount.entry.insert("description".into(), description.into());
+    }
 }
 
 async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) -> Result<Outcome> {
@@ -159,14 +193,12 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
         return Ok(Outcome::Unchanged);
     }
     // Copies in an earlier mount at this path are gone.
-    let earlier = migration
-        .state
-        .under(&mount.path)
-        .into_iter()
-        .map(|(name, _)| name);
-    for name in earlier.chain([format!("{}/tune", mount.api_path())]) {
-        migration.state.set(&name, None)?;
+    for prefix in [mount.path.clone(), format!("{}/", mount.api_path())] {
+        for (name, _) in migration.state.under(&prefix) {
+            migration.state.set(&name, None)?;
+        }
     }
+    migration.check_rehearsal(&mount.path)?;
     let mut accessor = mount.accessor.clone();
     if !migration.options.dry_run {
         let names = [
@@ -214,7 +246,7 @@ async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
     }
     let path = format!("{}/tune", mount.api_path());
     let is_only_planned = is_new && migration.options.dry_run;
-    let record = Record {
+    let mut record = Record {
         read_path: (!is_only_planned).then(|| mount.api_path()),
         source_path: None,
         normalize: flatten_settings,
@@ -224,6 +256,8 @@ async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
     };
     let copy = async { Ok(record.copy(migration).await?.0) };
     migration.copy(Kind::Settings, &path, copy).await;
+    // The settings limit the TTLs of tokens and leases, and decide which entity a login gets.
+    dependencies::block_mount(migration, mount, dependencies::on(migration, &path));
 }
 
 /// Converts an entry of the mount table to its tunable settings, including those that are unset.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tenure_core::{
     policy::{self, Acl, DEFAULT_POLICY_TEXT, Policy},
+    state::TemplateOptions,
     types::{PolicyName, UnixMillis},
 };
 
@@ -17,7 +18,8 @@ use super::{
     report::{Kind, Outcome},
 };
 
-const ACL: &str = "sys/policies/acl/";
+/// The directory of ACL policies.
+pub(super) const ACL: &str = "sys/policies/acl/";
 const PASSWORD: &str = "sys/policies/password/";
 /// The rule of Tenure's `default` policy that a customized one from Vault lacks.
 const WATCH_RULE: &str = "
@@ -34,13 +36,21 @@ const SERVER_SPECIFIC_RULES: [&str; 5] = [
     r#"sys/leases/lookup"{capabilities=["list","update"]}"#,
     r#"sys/leases/watch-self"{capabilities=["read"]}"#,
 ];
-/// OpenBao's settings that restrict a policy or change how it matches.
-const SETTINGS: [&str; 4] = [
-    "allow_slashes_in_identity_templates",
-    "allow_wildcards_in_identity_templates",
-    "cas_required",
-    "expiration",
-];
+/// OpenBao's settings that restrict a policy, and that Tenure lacks.
+const SETTINGS: [&str; 2] = ["cas_required", "expiration"];
+/// The setting that lets a template value contain slashes.
+pub(super) const ALLOW_SLASHES: &str = "allow_slashes_in_identity_templates";
+const ALLOW_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
+
+/// Returns how a server fills the templates of the policy that it returned as `fields`.
+pub(super) fn template_options(fields: &Fields, is_tenure: bool) -> TemplateOptions {
+    TemplateOptions {
+        // Vault and older releases of OpenBao have no such setting, and accept slashes.
+        allow_slashes: is_set(fields, ALLOW_SLASHES)
+            || !is_tenure && !fields.contains_key(ALLOW_SLASHES),
+        allow_wildcards: is_set(fields, ALLOW_WILDCARDS),
+    }
+}
 
 pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
     let has_agent_registry = mounts.iter().any(|mount| mount.backend == "agent_registry");
@@ -90,12 +100,10 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
             rewritten.text.push_str(WATCH_RULE);
         }
     }
-    // Checking here lets a dry run find the policies that Tenure would reject.
     let invalid = |problem: String| {
-        Error::new(
+        Error::rejection(
             format!("Tenure cannot accept the policy: {problem}"),
-            "Write a corrected policy to Tenure, and skip this one with -exclude. Until then, \
-             tokens with this policy get neither its grants nor its denials.",
+            "Write a corrected policy to Tenure, and skip this one with -exclude.",
         )
     };
     PolicyName::parse(name).map_err(|error| invalid(error.to_string()))?;
@@ -110,11 +118,6 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     if name != "default" {
         report_rules(migration, path, &parsed);
     }
-    if migration.options.dry_run {
-        for warning in parsed.warnings() {
-            migration.report_warning(path, &format!("Tenure warns: {warning}"));
-        }
-    }
     for id in &rewritten.missing {
         migration.differs(
             path,
@@ -122,8 +125,14 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
             "Replace the accessor or ID in the policy.",
         );
     }
-    let fields = Fields::from_iter([("policy".to_owned(), Value::from(rewritten.text))]);
-    let record = Record {
+    let mut fields = Fields::new();
+    if rewritten.text.contains("{{") {
+        let options = template_options(&source, migration.source.is_tenure);
+        fields.insert(ALLOW_SLASHES.into(), options.allow_slashes.into());
+        fields.insert(ALLOW_WILDCARDS.into(), options.allow_wildcards.into());
+    }
+    fields.insert("policy".into(), Value::from(rewritten.text));
+    let mut record = Record {
         defaults: (name == "default").then(|| json!({ "policy": DEFAULT_POLICY_TEXT })),
         ..Record::at(path, fields)
     };

@@ -3,13 +3,14 @@
 use serde_json::{Value, json};
 
 use super::{
-    compare::{Fields, is_empty, is_equivalent, text},
+    compare::{Fields, is_empty, is_equivalent, is_set, text},
     decision::{Comparison, Observed},
     error::{Error, Result},
     http::Data,
     migration::Migration,
     report::Outcome,
     state::Entry,
+    withdrawal::Withdrawal,
 };
 
 /// The start of Tenure's warning about fields that it does not know.
@@ -40,12 +41,20 @@ pub(super) struct Record {
     pub on_create: Fields,
     /// Fields that are sent with every write, and are not compared.
     pub on_write: Fields,
-    /// Converts Tenure's response to the form of `fields`.
+    /// Converts Tenure's response to the form of `fields`. It must not change a value's meaning,
+    /// because verification compares the result.
     pub normalize: fn(&mut Fields),
     /// For settings that exist before they are written: the defaults that are not zero values.
     pub defaults: Option<Value>,
     /// Converts the fields that differ to the body of an update. `None`: all fields are sent.
     pub update_body: Option<fn(Fields) -> Fields>,
+    /// A field that belongs to a credential which the operator writes. It is never updated.
+    pub credential_field: Option<&'static str>,
+    /// A field that is set if Tenure's object has a secret which any write would erase.
+    pub secret_marker: Option<&'static str>,
+    /// Why the record must not be written: an object that restricts it has failed.
+    pub blocker: Option<Error>,
+    pub withdrawal: Withdrawal,
 }
 
 impl Record {
@@ -62,22 +71,53 @@ impl Record {
             normalize: |_| {},
             defaults: None,
             update_body: None,
+            credential_field: None,
+            secret_marker: None,
+            blocker: None,
+            withdrawal: Withdrawal::Keep,
         }
     }
 
     /// Copies the record, and reports Tenure's warnings about it. Also returns Tenure's `id` for
-    /// it, if it has one.
-    pub async fn copy(mut self, migration: &Migration) -> Result<(Outcome, Option<String>)> {
+    /// it, if it has one. A rejection withdraws the copy.
+    pub async fn copy(&mut self, migration: &Migration) -> Result<(Outcome, Option<String>)> {
+        let result = self.try_copy(migration).await;
+        if result.as_ref().is_err_and(|error| error.is_rejection) {
+            let name = self.name.clone();
+            let withdrawal = async {
+                self.withdraw(migration).await.map_err(|error| Error {
+                    problem: format!("Failed to take its copy out of use: {}", error.problem),
+                    ..error
+                })
+            };
+            migration.step(&name, withdrawal).await;
+        }
+        result
+    }
+
+    async fn try_copy(&mut self, migration: &Migration) -> Result<(Outcome, Option<String>)> {
+        if let Some(error) = self.blocker.take_if(|error| error.is_rejection) {
+            return Err(error);
+        }
         let wanted = Value::from(self.fields.clone()).to_string();
         let source = migration.state.fingerprint(&self.name, &wanted);
         let (target, mut current) = self.read(migration).await?;
+        if let Some((name, current)) = self.credential_field.zip(current.as_ref())
+            && is_set(current, name)
+        {
+            self.fields.remove(name);
+        }
         let observed = Observed {
             source: &source,
             target: &target,
             comparison: self.compare(current.as_ref()),
         };
         let is_new = migration.state.get(&self.name).is_none();
-        let outcome = match migration.resolve(&self.name, &observed, self.paths())? {
+        let decided = migration.resolve(&self.name, &observed, self.paths())?;
+        if decided.is_none_or(Outcome::is_write) {
+            self.check_writable(migration, current.as_ref())?;
+        }
+        let outcome = match decided {
             Some(outcome) => {
                 if is_new && observed.comparison == Comparison::Equal {
                     self.warn_about_unchecked_fields(migration, current.as_ref())?;
@@ -90,15 +130,46 @@ impl Record {
                 outcome
             }
         };
-        for warning in migration.state.get(&self.name).unwrap_or_default().warnings {
+        let rehearsal = migration
+            .rehearsal
+            .as_deref()
+            .filter(|_| outcome.is_write());
+        let entry = rehearsal.unwrap_or(migration).state.get(&self.name);
+        for warning in entry.unwrap_or_default().warnings {
             migration.report_warning(&self.name, &warning);
         }
         let id = current.map(|fields| text(&fields, "id").to_owned());
         Ok((outcome, id.filter(|id| !id.is_empty())))
     }
 
+    fn check_writable(&mut self, migration: &Migration, current: Option<&Fields>) -> Result<()> {
+        if let Some(error) = self.blocker.take() {
+            return Err(error);
+        }
+        if (self.secret_marker.zip(current)).is_some_and(|(name, current)| is_set(current, name)) {
+            return Err(Error::new(
+                "Conflict: replacing it would erase the secret that was written to it in Tenure.",
+                "Write the source's settings to Tenure, together with that secret.",
+            ));
+        }
+        migration.check_rehearsal(&self.name)
+    }
+
+    /// Sends a write request, and returns its warnings.
+    pub async fn send(&mut self, migration: &Migration, mut body: Value) -> Result<Vec<String>> {
+        if let Some(fields) = body.as_object_mut() {
+            fields.extend(self.on_write.clone());
+        }
+        let response = migration.target.write(&self.write_path, &body).await?;
+        if self.read_path.is_none() {
+            let created: Fields = response.data.ok_or_else(Error::malformed)?.parse()?;
+            self.read_path = Some(format!("{}/id/{}", self.write_path, text(&created, "id")));
+        }
+        Ok(response.warnings)
+    }
+
     /// Returns the fingerprint and the fields of Tenure's object.
-    async fn read(&self, migration: &Migration) -> Result<(String, Option<Fields>)> {
+    pub async fn read(&self, migration: &Migration) -> Result<(String, Option<Fields>)> {
         let data = match &self.read_path {
             Some(path) => migration.target.read(path).await?,
             None => None,
@@ -111,7 +182,8 @@ impl Record {
         Ok((fingerprint(migration, &self.name, &data)?, Some(fields)))
     }
 
-    fn paths(&self) -> Option<(String, String)> {
+    /// Returns the `paths` of its [`Entry`].
+    pub fn paths(&self) -> Option<(String, String)> {
         self.source_path.clone().zip(self.read_path.clone())
     }
 
@@ -196,7 +268,6 @@ impl Record {
             }
             (Some(_), None) => {}
         }
-        body.extend(self.on_write.clone());
         body
     }
 
@@ -208,16 +279,12 @@ impl Record {
         source: String,
     ) -> Result<Fields> {
         let body = Value::from(self.body(current));
-        let response = migration.target.write(&self.write_path, &body).await?;
-        if self.read_path.is_none() {
-            let created: Fields = response.data.ok_or_else(Error::malformed)?.parse()?;
-            self.read_path = Some(format!("{}/id/{}", self.write_path, text(&created, "id")));
-        }
+        let warnings = self.send(migration, body).await?;
         let (target, written) = self.read(migration).await?;
         let written = written.ok_or_else(|| Error::not_verified("its existence"))?;
         let differences = self.differences(&written).join(", ");
         let unreturned = self.unreturned(&written);
-        let warnings = response.warnings.iter();
+        let warnings = warnings.iter();
         let warnings = warnings.filter_map(|warning| explain(warning, &unreturned));
         let entry = Entry {
             // Without the source's fingerprint, the next run writes the record again.

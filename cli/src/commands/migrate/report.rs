@@ -41,6 +41,10 @@ impl Outcome {
             false => Self::Created,
         }
     }
+
+    pub fn is_write(self) -> bool {
+        matches!(self, Self::Created | Self::Updated)
+    }
 }
 
 /// The sections of the report, least urgent first.
@@ -51,6 +55,10 @@ pub(super) enum Level {
     Differs,
     /// The object, or a part of it, cannot be copied.
     NotCopied,
+    /// An entity, user or role has less access in Tenure, or its access cannot be compared.
+    DifferentAccess,
+    /// An entity, user or role has access in Tenure that it lacks on the source.
+    MoreAccess,
     /// The object should have been copied.
     Failed,
 }
@@ -70,6 +78,8 @@ pub(super) struct Summary {
     pub dry_run: bool,
     /// The number of copies that `-prune` deleted.
     pub pruned: u64,
+    /// The number of entities, users and roles whose access was compared.
+    pub compared: u64,
     counts: BTreeMap<Kind, Counts>,
     /// The affected paths, by level, problem and remedy.
     findings: BTreeMap<(Level, String, String), BTreeSet<String>>,
@@ -79,6 +89,8 @@ pub(super) struct Summary {
 struct Document<'a> {
     dry_run: bool,
     success: bool,
+    verified: bool,
+    access_compared: u64,
     counts: &'a BTreeMap<Kind, Counts>,
     pruned: u64,
     findings: Vec<Finding<'a>>,
@@ -113,10 +125,13 @@ impl Summary {
             .insert(path.to_owned());
     }
 
+    /// Returns the most urgent level that has a finding.
+    fn worst(&self) -> Option<Level> {
+        self.findings.keys().map(|(level, ..)| *level).max()
+    }
+
     pub fn has_failures(&self) -> bool {
-        self.findings
-            .keys()
-            .any(|(level, ..)| *level == Level::Failed)
+        self.worst() >= Some(Level::MoreAccess)
     }
 
     pub fn report(&self) -> Result<Report<impl Serialize + '_>, Failure> {
@@ -137,6 +152,8 @@ impl Summary {
         let document = Document {
             dry_run: self.dry_run,
             success: !self.has_failures(),
+            verified: !self.dry_run && self.worst() < Some(Level::DifferentAccess),
+            access_compared: self.compared,
             counts: &self.counts,
             pruned: self.pruned,
             findings,
@@ -162,21 +179,35 @@ impl Summary {
         };
         let header = ["Kind", create, update, "Unchanged", "Skipped", "Failed"];
         let table = columns(&header, &rows.collect::<Vec<_>>());
+        let table = format!(
+            "{table}\nEntities, users and roles whose access was compared: {}\n",
+            self.compared
+        );
         match self.pruned {
             0 => table,
-            count => format!("{table}\n{prune}: {count}\n"),
+            count => format!("{table}{prune}: {count}\n"),
         }
     }
 
     fn verdict(&self) -> &'static str {
-        match (self.dry_run, self.has_failures()) {
-            (true, false) => "Dry run: nothing was written.",
-            (true, true) => "Dry run: nothing was written. The failures above would occur.",
-            (false, false) => {
-                "Success! Every copy was verified. Review the lists above before you move clients."
+        match (self.dry_run, self.worst()) {
+            (true, _) if self.has_failures() => {
+                "Dry run: nothing was written. The failures above would occur."
             }
-            (false, true) => {
+            (true, _) => "Dry run: nothing was written.",
+            (false, Some(Level::Failed)) => {
                 "The migration is incomplete. Fix the failures above, and run it again."
+            }
+            (false, Some(Level::MoreAccess)) => {
+                "Tenure grants access that the source denies. Fix the differences above, and run \
+                 the migration again."
+            }
+            (false, Some(Level::DifferentAccess)) => {
+                "The data was copied, but access differs. Review the lists above before you move \
+                 clients."
+            }
+            (false, _) => {
+                "Success! Every copy was verified. Review the lists above before you move clients."
             }
         }
     }
@@ -189,6 +220,8 @@ fn render(findings: &[Finding<'_>]) -> String {
         text.push_str(match section.first().map(|finding| finding.level) {
             Some(Level::Differs) => "== Different in Tenure ==\n\n",
             Some(Level::NotCopied) => "== Not copied ==\n\n",
+            Some(Level::DifferentAccess) => "== Different access ==\n\n",
+            Some(Level::MoreAccess) => "== More access than on the source ==\n\n",
             _ => "== Failed ==\n\n",
         });
         for finding in section {

@@ -1,6 +1,8 @@
 //! The server that is copied. Its client is private to this file, which sends only GET requests, so
 //! no other code can write to it.
 
+use std::rc::Rc;
+
 use super::{
     compare::Fields,
     error::{Error, Result},
@@ -11,16 +13,24 @@ use super::{
 ///
 /// Some endpoints create credentials when they are read. Callers read only the paths of stored
 /// objects, and [`Http`] rejects a name that would lead elsewhere.
-pub(super) struct Source(Http);
+#[derive(Clone)]
+pub(super) struct Source {
+    http: Rc<Http>,
+    /// Whether it is Tenure, whose defaults for aliases and templates differ from Vault's.
+    pub is_tenure: bool,
+}
 
 impl Source {
-    pub fn new(http: Http) -> Self {
-        Self(http)
+    pub fn new(http: Http, is_tenure: bool) -> Self {
+        Self {
+            http: Rc::new(http),
+            is_tenure,
+        }
     }
 
     /// Reads a path. Returns `None` if nothing exists there.
     pub async fn read(&self, path: &str) -> Result<Option<Data>> {
-        self.0.get(path, "").await
+        self.http.get(path, "").await
     }
 
     /// Reads the fields of an object that must exist, because it was listed.
@@ -33,11 +43,11 @@ impl Source {
 
     /// Reads one version of a kv secret. Returns `None` if it is deleted.
     pub async fn read_version(&self, path: &str, version: u64) -> Result<Option<Data>> {
-        self.0.get(path, &format!("?version={version}")).await
+        self.http.get(path, &format!("?version={version}")).await
     }
 
     /// Returns the names under a path.
     pub async fn list(&self, path: &str) -> Result<Vec<String>> {
-        self.0.list(path).await
+        self.http.list(path).await
     }
 }

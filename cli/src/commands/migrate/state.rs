@@ -91,6 +91,15 @@ impl State {
         })
     }
 
+    /// Creates a state that has no file.
+    pub fn in_memory() -> Self {
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, &[]),
+            entries: RefCell::default(),
+            file: None,
+        }
+    }
+
     /// Returns the fingerprint of an object. Equal contents under other names have other ones.
     pub fn fingerprint(&self, name: &str, content: &str) -> String {
         let mut context = hmac::Context::with_key(&self.key);

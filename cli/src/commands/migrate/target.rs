@@ -1,9 +1,10 @@
 //! The Tenure cluster that receives the copy.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::{
+    compare::Fields,
     error::{Error, Result},
     http::{Data, Http, Response},
 };
@@ -34,11 +35,15 @@ impl Target {
         self.http.list(path).await
     }
 
-    /// Returns the `entity` or `group` that has an alias. The request is a POST, but only reads.
-    pub async fn lookup(&self, owner: &str, accessor: &str, alias: &str) -> Result<Option<Data>> {
-        let body = json!({ "alias_name": alias, "alias_mount_accessor": accessor }).to_string();
+    /// Returns the `entity` or `group` with a name or an alias. The request is a POST, but only
+    /// reads.
+    pub async fn lookup(&self, owner: &str, criteria: Value) -> Result<Option<Fields>> {
         let path = format!("identity/lookup/{owner}");
-        Ok(self.http.send("POST", &path, "", &body).await?.data)
+        let response = self
+            .http
+            .send("POST", &path, "", &criteria.to_string())
+            .await?;
+        response.data.map(|data| data.parse()).transpose()
     }
 
     pub async fn write(&self, path: &str, body: &Value) -> Result<Response> {
@@ -58,6 +63,10 @@ impl Target {
         if self.dry_run {
             return Err(Error::fatal("Internal error: a dry run tried to write."));
         }
-        self.http.send(method, path, "", body).await
+        let response = self.http.send(method, path, "", body).await;
+        response.map_err(|error| Error {
+            is_rejection: matches!(error.status, Some(400 | 413)),
+            ..error
+        })
     }
 }

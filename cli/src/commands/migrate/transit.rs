@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::UNIX_EPOCH};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tenure_backends::limits::KEY_VERSIONS_EXPORTED_MAX;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use super::{
@@ -12,6 +13,7 @@ use super::{
     decision::{Comparison, Observed},
     error::{Error, Result},
     http::Data,
+    kv::report_ids_in_path,
     migration::Migration,
     mounts::Mount,
     report::{Kind, Outcome},
@@ -61,6 +63,7 @@ pub(super) async fn copy(migration: &Migration, mount: &Mount) {
     let directory = format!("{}keys/", mount.path);
     let copy_one = async |key: &String| {
         let name = format!("{directory}{key}");
+        report_ids_in_path(migration, &name);
         migration
             .copy(
                 Kind::Keys,
@@ -104,7 +107,7 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
     };
     let last = migration.state.get(name).unwrap_or_default();
     let is_untouched = last.target == observed.target;
-    let is_kept = last.source == observed.source && !migration.options.overwrite;
+    let is_kept = last.source == observed.source && !migration.overwrites(name);
     if !is_kept
         && target
             .as_ref()
@@ -114,7 +117,7 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
             "Conflict: Tenure's key has versions that the source's lacks. Replacing it would \
              make their ciphertexts unreadable.",
             "Skip the key with -exclude. If it has encrypted nothing, delete it in Tenure and \
-             run the migration with -overwrite.",
+             run the migration with -overwrite-path=PATH.",
         ));
     }
     if let Some(outcome) = migration.resolve(name, &observed, None)? {
@@ -122,17 +125,18 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
     }
     // Only a backup has the disabled versions. The source notes its time in the key, so it is not
     // used otherwise.
-    let backup =
-        match source.has_disabled_versions() && is_set(&source.info, "allow_plaintext_backup") {
-            true => {
-                let response = migration
-                    .source
-                    .fields(&format!("{mount}backup/{key}"))
-                    .await?;
-                Zeroizing::new(text(&response, "backup").to_owned())
-            }
-            false => source.backup(key),
-        };
+    let needs_backup =
+        source.has_disabled_versions() && is_set(&source.info, "allow_plaintext_backup");
+    let backup = match needs_backup && !migration.is_rehearsal {
+        true => {
+            let response = migration
+                .source
+                .fields(&format!("{mount}backup/{key}"))
+                .await?;
+            Zeroizing::new(text(&response, "backup").to_owned())
+        }
+        false => source.backup(key),
+    };
     let body = json!({ "backup": *backup, "force": target.is_some() });
     migration
         .target
@@ -194,12 +198,25 @@ impl Key {
         struct Export {
             keys: BTreeMap<u64, String>,
         }
+        let number = |field: &str| info.get(field).and_then(Value::as_u64).unwrap_or(0);
+        let oldest = number("min_decryption_version").max(number("min_available_version"));
+        let enabled = oldest.max(1)..=number("latest_version");
+        // Tenure exports a limited number of versions at once.
+        let suffixes: Vec<_> = match enabled.clone().nth(KEY_VERSIONS_EXPORTED_MAX) {
+            Some(_) => enabled.map(|version| format!("/{version}")).collect(),
+            None => vec![String::new()],
+        };
         let export = async |part: &str| -> Result<BTreeMap<u64, String>> {
-            let data = read(&format!("{mount}export/{part}/{name}")).await?;
-            Ok(data
-                .ok_or_else(Error::source_changed)?
-                .parse::<Export>()?
-                .keys)
+            let mut keys = BTreeMap::new();
+            for suffix in &suffixes {
+                let data = read(&format!("{mount}export/{part}/{name}{suffix}")).await?;
+                keys.extend(
+                    data.ok_or_else(Error::source_changed)?
+                        .parse::<Export>()?
+                        .keys,
+                );
+            }
+            Ok(keys)
         };
         let mut versions = BTreeMap::new();
         if is_set(&info, "exportable") {

@@ -41,6 +41,19 @@ fn describe(
 }
 
 #[test]
+fn a_description_can_have_line_breaks_but_no_escape_sequences() {
+    let (mut cluster, root) = with_mounts(1, "");
+    for (description, is_valid) in [("a\r\n\tb\n", true), ("a\u{1b}[2J", false), ("\0", false)] {
+        let change = MountChange {
+            description: Some(description.to_owned()),
+            ..MountChange::default()
+        };
+        let result = cluster.tune(&root, "team/0", change);
+        assert_eq!(result.is_ok(), is_valid, "{description:?}");
+    }
+}
+
+#[test]
 fn the_number_of_mounts_is_limited() {
     let (mut cluster, root) = with_mounts(MOUNTS_MAX - 1, "");
     cluster.mount(&root, kv("team-a")).unwrap();

@@ -1,0 +1,236 @@
+//! Finds the paths on which one login has other capabilities in Tenure than on the source.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use tenure_core::{
+    policy::{Acl, Identity, Policy},
+    types::UnixMillis,
+};
+
+use super::{
+    paths::{IdPairs, names_identity, overlap, samples},
+    snapshot::{Snapshot, Subject},
+};
+
+/// The paths on which the built-in `default` policies differ, because only some servers have them.
+const SERVER_SPECIFIC_PATHS: [&str; 4] = [
+    "sys/control-group/request",
+    "sys/leases/lookup",
+    "sys/leases/watch-self",
+    "sys/renew",
+];
+
+/// A difference in access.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Difference {
+    /// Capabilities on a path that only Tenure grants.
+    Gains(String, String),
+    /// Capabilities on a path that only the source grants.
+    Loses(String, String),
+    /// Tenure cannot parse this policy of the source.
+    Unparsed(String),
+    /// A template of this policy gets a value that the servers treat differently.
+    SpecialValue(String),
+}
+
+/// The differences of one login, with the policies that cause them.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub differences: BTreeSet<Difference>,
+    pub policies: BTreeSet<String>,
+}
+
+/// Compares one subject on the source with its counterpart in Tenure. Each array has the source's
+/// value and then Tenure's.
+pub(super) struct Comparer<'a> {
+    pub servers: [&'a Snapshot; 2],
+    pub ids: &'a IdPairs,
+    pub subjects: [Subject; 2],
+    /// Whether a policy has the same rules for both subjects, by name.
+    pub is_same: HashMap<String, bool>,
+    pub findings: Findings,
+}
+
+impl Comparer<'_> {
+    /// Adds the differences of a token that also has these policies from its role.
+    pub fn add(&mut self, role_policies: [&BTreeSet<String>; 2]) {
+        let names = [0, 1].map(|side| {
+            let names = role_policies[side].union(&self.subjects[side].policies);
+            let existing = names.filter(|name| self.servers[side].policies.contains_key(*name));
+            existing.cloned().collect::<BTreeSet<_>>()
+        });
+        let mut causes = &names[0] ^ &names[1];
+        for name in &names[0] & &names[1] {
+            if !self.has_same_rules(&name) {
+                causes.insert(name);
+            }
+        }
+        let obstacles: Vec<_> = names[0]
+            .iter()
+            .filter_map(|name| self.obstacle(name))
+            .collect();
+        let differences = match causes.is_empty() || !obstacles.is_empty() {
+            true => obstacles,
+            false => differences(
+                &[0, 1].map(|side| self.compile(side, &names[side])),
+                self.ids,
+            ),
+        };
+        if !differences.is_empty() {
+            self.findings.differences.extend(differences);
+            self.findings.policies.extend(causes);
+        }
+    }
+
+    fn identity(&self, side: usize) -> Option<&Identity> {
+        self.subjects[side].identity.as_ref()
+    }
+
+    /// Returns why the source's policy cannot be evaluated for this subject.
+    fn obstacle(&self, name: &str) -> Option<Difference> {
+        let policy = self.servers[0].policies.get(name)?;
+        if policy.parsed.is_none() {
+            return Some(Difference::Unparsed(name.to_owned()));
+        }
+        let identity = self.identity(0)?;
+        let is_special = |value: &str| value.contains(policy.special_characters.as_slice());
+        let mut directives = policy.directives.iter();
+        let found = directives.any(|directive| identity.fill(directive, is_special).is_some());
+        found.then(|| Difference::SpecialValue(name.to_owned()))
+    }
+
+    fn compile<'n>(&self, side: usize, names: impl IntoIterator<Item = &'n String>) -> Acl {
+        let parsed = |name: &String| self.servers[side].policies.get(name)?.parsed.as_ref();
+        let policies: Vec<&Policy> = names.into_iter().filter_map(parsed).collect();
+        Acl::compile(&policies, self.identity(side), now())
+    }
+
+    fn has_same_rules(&mut self, name: &String) -> bool {
+        if let Some(is_same) = self.is_same.get(name) {
+            return *is_same;
+        }
+        let [source, target] = [0, 1].map(|side| rules(&self.compile(side, [name])));
+        let expected = source
+            .into_iter()
+            .map(|(path, grant)| (self.ids.target_path(&path), grant));
+        let is_same = expected.collect::<BTreeMap<_, _>>() == target;
+        self.is_same.insert(name.clone(), is_same);
+        is_same
+    }
+}
+
+fn now() -> UnixMillis {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    UnixMillis::new(elapsed.as_millis().try_into().unwrap_or_default())
+}
+
+/// Returns the capabilities of each rule, by its pattern.
+fn rules(acl: &Acl) -> BTreeMap<String, Vec<&'static str>> {
+    let rules = acl.effective_rules().unwrap_or_default().into_iter();
+    let rules = rules.filter(|rule| !SERVER_SPECIFIC_PATHS.contains(&rule.path.as_str()));
+    rules.map(|rule| (rule.path, rule.capabilities)).collect()
+}
+
+/// Evaluates both ACLs on the paths of each rule that differs, and where it overlaps another rule.
+fn differences([source, target]: &[Acl; 2], ids: &IdPairs) -> Vec<Difference> {
+    let (old, new) = (rules(source), rules(target));
+    let changed = old
+        .iter()
+        .filter(|(path, grant)| new.get(&ids.target_path(path)) != Some(*grant));
+    let mut patterns: BTreeSet<_> = changed.map(|(path, _)| path.clone()).collect();
+    let new: BTreeMap<_, _> = new
+        .into_iter()
+        .map(|(path, grant)| (ids.source_path(&path), grant))
+        .collect();
+    let changed = new
+        .iter()
+        .filter(|(path, grant)| old.get(*path) != Some(*grant));
+    patterns.extend(changed.map(|(path, _)| path.clone()));
+    for pattern in patterns.clone() {
+        let others = old.keys().chain(new.keys());
+        let others = others.filter(|other| pattern.contains('+') || other.contains('+'));
+        let overlaps = others.map(|other| overlap(&pattern, other));
+        patterns.extend(
+            overlaps.filter(|overlap| has_other_deciding_rules(overlap, &pattern, source, target)),
+        );
+    }
+    let mut found = Vec::new();
+    for pattern in patterns {
+        let mut samples = samples(&pattern).map(|path| compare_path(source, target, ids, path));
+        found.extend(samples.find(|found| !found.is_empty()).unwrap_or_default());
+    }
+    found
+}
+
+/// Returns whether `path` has another pair of deciding rules than `pattern`, and so needs its own
+/// line in the report.
+fn has_other_deciding_rules(path: &str, pattern: &str, source: &Acl, target: &Acl) -> bool {
+    let deciding = |path: &str| [source, target].map(|acl| acl.deciding_rule(path).path);
+    deciding(path) != deciding(pattern)
+}
+
+fn compare_path(source: &Acl, target: &Acl, ids: &IdPairs, path: String) -> Vec<Difference> {
+    let granted = |acl: &Acl, path: &str| -> BTreeSet<_> {
+        acl.capabilities(path)
+            .into_iter()
+            .filter(|name| *name != "deny")
+            .collect()
+    };
+    let (old, new) = (
+        granted(source, &path),
+        granted(target, &ids.target_path(&path)),
+    );
+    // A policy can name an ID in the path of a secret, and then keeps it.
+    let is_kept = !names_identity(&path) && granted(target, &path) == old;
+    if is_kept || SERVER_SPECIFIC_PATHS.contains(&path.as_str()) {
+        return Vec::new();
+    }
+    let list =
+        |names: BTreeSet<&str>| (!names.is_empty()).then(|| Vec::from_iter(names).join(", "));
+    let gains = list(&new - &old).map(|names| Difference::Gains(names, path.clone()));
+    let loses = list(&old - &new).map(|names| Difference::Loses(names, path.clone()));
+    gains.into_iter().chain(loses).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_core::policy::parse;
+
+    use super::*;
+
+    /// Compiles rules that are written as `path=capability`.
+    fn acl(rules: &str) -> Acl {
+        let rules = rules.split(' ').map(|rule| rule.split_once('=').unwrap());
+        let rules = rules
+            .map(|(path, name)| format!("path \"{path}\" {{ capabilities = [\"{name}\"] }}\n"));
+        Acl::compile(&[&parse(&rules.collect::<String>()).unwrap()], None, now())
+    }
+
+    #[test]
+    fn only_rules_that_change_a_decision_are_differences() {
+        for (source, target, expected) in [
+            ("a/*=read a/b=deny", "a/*=read", r#"[Gains("read", "a/b")]"#),
+            ("a/*=read b/c=deny", "a/*=read", "[]"),
+            ("a/*=read a/b/*=read", "a/*=read", "[]"),
+            (
+                "a/*=update a/b/*=read",
+                "a/*=update",
+                r#"[Gains("update", "a/b/*"), Loses("read", "a/b/*")]"#,
+            ),
+            (
+                "a/+=read a/*=read",
+                "a/+=read",
+                r#"[Loses("read", "a/*/*")]"#,
+            ),
+            (
+                "+/b/*=read a/+/x=deny",
+                "+/b/*=read",
+                r#"[Gains("read", "a/b/x")]"#,
+            ),
+            ("a=read sys/renew=update", "a=read", "[]"),
+        ] {
+            let found = differences(&[acl(source), acl(target)], &IdPairs::default());
+            assert_eq!(format!("{found:?}"), expected, "{source}");
+        }
+    }
+}

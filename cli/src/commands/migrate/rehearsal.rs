@@ -1,0 +1,123 @@
+//! The temporary server of a dry run. Writing every object to it applies the validation of a real
+//! run, without a second implementation of that validation.
+//!
+//! The server is a child process that listens on loopback. Its root token is random, its data is
+//! encrypted with a key that is never stored, and its directory is deleted when the run ends.
+
+use std::{fs, io, process::Stdio, time::Duration};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tenure_client::Secret;
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::{Child, Command},
+    time::timeout,
+};
+
+use super::{connect, error::Error, migration::Migration, state::State, target::Target};
+use crate::{
+    commands::dev_cluster::conflicting_variables, connection::TlsSettings, failure::Failure,
+};
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A running development server. Dropping it kills the process and deletes its data.
+pub(super) struct TemporaryServer {
+    child: Child,
+    address: String,
+    token: Secret,
+    _directory: TempDir,
+}
+
+impl TemporaryServer {
+    /// Starts a server with the TTL limits of `target`, against which mounts are validated.
+    pub async fn start(target: &Target) -> Result<Self, Failure> {
+        let failed = |problem: String| {
+            Failure::local(format!(
+                "Error starting the dry run's temporary server: {problem}"
+            ))
+        };
+        let limits = target.read("sys/mounts/cubbyhole/tune").await;
+        let limits = limits.and_then(|data| data.ok_or_else(Error::malformed)?.parse::<Value>());
+        let limits = limits.map_err(|error| failed(error.problem))?;
+        let config = json!({
+            "default_lease_ttl": format!("{}s", limits["default_lease_ttl"]),
+            "max_lease_ttl": format!("{}s", limits["max_lease_ttl"]),
+        });
+        let started = timeout(START_TIMEOUT, Self::spawn(&config)).await;
+        let started = started.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let server = started.map_err(|error| failed(format!("{error}; check TMPDIR")))?;
+        // Unlike a new cluster, a development server has a mount.
+        let removed = server.target()?.delete("sys/mounts/secret").await;
+        removed.map_err(|error| failed(error.problem))?;
+        Ok(server)
+    }
+
+    async fn spawn(config: &Value) -> io::Result<Self> {
+        let directory = TempDir::with_prefix("tenure-migrate-")?;
+        let [config_path, log] = ["config.json", "log"].map(|name| directory.path().join(name));
+        fs::write(&config_path, config.to_string())?;
+        let mut command = Command::new(std::env::current_exe()?);
+        for variable in conflicting_variables() {
+            command.env_remove(variable);
+        }
+        let mut child = command
+            .args([
+                "server",
+                "--dev",
+                "--dev-no-store-token",
+                "--exit-with-parent",
+            ])
+            .args(["--dev-listen-address=127.0.0.1:0", "--config"])
+            .arg(&config_path)
+            .env("TMPDIR", directory.path())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(fs::File::create(&log)?)
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()?;
+        // The banner has the address and the token, and is printed when the server is ready.
+        let banner = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let (mut lines, mut address) = (BufReader::new(banner).lines(), String::new());
+        while let Some(line) = lines.next_line().await? {
+            if let Some((_, quoted)) = line.split_once("TENURE_ADDR=") {
+                quoted.trim_matches('\'').clone_into(&mut address);
+            } else if let Some(token) = line.strip_prefix("Root token: ") {
+                return Ok(Self {
+                    child,
+                    address,
+                    token: Secret::new(token.to_owned()),
+                    _directory: directory,
+                });
+            }
+        }
+        let log = fs::read_to_string(log)?;
+        let cause = log.lines().next_back().unwrap_or("it exited");
+        Err(io::Error::other(cause.to_owned()))
+    }
+
+    fn target(&self) -> Result<Target, Failure> {
+        // The report attributes its errors to Tenure, whose errors they predict.
+        let tls = TlsSettings::default();
+        let http = connect::client("Tenure", &self.address, &tls, &self.token, "")?;
+        Ok(Target::new(http, false))
+    }
+
+    /// Returns a run that copies the source of `dry_run` to this server.
+    pub fn migration(&self, dry_run: &Migration) -> Result<Migration, Failure> {
+        let mut options = dry_run.options.clone();
+        options.dry_run = false;
+        let source = dry_run.source.clone();
+        let mut migration = Migration::new(source, self.target()?, State::in_memory(), options);
+        migration.is_rehearsal = true;
+        Ok(migration)
+    }
+
+    /// Kills the server, and waits for it so that it cannot write while its data is deleted.
+    pub async fn stop(mut self) {
+        // This fails only if the process has already exited.
+        let _ = self.child.kill().await;
+    }
+}

@@ -1,0 +1,251 @@
+"""Checks that a migration never widens access unreported, and that a dry run predicts its failures.
+
+Usage: access.py TENURE_BINARY SOURCE SOURCE_BINARY
+"""
+
+import base64
+import contextlib
+import json
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from command import Migrate, Report
+from content import MARKER, READ_ONLY
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from dev_server import DevServer, dev_server
+from main import data, same, stage
+
+KEY = ed25519.Ed25519PrivateKey.generate()
+ADDRESSES = {
+    "pairs": "host=127.0.0.1 port=1 user={{username}} password={{password}} dbname=app sslmode=disable",
+    "query": "postgresql://127.0.0.1:1/app?user={{username}}@srv&password={{password}}&sslmode=disable",
+}
+XML = {"xml": "<a>&</a>" * 56000}
+
+
+def rule(path: str, capability: str = "read") -> str:
+    return f'path "secret/data/{path}" {{ capabilities = ["{capability}"] }}\n'
+
+
+def write_policy(server: DevServer, name: str, text: str, **options: bool) -> None:
+    server.call("POST", f"sys/policies/acl/{name}", {"policy": text, **options})
+
+
+def accessor(server: DevServer, method: str) -> str:
+    return str(data(server, "sys/auth")[f"{method}/"]["accessor"])
+
+
+def write_entity(server: DevServer, name: str, aliases: dict[str, str], **fields: Any) -> str:
+    entity = str(server.call("POST", "identity/entity", {"name": name, **fields})["data"]["id"])
+    for method, alias in aliases.items():
+        body = {"name": alias, "mount_accessor": accessor(server, method), "canonical_id": entity}
+        server.call("POST", "identity/entity-alias", body)
+    return entity
+
+
+def write_user(server: DevServer, name: str, policies: str = "") -> None:
+    server.call("POST", f"auth/userpass/users/{name}", {"password": MARKER, "token_policies": policies})
+
+
+def log_in(server: DevServer, user: str) -> str | None:
+    """Returns a token, or None if the login is denied. It sets the password of an existing user."""
+    if server.request("GET", f"auth/userpass/users/{user}")[0] == 200:
+        server.call("POST", f"auth/userpass/users/{user}/password", {"password": MARKER})
+    status, response = server.request("POST", f"auth/userpass/login/{user}", {"password": MARKER})
+    assert status in (200, 400, 403), response
+    return str(response["auth"]["client_token"]) if status == 200 else None
+
+
+def sso_status(server: DevServer, email: str, groups: list[str]) -> int:
+    def encode(part: bytes) -> bytes:
+        return base64.urlsafe_b64encode(part).rstrip(b"=")
+
+    claims = {"aud": "tenure", "email": email, "groups": groups, "exp": 4_000_000_000}
+    signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": "EdDSA"}, claims))
+    token = (signed + b"." + encode(KEY.sign(signed))).decode()
+    return server.request("POST", "auth/sso/login", {"role": "staff", "jwt": token})[0]
+
+
+def readable(server: DevServer, user: str, *paths: str) -> list[str]:
+    """Returns the secrets that the server itself lets a user read."""
+    body = {"token": log_in(server, user), "paths": [f"secret/data/{path}" for path in paths]}
+    granted = server.call("POST", "sys/capabilities", body)["data"]
+    return [path for path in paths if "read" in granted[f"secret/data/{path}"]]
+
+
+def access_findings(report: Report) -> set[tuple[str, str, str]]:
+    findings = [f for f in report.document["findings"] if f["level"].endswith("_access")]
+    return {(f["level"], path, f["problem"]) for f in findings for path in f["paths"]}
+
+
+def predicted_run(migrate: Migrate, *flags: str, status: int = 0) -> Report:
+    """Runs a dry run and a real run, which must report the same failures and the same access."""
+    planned, report = migrate.run("-dry-run", *flags, status=status), migrate.run(*flags, status=status)
+    same(planned.paths("failed"), report.paths("failed"), "predicted failures")
+    same(access_findings(planned), access_findings(report), "predicted access")
+    return report
+
+
+def check_same_behavior(migrate: Migrate, source: DevServer, target: DevServer, kind: str) -> None:
+    source.call("POST", "sys/auth/userpass", {"type": "userpass"})
+    source.call("POST", "sys/auth/sso", {"type": "jwt", "description": "Staff\n"})
+    pem = KEY.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+    source.call("POST", "auth/sso/config", {"jwt_validation_pubkeys": [pem.decode()], "jwt_supported_algs": ["EdDSA"]})
+    role = {"role_type": "jwt", "user_claim": "email", "bound_audiences": ["tenure"], "groups_claim": "groups"}
+    source.call("POST", "auth/sso/role/staff", role)
+    options = {"allow_slashes_in_identity_templates": True} if kind == "openbao" else {}
+    write_policy(source, "reviewer", rule("reviews/*") + rule("reviews/{{identity.entity.metadata.unit}}/*", "deny"), **options)
+    write_policy(source, "home", rule("home/{{identity.entity.aliases." + accessor(source, "userpass") + ".name}}"))
+    write_policy(source, "everything", rule("*"))
+    aliases = {"userpass": "Ann.Lee", "sso": "ann@corp.test"}
+    write_entity(source, "ann", aliases, policies=["reviewer", "home"], metadata={"unit": "eu/pay"})
+    write_user(source, "ann.lee")
+    write_entity(source, "/former/eve", {"sso": "eve@corp.test"}, disabled=True)
+    source.call("POST", "identity/group", {"name": "/engineering/platform", "policies": ["home"]})
+    source.call("POST", "secret/data/config", {"data": XML})
+    source.call("POST", "sys/mounts/database", {"type": "database"})
+    for name, url in ADDRESSES.items():
+        connection = {"plugin_name": "postgresql-database-plugin", "username": "old", "password": MARKER}
+        source.call("POST", f"database/config/{name}", {**connection, "connection_url": url, "verify_connection": False})
+    source.call("POST", "sys/mounts/transit", {"type": "transit"})
+    source.call("POST", "transit/keys/daily", {"exportable": True})
+    for _ in range(500):
+        source.call("POST", "transit/keys/daily/rotate", {})
+
+    report = predicted_run(migrate)
+    same((report.document["verified"], report.document["access_compared"]), (True, 4))
+    for server in (source, target):
+        paths = ("reviews/eu/pay/a", "reviews/us/a", "home/Ann.Lee", "home/ann.lee")
+        same(readable(server, "ann.lee", *paths), ["reviews/us/a", "home/Ann.Lee"])
+        same([sso_status(server, email, []) == 200 for email in ("EVE@corp.test", "ANN@corp.test")], [False, True])
+    same(target.call("POST", "identity/lookup/group", {"name": "/engineering/platform"})["data"]["policies"], ["home"])
+    same(data(target, "sys/auth")["sso/"]["description"], "Staff\n")
+    same(data(target, "secret/data/config")["data"] == XML, True)
+    same(data(target, "transit/keys/daily")["latest_version"], 501)
+    for name, url in ADDRESSES.items():
+        details = data(target, f"database/config/{name}")["connection_details"]
+        same((details["username"], details["connection_url"]), ("old", url))
+
+
+def check_overwrite_and_leftovers(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+    target.call("POST", "database/config/pairs", {"username": "new", "password": MARKER, "verify_connection": False})
+    source.call("POST", "database/config/pairs", {"allowed_roles": ["app"], "verify_connection": False})
+    for server in (source, target):
+        server.call("POST", "secret/data/contested", {"data": {"owner": server.address}})
+    source.call("DELETE", "secret/metadata/config")
+    source.call("POST", "transit/keys/daily/config", {"deletion_allowed": True})
+    source.call("DELETE", "transit/keys/daily")
+    source.call("POST", "sys/config/auditing/request-headers/x-ticket", {"hmac": False})
+    source.call("POST", "sys/mounts/pki", {"type": "pki"})
+    source.call("POST", "pki/config/cluster", {"path": f"{source.address}/v1/pki"})
+    source.call("POST", "pki/config/acme", {"enabled": True})
+
+    report = migrate.run("-prune", "-overwrite-path=database", status=2)
+    same(report.paths("failed"), {"secret/contested"})
+    connection = data(target, "database/config/pairs")
+    same((connection["connection_details"]["username"], connection["allowed_roles"]), ("new", ["app"]))
+    same(target.request("GET", "secret/metadata/config")[0], 404)
+    same(report.paths("differs", "deleted on the source"), {"transit/keys/daily"})
+    same({"pki/config/acme", "sys/config/auditing/request-headers/x-ticket"} - report.paths("not_copied"), set())
+    migrate.run("-overwrite")
+
+
+def check_rejections(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+    """Tenure rejects a policy that is too large, an entity with too many policies, and a long path."""
+    restriction = rule("production", "deny")
+    too_large = restriction + "#" * (1 << 20)
+    write_policy(source, "no-production", too_large)
+    write_policy(source, "old", restriction)
+    write_user(source, "direct", "everything,no-production")
+    write_user(source, "later", "everything,old")
+    for name in ("member", "too-large"):
+        write_user(source, name, "everything")
+    member = write_entity(source, "member", {"userpass": "member"})
+    inner = source.call("POST", "identity/group", {"name": "inner", "member_entity_ids": [member]})["data"]["id"]
+    source.call("POST", "identity/group", {"name": "outer", "member_group_ids": [inner], "policies": ["no-production"]})
+    write_entity(source, "too-large", {"userpass": "too-large"}, policies=["old", *(f"p{n}" for n in range(300))])
+    source.call("POST", "auth/token/roles/ci", {"allowed_policies": ["everything", "old"]})
+    source.call("POST", "secret/data/" + "x" * 300, {"data": {"a": MARKER}})
+
+    failed = {
+        "sys/policies/acl/no-production", "auth/userpass/users/direct", "identity/entity/name/member",
+        "identity/entity/name/too-large", "secret/" + "x" * 300,
+    }
+    same(predicted_run(migrate, status=2).paths("failed"), failed)
+    same([log_in(target, name) for name in ("direct", "member", "too-large")], [None] * 3)
+    same(readable(target, "later", "staging", "production"), ["staging"])
+
+    # An update that is rejected takes the earlier copies out of use.
+    write_policy(source, "old", too_large + "\n" + rule("staging", "deny"))
+    failed |= {"sys/policies/acl/old", "auth/userpass/users/later", "auth/token/roles/ci"}
+    same(predicted_run(migrate, status=2).paths("failed"), failed)
+    same([log_in(target, name) for name in ("later", "member", "too-large")], [None] * 3)
+    same(target.request("GET", "auth/token/roles/ci")[0], 404)
+
+    for name in ("old", "no-production"):
+        write_policy(source, name, restriction)
+    source.call("POST", "identity/entity/name/too-large", {"policies": ["old"]})
+    source.call("DELETE", "secret/metadata/" + "x" * 300)
+    assert migrate.run().document["verified"]
+    for name in ("direct", "later", "member", "too-large"):
+        same(readable(target, name, "staging", "production"), ["staging"], name)
+
+
+def check_differences(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+    group = {"name": "contractors", "type": "external", "policies": ["no-production"]}
+    group_id = source.call("POST", "identity/group", group)["data"]["id"]
+    alias = {"name": "contractors", "mount_accessor": accessor(source, "sso"), "canonical_id": group_id}
+    source.call("POST", "identity/group-alias", alias)
+    write_user(source, "dan", "everything")
+    write_entity(source, "dan", {"userpass": "dan", "sso": "dan@corp.test"})
+    write_entity(source, "sso-only", {"sso": "sue@corp.test"}, policies=["everything"])
+    for email in ("dan@corp.test", "sue@corp.test"):
+        same(sso_status(source, email, ["contractors"]), 200)
+    write_policy(source, "own", rule("user-{{identity.entity.id}}"))
+    folder = "user-" + write_entity(source, "owner", {}, policies=["own"])
+    write_entity(source, "owns-nothing", {}, policies=["own"])
+    source.call("POST", f"secret/data/{folder}", {"data": {"a": MARKER}})
+
+    report = predicted_run(migrate, status=2)
+    gain = ("more_access", "identity/entity/name/dan", "Its tokens from auth/userpass/ gain read on secret/data/production.")
+    loss = ("different_access", "identity/entity/name/owner", f"Its tokens lose read on secret/data/{folder}.")
+    same(access_findings(report), {gain, loss})
+    same([readable(server, "dan", "production") for server in (source, target)], [[], ["production"]])
+    same(report.paths("not_copied", "external group"), {"identity/group/name/contractors"})
+    same(report.paths("differs", "contains an entity"), {f"secret/{folder}"})
+
+    same(sso_status(target, "dan@corp.test", ["contractors"]), 200)
+    target.call("POST", "auth/userpass/users/later", {"token_policies": ["old"]})
+    report = migrate.run()
+    role_loss = ("different_access", "auth/userpass/users/later", "Its tokens lose read on secret/data/*.")
+    same({finding for finding in access_findings(report) if "from" not in finding[2]}, {loss, role_loss})
+    assert not report.document["verified"]
+
+
+def main(binary: str, kind: str, source_binary: str) -> None:
+    with contextlib.ExitStack() as stack:
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-migrate-")))
+        for name in ("source", "target", "tmp"):
+            (home / name).mkdir()
+        source = stack.enter_context(dev_server(source_binary, home / "source"))
+        target = stack.enter_context(dev_server(binary, home / "target"))
+        write_policy(source, "read-only", READ_ONLY)
+        token = source.call("POST", "auth/token/create", {"policies": ["read-only"]})["auth"]["client_token"]
+        migrate = Migrate(binary, home, source, token, target)
+        migrate.environment["TMPDIR"] = str(home / "tmp")
+        with stage(f"{kind}: copies behave like their originals"):
+            check_same_behavior(migrate, source, target, kind)
+        with stage("overwriting, and what stays behind"):
+            check_overwrite_and_leftovers(migrate, source, target)
+        with stage("rejections leave no weaker copy"):
+            check_rejections(migrate, source, target)
+        with stage("differences in access"):
+            check_differences(migrate, source, target)
+        same(list((home / "tmp").iterdir()), [], "files of the dry runs")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], sys.argv[2], sys.argv[3])
