@@ -13,6 +13,7 @@ pub mod identity;
 pub mod json;
 pub mod limits;
 mod password_policy;
+mod plugin_reload;
 mod registry;
 pub mod secrets;
 mod x509;

@@ -75,8 +75,8 @@ pub const STATIC_ROLE_PERIOD_SECONDS_MIN: u64 = 5;
 pub const ROTATION_RETRY_MS_MIN: u64 = 10_000;
 /// Maximum backoff after a failed password rotation.
 pub const ROTATION_RETRY_MS_MAX: u64 = 600_000;
-/// Maximum configurable number of open connections to a database.
-pub const DATABASE_CONNECTIONS_MAX: u64 = 64;
+/// Maximum number of open connections to a database.
+pub const DATABASE_CONNECTIONS_MAX: u32 = 64;
 /// Maximum number of versions of a transit key. All are deleted in one transaction.
 pub const TRANSIT_VERSION_COUNT_MAX: u32 = 10_000;
 /// Highest version number accepted in a backup, which leaves room for later versions.

@@ -12,7 +12,7 @@ use tenure_core::{
 use crate::{
     auth,
     framework::backend::{Backend, LoginSupport, MountKind},
-    identity, password_policy, secrets,
+    identity, password_policy, plugin_reload, secrets,
     watch::WatchSupport,
 };
 
@@ -29,6 +29,7 @@ pub static ALL: &[&Backend] = &[
     &secrets::pki::BACKEND,
     &identity::BACKEND,
     &password_policy::BACKEND,
+    &plugin_reload::BACKEND,
     &auth::aws::BACKEND,
     &auth::cert::BACKEND,
     &auth::userpass::BACKEND,

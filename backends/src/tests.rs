@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use tenure_core::{
-    mount::{self, ManageMounts, PASSWORD_POLICIES, TOOLS},
+    mount::{self, ManageMounts, PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS},
     policy::Operation,
     random::Random,
     request_error::RequestError,
@@ -37,6 +37,7 @@ fn cluster_with(backend: &'static Backend) -> (TestCluster, String) {
     let mount_path = match backend.kind {
         _ if backend.name == "password-policy" => return (cluster, PASSWORD_POLICIES.to_owned()),
         _ if backend.name == "tools" => return (cluster, TOOLS.to_owned()),
+        _ if backend.name == "plugin-reload" => return (cluster, PLUGIN_RELOAD.to_owned()),
         _ if backend.built_in => return (cluster, backend.name.to_owned()),
         MountKind::Secrets => "m/n".to_owned(),
         MountKind::Auth => "auth/m".to_owned(),
@@ -77,7 +78,7 @@ fn takes_data(verb: Verb) -> bool {
 fn valid_value(field: &Field) -> Value {
     match field.kind {
         FieldKind::Text => json!(CANARY),
-        FieldKind::Number => json!(0),
+        FieldKind::Number | FieldKind::SignedNumber => json!(0),
         FieldKind::Numbers => json!([1]),
         FieldKind::Bool => json!(false),
         FieldKind::Duration => json!("1h"),

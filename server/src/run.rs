@@ -275,7 +275,12 @@ async fn run_server(
                 versions::start(state.clone(), deactivated.clone());
                 rotation::start(state.clone(), Arc::clone(&problems), deactivated.clone());
                 credentials::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
-                orphans::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+                orphans::start(
+                    state.clone(),
+                    Arc::clone(&credentials),
+                    Arc::clone(&problems),
+                    deactivated.clone(),
+                );
                 passwords::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
                 periodic::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
                 snapshots.start(deactivated.clone());

@@ -252,7 +252,7 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         "sys/rotate/root/backup",
         "sys/rotate/recovery/backup",
     ] {
-        http.request("GET", path, "").await?.must_be(404)?;
+        http.request("GET", path, "").await?.must_be(400)?;
     }
 
     let armored = String::from_utf8(holders[0].armored.clone()).map_err(text)?;
@@ -277,7 +277,7 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
     // The new shares are not verified yet, so there is no backup.
     http.request("GET", "sys/rekey/backup", "")
         .await?
-        .must_be(404)?;
+        .must_be(400)?;
     let new = holders[0].decrypt_share(&response["keys_base64"][0])?;
     let body = json!({"nonce": response["verification_nonce"], "key": hex::encode(&new)});
     let verified = http
@@ -305,7 +305,7 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         .must_be(204)?;
     http.request("GET", "sys/rekey/backup", "")
         .await?
-        .must_be(404)?;
+        .must_be(400)?;
 
     let otp = "0".repeat(28);
     let attempt = "sys/generate-root/attempt";

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import hvac
 from cryptography.hazmat.primitives.asymmetric import ec
-from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest, VaultError
+from hvac.exceptions import Forbidden, InternalServerError, InvalidPath, InvalidRequest, VaultError
 from others import GitHub, Postgres, certificate, github, moto, service_account
 from server import Server, check
 
@@ -84,8 +84,10 @@ def transit(client: hvac.Client) -> None:
     transit.restore_key(name="copy", backup=backup)
     check(transit.decrypt_data(name="copy", ciphertext=second)["data"]["plaintext"] == text(b"hello"), "another copy")
     check(set(transit.export_key(name="k", key_type="encryption-key")["data"]["keys"]) == {"1", "2"}, "other versions")
-    transit.create_key(name="rsa", key_type="rsa-2048")
-    for salt_length in (None, "auto", "hash", "0", "-1"):
+    refused(InternalServerError, "already exists", transit.restore_key, backup=backup)
+    transit.create_key(name="rsa", key_type="rsa-2048", exportable=True)
+    refused(InternalServerError, "plaintext backup is disallowed on the policy", transit.backup_key, name="rsa")
+    for salt_length in (None, "auto", "hash", "0", "-1", "1", "20"):
         how = {"name": "rsa", "hash_input": text(b"hello"), "salt_length": salt_length}
         signature = transit.sign_data(**how)["data"]["signature"]
         check(transit.verify_signed_data(signature=signature, **how)["data"]["valid"], salt_length)
@@ -120,7 +122,7 @@ def pki(client: hvac.Client) -> None:
     check(issued["serial_number"] in pki.list_certificates()["data"]["keys"], "the certificate is not listed")
     refused(InvalidRequest, "not allowed by this role", pki.generate_certificate, name="web", common_name="bank.test")
     pki.delete_issuer(issuer)
-    refused(hvac.exceptions.InternalServerError, "unable to find PKI issuer", pki.read_issuer, issuer_ref=issuer)
+    refused(InternalServerError, "unable to find PKI issuer", pki.read_issuer, issuer_ref=issuer)
 
 
 def database(client: hvac.Client, postgres: Postgres) -> None:
@@ -253,6 +255,7 @@ def system(client: hvac.Client, folder: Path) -> None:
     client.write_data("secret/data/team/b", data={"data": {"x": "canary"}})
     check(value in (folder / "audit.log").read_text(), "the record has another hash")
     sys.disable_audit_device("file")
+    refused(InvalidRequest, "no backed-up keys found", sys.read_backup_keys)
     before = sys.get_encryption_key_status()["data"]["term"]
     sys.rotate_encryption_key()
     check(sys.get_encryption_key_status()["data"]["term"] == before + 1, "the same key")

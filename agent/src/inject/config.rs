@@ -85,6 +85,22 @@ const TLS: [(&str, &Annotation); 5] = [
     ("tls_server_name", &table::TLS_SERVER_NAME),
 ];
 
+/// Returns the key of a method's `config` that names the role, if the method logs in as one.
+fn role_key(kind: &str) -> Option<&'static str> {
+    match kind {
+        "aws" | "jwt" | KUBERNETES_AUTH => Some("role"),
+        "cert" => Some("name"),
+        _ => None,
+    }
+}
+
+/// Returns a warning if the pod names a role for an auth method that takes none.
+pub(super) fn unused_role_warning(annotations: &Annotations<'_>) -> Option<String> {
+    let kind = annotations.text(&table::AUTH_TYPE);
+    let is_unused = role_key(kind).is_none() && annotations.non_empty(&table::ROLE).is_some();
+    is_unused.then(|| format!("annotation role is ignored: the {kind} auth method takes no role"))
+}
+
 /// Returns the `method` stanza.
 fn method(
     annotations: &Annotations<'_>,
@@ -98,8 +114,7 @@ fn method(
     for (key, value) in annotations.suffixed_values(&table::AUTH_CONFIG) {
         config.insert(key.replace('-', "_"), value.into());
     }
-    if let Some(role) = annotations.non_empty(&table::ROLE) {
-        let key = if kind == "cert" { "name" } else { "role" };
+    if let Some((key, role)) = role_key(kind).zip(annotations.non_empty(&table::ROLE)) {
         config.insert(key.to_owned(), role.into());
     }
     if kind == KUBERNETES_AUTH && !config.contains_key("role") {

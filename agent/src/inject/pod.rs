@@ -32,6 +32,7 @@ pub(super) fn inject(
         return Err(annotations.error(&table::INJECT, None, "the object is not a valid pod"));
     }
     let files = secrets::read(annotations, warnings)?;
+    warnings.extend(super::config::unused_role_warning(annotations));
     let roles = roles(annotations)?;
     let account = account::find(pod, annotations)?;
     let secret_mounts = secret_mounts(annotations, &files)?;

@@ -56,7 +56,7 @@ annotations! {
     INJECT_CONTAINERS = plain("agent-inject-containers", Text, "all",
         "Comma-separated containers that mount the files. Init containers always mount them.");
 
-    ROLE = plain("role", Text, "", "Role to log in as. Required for the `kubernetes` method.");
+    ROLE = plain("role", Text, "", "Role to log in as. Required for the `kubernetes` method, and ignored by methods without roles, such as `approle`.");
     AUTH_TYPE = plain("auth-type", Text, "kubernetes", "Auth method.")
         .flag("vault-auth-type", "AGENT_INJECT_VAULT_AUTH_TYPE");
     AUTH_PATH = plain("auth-path", Text, "auth/ followed by the method", "Mount path of the auth method.")

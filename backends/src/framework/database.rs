@@ -105,6 +105,9 @@ pub struct DatabaseUserRevocation {
     pub templates: Vec<String>,
     /// The statements that created the user, if the database has no transactional DDL.
     pub creation: Vec<String>,
+    /// The hosts of the accounts to revoke, for a user whose creation statements were lost with its
+    /// lease. Otherwise empty.
+    pub hosts: Vec<String>,
     /// The path that issued the user. The objects of users from the same path are reassigned to the
     /// same owner.
     pub issuing_path: String,

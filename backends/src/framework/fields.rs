@@ -44,6 +44,8 @@ pub enum FieldKind {
     Text,
     /// A non-negative integer, which may be given as a string.
     Number,
+    /// An integer that can be negative, which may be given as a string.
+    SignedNumber,
     /// Non-negative integers: a list, or a comma-separated string.
     Numbers,
     /// A boolean, which may be given as a string or number.
@@ -132,7 +134,9 @@ impl Field {
             | FieldKind::Choice(_)
             | FieldKind::Networks
             | FieldKind::Map => Normalization::Text,
-            FieldKind::Number | FieldKind::Numbers => Normalization::Number,
+            FieldKind::Number | FieldKind::SignedNumber | FieldKind::Numbers => {
+                Normalization::Number
+            }
             FieldKind::Bool => Normalization::Bool,
             FieldKind::Duration => Normalization::Duration,
             FieldKind::Object | FieldKind::Objects | FieldKind::Others => Normalization::Verbatim,
@@ -156,6 +160,7 @@ impl Field {
             FieldKind::Text | FieldKind::Choice(_) => self.text(value).map(drop),
             FieldKind::Networks => self.networks(value).map(drop),
             FieldKind::Number => self.number(value).map(drop),
+            FieldKind::SignedNumber => self.signed_number(value).map(drop),
             FieldKind::Numbers => self.numbers(value).map(drop),
             FieldKind::Bool => self.boolean(value).map(drop),
             // Some endpoints accept negative durations.
@@ -191,6 +196,15 @@ impl Field {
             true => Ok(0),
             false => self.parse_integer(json::scalar(value).unwrap_or_default().trim()),
         }
+    }
+
+    /// Parses an integer that can be negative. `null` and `""` are 0.
+    pub(crate) fn signed_number(&self, value: &str) -> Result<i64, RequestError> {
+        if is_null_or_empty(value) {
+            return Ok(0);
+        }
+        let number = json::scalar(value).and_then(|text| text.trim().parse().ok());
+        number.ok_or_else(|| self.invalid("must be an integer"))
     }
 
     fn parse_integer(&self, text: &str) -> Result<u64, RequestError> {
@@ -473,6 +487,8 @@ mod tests {
             (FieldKind::Text, "true", r#""true""#),
             (FieldKind::Text, "[]", "f: must be a string"),
             (FieldKind::Number, r#"" 7 ""#, "7"),
+            (FieldKind::SignedNumber, r#""-1""#, "-1"),
+            (FieldKind::SignedNumber, "1.5", "f: must be an integer"),
             (FieldKind::Number, "null", "0"),
             (FieldKind::Number, r#""""#, "0"),
             (FieldKind::Number, "-1", "f: must be a non-negative integer"),
@@ -535,6 +551,7 @@ mod tests {
                     networks.map_or_else(|error| error.to_string(), |all| all.to_string())
                 }
                 FieldKind::Number => read(kind, |field| field.number(value)),
+                FieldKind::SignedNumber => read(kind, |field| field.signed_number(value)),
                 FieldKind::Numbers => read(kind, |field| field.numbers(value)),
                 FieldKind::Bool => read(kind, |field| field.boolean(value)),
                 FieldKind::Duration => read(kind, |field| field.duration(value)),

@@ -29,7 +29,7 @@ impl FieldKind {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Text | Self::Choice(_) => "string",
-            Self::Number => "integer",
+            Self::Number | Self::SignedNumber => "integer",
             Self::Numbers => "list of integers",
             Self::Bool => "boolean",
             Self::Duration => "duration",

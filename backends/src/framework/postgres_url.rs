@@ -10,16 +10,20 @@ pub type Parameter = (String, Vec<u8>);
 
 /// Returns the parameters in order. As in libpq, a later parameter replaces an earlier one of the
 /// same name. The hosts of a URL become one `host` and one `port` parameter, each a comma-separated
-/// list.
+/// list. `database`, which Vault's driver accepts, becomes `dbname`.
 ///
 /// # Errors
 /// The string is malformed.
 pub fn parse(text: &str) -> Result<Vec<Parameter>, &'static str> {
     let text = text::trim(text);
-    match split_scheme(text) {
-        Some((_, rest)) => parse_url(rest),
-        None => parse_pairs(text),
+    let mut parameters = match split_scheme(text) {
+        Some((_, rest)) => parse_url(rest)?,
+        None => parse_pairs(text)?,
+    };
+    for (name, _) in parameters.iter_mut().filter(|(name, _)| name == "database") {
+        "dbname".clone_into(name);
     }
+    Ok(parameters)
 }
 
 /// Splits a URL after `://`. Returns `None` for `key=value` pairs.
@@ -142,6 +146,8 @@ mod tests {
                 "host=h|port=1|dbname=d|user=u@x",
             ),
             ("postgresql:///d?host=%2Frun", "dbname=d|host=/run"),
+            ("postgres:///d?database=e", "dbname=d|dbname=e"),
+            ("host=h database=d", "host=h|dbname=d"),
             (r" a = 'b \' c'd=e\ f g='' ", "a=b ' c|d=e f|g="),
         ] {
             assert_eq!(parsed(text), expected);

@@ -402,6 +402,15 @@ impl<'a> Request<'a> {
         value.map(|value| field.number(value)).transpose()
     }
 
+    /// Returns an integer field that can be negative. `null` and an empty string are 0.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn signed_number(&self, field: &Field) -> Result<Option<i64>, RequestError> {
+        let value = self.body.value(field);
+        value.map(|value| field.signed_number(value)).transpose()
+    }
+
     /// Returns a list of integers.
     ///
     /// # Errors

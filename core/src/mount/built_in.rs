@@ -20,13 +20,16 @@ pub(super) const IDENTITY: &str = "identity";
 pub const PASSWORD_POLICIES: &str = "sys/policies/password";
 /// The mount for hashing and random bytes. Mount listings show it as part of `sys`.
 pub const TOOLS: &str = "sys/tools";
+/// The mount for Vault's plugin reload. Mount listings show it as part of `sys`.
+pub const PLUGIN_RELOAD: &str = "sys/plugins/reload";
 /// The built-in mount paths. The first one that is a prefix of a request path wins.
-pub(super) const BUILT_IN: [&str; 6] = [
+pub(super) const BUILT_IN: [&str; 7] = [
     TOKENS,
     CUBBYHOLE,
     IDENTITY,
     PASSWORD_POLICIES,
     TOOLS,
+    PLUGIN_RELOAD,
     SYSTEM,
 ];
 
@@ -35,7 +38,7 @@ const TOKENS: &str = "auth/token";
 const TOKEN_BACKEND: &str = "token";
 
 /// The mounts inside `sys`, which mount listings omit.
-pub(super) const INSIDE_SYSTEM: [&str; 2] = [PASSWORD_POLICIES, TOOLS];
+pub(super) const INSIDE_SYSTEM: [&str; 3] = [PASSWORD_POLICIES, TOOLS, PLUGIN_RELOAD];
 
 /// Returns whether the token or system services, rather than a backend, serve this mount.
 pub(super) fn is_served_by_system(mount: &MountRecord) -> bool {
@@ -50,6 +53,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         IDENTITY => (IDENTITY, "identity store"),
         PASSWORD_POLICIES => ("password-policy", "password generation policies"),
         TOOLS => ("tools", "hashing and random bytes"),
+        PLUGIN_RELOAD => ("plugin-reload", "plugin reloading"),
         SYSTEM => ("system", "system endpoints"),
         _ => (TOKEN_BACKEND, "token-based credentials"),
     };

@@ -12,10 +12,16 @@ use zeroize::Zeroizing;
 /// This cluster's ID. Restoring a snapshot never copies it to another cluster.
 pub type ClusterId = [u8; 16];
 
-/// A database user's name, and the key of the lease that it was created for. Both are read from the
-/// database, where `create_user` stores a marker with each user: a string that identifies its
-/// cluster, connection and lease.
-pub type MarkedUser = (String, NameChain);
+/// A database user that carries a marker: a string that `create_user` stores in the database, and
+/// that identifies the user's cluster and connection.
+pub struct MarkedUser {
+    /// The user's name.
+    pub name: String,
+    /// The key of the user's lease, if the marker includes it.
+    pub lease: Option<NameChain>,
+    /// The hosts of the user's marked accounts, in a database whose accounts have hosts.
+    pub hosts: Vec<String>,
+}
 
 /// A callback that returns whether statements may still be sent to the database. Once it returns
 /// false, another node may treat the attempt as abandoned.
@@ -81,8 +87,8 @@ pub trait DatabaseDriver: Send + Sync {
     }
 
     /// Creates the user for a lease, provided that `is_in_time` returns true when the statements
-    /// are sent. If the database can, stores a marker with the user that identifies the lease, the
-    /// cluster and the connection. Also returns whether the user may now exist.
+    /// are sent. If the database can, stores a marker with the user that identifies the cluster and
+    /// the connection, and the lease if there is room. Also returns whether the user may now exist.
     async fn create_user(
         &self,
         server: &DatabaseServer,

@@ -2,7 +2,8 @@
 
 mod aws;
 pub mod calls;
-pub mod cloud_driver;
+pub mod client_certificate;
+mod cloud_driver;
 pub mod credentials;
 mod documents;
 mod download;

@@ -1,8 +1,7 @@
-//! Drops database users that lost their leases in a restore, because they were created after the
-//! snapshot was taken.
+//! Drops database users that lost their leases in a snapshot restore or a quorum recovery.
 //!
-//! Each user that Tenure creates carries a marker in the database, which identifies its cluster,
-//! connection and lease. A restore pauses lease expiration. Once an operator resumes it, the active
+//! Each user that Tenure creates carries a marker in the database, which identifies its cluster
+//! and connection. A restore pauses lease expiration. Once an operator resumes it, the active
 //! node finds the marked users that have no lease and drops them. Only users marked with this
 //! cluster's ID are dropped, because the cluster that the snapshot came from may still be running
 //! and using its own users.
@@ -10,51 +9,48 @@
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 
 use tenure_backends::{
-    connections,
+    CredentialRevocation, connections, credential_revocation,
     database::{DatabaseServer, DatabaseUserRevocation},
     mounts_with_passwords,
 };
 use tenure_core::{
-    state::{ConnectionKey, Credentials as Records, ExpirationHolds, RestoreMarks, View},
+    state::{
+        ConnectionKey, CredentialQueue, Credentials as Records, ExpirationHolds, RestoreMarks,
+        View, key_of, successor,
+    },
     token::Context,
+    types::limits::PAGE_ROWS_MAX,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::credentials::CredentialManager;
+use super::{credentials::CredentialManager, driver::MarkedUser};
 use crate::{
     error::Error,
     limits::{CREDENTIAL_REVOCATION_BATCH, ORPHANS_RETRY_MS_MAX, ORPHANS_RETRY_MS_MIN},
+    problems::Problems,
     state::State,
 };
 
 /// The timeout for one state read or database query.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Problem kind: the search has failed on a connection.
+const UNLEASED_USERS: &str = "unleased_database_users";
+
 /// Spawns the search, which runs until it completes or `deactivated` is cancelled. After a restore
 /// the node becomes active again, which starts a new search.
-pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
-    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
+pub fn start(
+    state: State,
+    credentials: Arc<CredentialManager>,
+    problems: Arc<Problems>,
+    deactivated: CancellationToken,
+) {
+    tokio::spawn(async move {
         let search = OrphanSearch { state, credentials };
-        let (mut searched, mut backoff_ms) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
-        loop {
-            match search.search_all(&mut searched).await {
-                Ok(SearchOutcome::Complete) => return,
-                // An operator may resume expiration at any time, so poll without backoff.
-                Ok(SearchOutcome::ExpirationPaused) => backoff_ms = ORPHANS_RETRY_MS_MIN,
-                Ok(SearchOutcome::Partial) => {
-                    backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX)
-                }
-                Err(error) => {
-                    tracing::debug!(
-                        reason = error.reason,
-                        "search for database users without a lease failed; retrying"
-                    );
-                }
-            }
-            sleep(Duration::from_millis(backoff_ms)).await;
-        }
-    }));
+        deactivated.run_until_cancelled(search.run(&problems)).await;
+        problems.clear(UNLEASED_USERS);
+    });
 }
 
 /// The result of one search pass.
@@ -73,6 +69,33 @@ struct OrphanSearch {
 }
 
 impl OrphanSearch {
+    async fn run(&self, problems: &Problems) {
+        let (mut searched, mut backoff_ms) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
+        loop {
+            match self.search_all(&mut searched).await {
+                Ok(SearchOutcome::Complete) => return,
+                // An operator may resume expiration at any time, so poll without backoff.
+                Ok(SearchOutcome::ExpirationPaused) => backoff_ms = ORPHANS_RETRY_MS_MIN,
+                Ok(SearchOutcome::Partial) => {
+                    problems.set(
+                        UNLEASED_USERS,
+                        "Database users whose leases were lost in a restore or quorum recovery may \
+                         still work, because they could not be found or dropped. See the log for \
+                         the cause.",
+                    );
+                    backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX);
+                }
+                Err(error) => {
+                    tracing::debug!(
+                        reason = error.reason,
+                        "search for database users without a lease failed; retrying"
+                    );
+                }
+            }
+            sleep(Duration::from_millis(backoff_ms)).await;
+        }
+    }
+
     async fn search_all(
         &self,
         searched: &mut BTreeSet<ConnectionKey>,
@@ -130,34 +153,14 @@ impl OrphanSearch {
             let cluster = self.state.node.cluster_id();
             let marked = driver.list_users(server, cluster, &after, deadline);
             let marked = marked.await?;
-            let Some((last, _)) = marked.last() else {
+            let Some(last) = marked.last() else {
                 return problem.map_or(Ok(()), Err);
             };
-            after = last.clone();
+            after = last.name.clone();
             // A lease is committed before its user is created, so a new user is never mistaken for
             // an orphan.
-            let orphans = self.read_state(|context| {
-                let mut orphans = Vec::new();
-                // Expiration is paused again, so another restore has happened in the meantime.
-                if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
-                    return Ok(orphans);
-                }
-                for (name, lease) in marked {
-                    if context.view.peek_revision::<Records>(&lease)?.is_none() {
-                        orphans.push(DatabaseUserRevocation {
-                            // Revocation reassigns the objects of all users with the same issuing
-                            // path to one owner. This user's path is unknown, so use its name,
-                            // which gives its objects an owner of their own.
-                            issuing_path: name.clone(),
-                            is_retry: false,
-                            name,
-                            templates: Vec::new(),
-                            creation: Vec::new(),
-                        });
-                    }
-                }
-                Ok(orphans)
-            });
+            let orphans =
+                self.read_state(|context| without_lease(context, &server.connection, marked));
             let orphans = orphans.await.map_err(|error| error.message)?;
             for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
                 let results = driver.drop_users(server, users).await?;
@@ -190,5 +193,67 @@ impl OrphanSearch {
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
         read(pinned.context(&view, &keys, &ttl, &(), None))
+    }
+}
+
+/// Returns the revocations of the marked users that have no lease.
+fn without_lease(
+    context: Context<'_>,
+    connection: &ConnectionKey,
+    marked: Vec<MarkedUser>,
+) -> Result<Vec<DatabaseUserRevocation>, Error> {
+    let mut orphans = Vec::new();
+    // Expiration is paused again, so another restore has happened in the meantime.
+    if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
+        return Ok(orphans);
+    }
+    let leased_names = match marked.iter().any(|user| user.lease.is_none()) {
+        true => leased_names(context, connection)?,
+        false => BTreeSet::new(),
+    };
+    for user in marked {
+        let has_lease = match &user.lease {
+            Some(lease) => context.view.peek_revision::<Records>(lease)?.is_some(),
+            None => leased_names.contains(&user.name),
+        };
+        if !has_lease {
+            orphans.push(DatabaseUserRevocation {
+                // Revocation reassigns the objects of all users with the same issuing path to one
+                // owner. This user's path is unknown, so use its name, which gives its objects an
+                // owner of their own.
+                issuing_path: user.name.clone(),
+                is_retry: false,
+                name: user.name,
+                templates: Vec::new(),
+                creation: Vec::new(),
+                hosts: user.hosts,
+            });
+        }
+    }
+    Ok(orphans)
+}
+
+/// Returns the names of the connection's users that have a lease. All are read from one view,
+/// because a renewal moves its row in the queue, so that a scan across views could miss it.
+fn leased_names(
+    context: Context<'_>,
+    connection: &ConnectionKey,
+) -> Result<BTreeSet<String>, Error> {
+    let (view, mut names) = (context.view, BTreeSet::new());
+    let (mut start, end) = CredentialQueue::connection_range(connection);
+    loop {
+        let rows = view.peek_keys::<CredentialQueue>((start, end.clone()), PAGE_ROWS_MAX)?;
+        let Some((last, _)) = rows.last() else {
+            return Ok(names);
+        };
+        start = successor(&key_of::<CredentialQueue>(last));
+        for (queued, _) in rows {
+            if let Some(row) = view.peek_row::<Records>(&queued.lease)?
+                && let CredentialRevocation::Database(_, user) =
+                    credential_revocation(context, &row.value)?
+            {
+                names.insert(user.name);
+            }
+        }
     }
 }

@@ -41,6 +41,7 @@ NOT_IMPORTABLE = PKI_ACTIONS | {
     "vault_identity_group_policies",
     "vault_mount.kv_v2_alias",
     "vault_pki_secret_backend_key",
+    "vault_transit_secret_cache_config",
 }
 # The arguments that an import cannot recover from Vault either: secrets that are never returned,
 # and options of the provider.

@@ -186,6 +186,7 @@ fn tls_parameters_and_client_certificates_apply() {
             "sslmode=allow",
             "sslmode=prefer",
             "ssl=true&sslsni=0",
+            "dbname=missing&database=postgres",
             "sslmode=verify-full&channel_binding=require&ssl_max_protocol_version=TLSv1.2",
         ] {
             db.configure(with_ca(parameters)).await?.must_be(204)?;
@@ -204,6 +205,11 @@ fn tls_parameters_and_client_certificates_apply() {
         fields["tls_certificate"] = json!(format!("\u{feff}{certificate}"));
         fields["private_key"] = json!(format!("\u{feff}{}", key.serialize_pem()));
         fields["password"] = json!("");
+        db.configure(fields.clone()).await?.must_be(204)?;
+        db.database
+            .require_client_certificate("admin", VERSION_1_CLIENT)?;
+        fields["tls_certificate"] = json!(VERSION_1_CLIENT);
+        fields["private_key"] = json!("");
         db.configure(fields).await?.must_be(204)?;
         let user = db.issue("app").await?;
         db.revoke_fully(&user).await

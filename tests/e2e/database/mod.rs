@@ -31,6 +31,8 @@ use crate::{ensure, start, text};
 
 /// The timeout for operations that involve the database.
 const DB_TIMEOUT: Duration = Duration::from_secs(60);
+/// An X.509 version 1 certificate for the user `admin`, and its key.
+const VERSION_1_CLIENT: &str = include_str!("version_1_client.pem");
 
 /// Creates the connection's admin user, which can create roles but is not a superuser.
 const CREATE_ADMIN_SQL: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use tenure_client::{Client, Secret};
+use tenure_edge::config::keys::UnsupportedKey::Ignored;
 use tenure_edge::config::keys::{KeyTable, PATH, ValueType, key, no_default, required};
 use tenure_edge::config::{ConfigError, Section, as_bool, as_string};
 use zeroize::Zeroizing;
@@ -43,7 +44,7 @@ pub const APPROLE: KeyTable = KeyTable {
              wrapping tokens are not unwrapped.",
         ),
     ],
-    unsupported: &[],
+    unsupported: &[("role", Ignored("the role ID selects the role"))],
 };
 
 /// AppRole settings and cached credentials.

@@ -280,6 +280,35 @@ fn the_role_of_a_cert_login_is_its_name() {
     );
 }
 
+#[test]
+fn methods_without_roles_ignore_the_role_with_a_warning() {
+    for (kind, keys) in [
+        ("approle", &["role-id-file-path"][..]),
+        ("github", &["token-file-path"]),
+        ("token_file", &["token-file-path"]),
+        ("userpass", &["username", "password-file-path"]),
+        ("aws", &[]),
+        ("jwt", &["path"]),
+    ] {
+        let names: Vec<_> = keys
+            .iter()
+            .map(|key| format!("auth-config-{key}"))
+            .collect();
+        let mut annotations = vec![("auth-type", kind.into()), ("role", "orders".into())];
+        annotations.extend(names.iter().map(|name| (name.as_str(), "/a".into())));
+        let result = TestReview::with(&annotations).send();
+        assert_config_loads(&result);
+        let config = result.config("containers", "vault-agent");
+        let has_role = config["auto_auth"]["method"]["config"]["role"] == "orders";
+        assert_eq!(has_role, ["aws", "jwt"].contains(&kind), "{kind}");
+        assert_eq!(
+            result.warnings().contains("role is ignored"),
+            !has_role,
+            "{kind}"
+        );
+    }
+}
+
 /// A custom ConfigMap, with an AWS login through the pod's IAM role.
 #[test]
 fn a_pod_with_its_own_configuration() {

@@ -139,6 +139,33 @@ fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
 }
 
 #[test]
+fn an_unlimited_or_large_pool_is_capped_and_reads_back_as_written() {
+    let mut cluster = database_cluster();
+    for (version, written, read, pool_size) in [
+        (ClusterVersion::V4, -1, 64, 64),
+        (ClusterVersion::V5, -1, -1, 64),
+        (ClusterVersion::V5, 100, 100, 64),
+        (ClusterVersion::V5, 8, 8, 8),
+        (ClusterVersion::V5, 0, 0, 4),
+    ] {
+        cluster.store.set_cluster_version(version);
+        let data = json!({"max_open_connections": written});
+        let warned = warnings(&mut cluster, "db/config/pg", &data);
+        assert_eq!(warned.len(), usize::from(pool_size == 64), "{warned:?}");
+        let details = &cluster.read("db/config/pg").unwrap()["connection_details"];
+        assert_eq!(details["max_open_connections"], read);
+        let checked = cluster.commit(|context, _| {
+            let mount = crate::mounts_with_passwords(context)?[0];
+            let (servers, _) = crate::connections(context, mount, None)?;
+            assert_eq!(servers[0].connections_max, pool_size);
+            let txn = Default::default();
+            Ok::<_, RequestError>(tenure_core::token::Plan { txn, response: () })
+        });
+        checked.unwrap();
+    }
+}
+
+#[test]
 fn a_separate_private_key_is_used_and_never_returned() {
     let mut cluster = database_cluster();
     let data = json!({"tls_certificate": "certificate", "private_key": "canary-key"});

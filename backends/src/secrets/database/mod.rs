@@ -354,6 +354,7 @@ fn revocation(
         name: user.name,
         templates: statement_list::decode(&user.revocation),
         creation: user.creation,
+        hosts: Vec::new(),
     };
     let server = connection.server(scope, &record.connection);
     Ok(CredentialRevocation::Database(server, revocation))

@@ -6,6 +6,7 @@ use serde_json::json;
 use tenure_core::{
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
+    token::ErrorKind,
     types::{
         Path,
         limits::{PATH_SEGMENT_BYTES_MAX, SECRET_DATA_BYTES_MAX},
@@ -43,6 +44,17 @@ pub(super) const FORCE: Field = Field::new(
     "Whether to replace an existing key with the same name.",
 );
 
+const BACKUP_DISALLOWED: RequestError = RequestError::new(
+    ErrorKind::InvalidArgument,
+    "TRANSIT_BACKUP_DISALLOWED",
+    "plaintext backup is disallowed on the policy of this key",
+);
+const KEY_EXISTS: RequestError = RequestError::new(
+    ErrorKind::InvalidArgument,
+    "TRANSIT_KEY_EXISTS",
+    "a key with this name already exists; set `force` to replace it",
+);
+
 // Converting large decimal numbers and validating RSA keys are slow, so both run in the compute
 // pool.
 const ENCODE_BACKUP: Computation = Computation {
@@ -58,13 +70,12 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = LoadedKey::find(request)?.ok_or(NOT_FOUND)?;
     let key = loaded.key.clone();
     if !key.exportable {
-        return Err(RequestError::invalid(
-            "exporting is disallowed on the policy of this key",
-        ));
+        return Err(
+            BACKUP_DISALLOWED.with_message("exporting is disallowed on the policy of this key")
+        );
     }
     if !key.allow_plaintext_backup {
-        let message = "plaintext backup is disallowed on the policy of this key";
-        return Err(RequestError::invalid(message));
+        return Err(BACKUP_DISALLOWED);
     }
     let too_large = || {
         let message = "the key has too many versions for a backup; trim it first";
@@ -121,8 +132,7 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     }
     if let Some(existing) = request.get::<Key>(&name)? {
         if !request.boolean(&FORCE)?.unwrap_or(false) {
-            let message = "a key with this name already exists; set `force` to replace it";
-            return Err(RequestError::invalid(message));
+            return Err(KEY_EXISTS);
         }
         let next_version = existing.latest.saturating_add(1);
         LoadedKey::new(name.clone(), existing).trim(request, next_version);

@@ -32,7 +32,8 @@ pub(super) struct Scheme {
     /// Whether the input is already a digest.
     #[prost(bool, tag = "5")]
     pub prehashed: bool,
-    /// For PSS verification: the required salt length. If 0, any length is accepted.
+    /// For PSS: the exact salt length. If 0, `short_salt` applies to signing, and verification
+    /// accepts any length.
     #[prost(uint32, tag = "6")]
     pub salt_bytes: u32,
 }

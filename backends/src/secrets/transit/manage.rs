@@ -92,6 +92,9 @@ const AUTO_ROTATE_SECONDS_MIN: u64 = 3_600;
 pub(super) struct Settings {
     #[prost(bool, tag = "1")]
     pub disable_upsert: bool,
+    /// The size in `cache-config`, which has no effect. It is 0 before cluster version 5.
+    #[prost(uint64, tag = "2")]
+    pub cache_size: u64,
 }
 
 impl Record for Settings {

@@ -5,6 +5,7 @@
 mod backup;
 mod backup_format;
 mod batch;
+mod cache_config;
 mod cipher;
 mod decimal;
 mod der;
@@ -195,6 +196,8 @@ pub static BACKEND: Backend = Backend {
                 "Update the mount-wide key settings.",
             )
         },
+        cache_config::READ,
+        cache_config::WRITE,
         Endpoint {
             exists: Some(exists),
             data_bytes_max: TRANSIT_ENCRYPT_DATA_BYTES_MAX,

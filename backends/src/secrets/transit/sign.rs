@@ -61,8 +61,8 @@ pub(super) const MARSHALING_ALGORITHM: Field = Field::new(
 pub(super) const SALT_LENGTH: Field = Field::new(
     "salt_length",
     FieldKind::Text,
-    "Salt length for pss: auto (or 0) for the maximum, or hash (or -1) for the digest \
-     length. Verification detects it automatically, and also accepts a number of bytes.",
+    "Salt length for pss: auto (or 0) for the maximum, hash (or -1) for the digest length, \
+     or a number of bytes. Verification detects the length unless a number of bytes is given.",
 );
 pub(super) const SIGNATURE: Field = Field::new(
     "signature",
@@ -101,16 +101,28 @@ impl SignatureOptions {
             false => HMAC_HASHES,
         };
         let hash = Hash::from_request(request, &hash_fields, allowed)?;
-        let salt_length = request.text(&SALT_LENGTH)?.unwrap_or_default();
-        let (short_salt, salt_bytes) = match (salt_length.as_str(), salt_length.parse()) {
+        let salt_length = request
+            .text(&SALT_LENGTH)?
+            .unwrap_or_default()
+            .to_lowercase();
+        let (short_salt, salt_bytes) = match (salt_length.as_str(), salt_length.parse::<u32>()) {
             ("" | "auto" | "0", _) => (false, 0),
             ("hash" | "-1", _) => (true, 0),
-            (_, Ok(bytes)) if task == Task::Verify => (false, bytes),
+            (_, Ok(bytes)) => (false, bytes),
             _ => {
-                let problem = "must be auto, hash, 0 or -1, or a number of bytes when verifying";
+                let problem = "must be auto, hash, -1 or a number of bytes";
                 return Err(RequestError::argument(SALT_LENGTH.name, problem));
             }
         };
+        if let Some(size) = key_type.rsa().filter(|_| task == Task::Sign && !pkcs1) {
+            // RFC 8017, section 9.1.1.
+            let bytes_max = size.len().saturating_sub(hash.digest(&[]).len() + 2);
+            if salt_bytes as usize > bytes_max {
+                let problem =
+                    format!("must be at most {bytes_max} for this key and hash algorithm");
+                return Err(RequestError::argument(SALT_LENGTH.name, problem));
+            }
+        }
         Ok(Self {
             key_type,
             scheme: Scheme {

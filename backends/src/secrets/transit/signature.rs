@@ -1,6 +1,8 @@
 //! Creates and verifies signatures according to a [`Scheme`]. All key types except Ed25519 sign a
 //! digest of the input.
 
+use std::sync::LazyLock;
+
 use aws_lc_rs::{
     digest::{self, Digest},
     rsa,
@@ -156,6 +158,19 @@ fn rsa_digest(hash: Hash) -> Option<&'static digest::Algorithm> {
 
 type Encoding = (&'static RsaSignatureEncoding, &'static digest::Algorithm);
 
+/// The size of the largest RSA modulus, which no salt can reach.
+const MODULUS_BYTES_MAX: u16 = 512;
+
+/// The PSS encodings for SHA-256, SHA-384 and SHA-512, indexed by salt length. The library accepts
+/// only a `'static` encoding.
+static PSS_BY_SALT_BYTES: LazyLock<Vec<[RsaSignatureEncoding; 3]>> = LazyLock::new(|| {
+    let encodings = |bytes| {
+        [RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512]
+            .map(|encoding| encoding.with_pss_salt_length(RsaPssSaltLength::Custom(bytes)))
+    };
+    (0..MODULUS_BYTES_MAX).map(encodings).collect()
+});
+
 fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
     const MAX: RsaPssSaltLength = RsaPssSaltLength::Max;
     let hash = scheme.hash();
@@ -163,6 +178,15 @@ fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
         (Hash::Sha256, true, _) => &RSA_PKCS1_SHA256,
         (Hash::Sha384, true, _) => &RSA_PKCS1_SHA384,
         (Hash::Sha512, true, _) => &RSA_PKCS1_SHA512,
+        _ if scheme.salt_bytes > 0 => {
+            let [sha256, sha384, sha512] = PSS_BY_SALT_BYTES.get(scheme.salt_bytes as usize)?;
+            match hash {
+                Hash::Sha256 => sha256,
+                Hash::Sha384 => sha384,
+                Hash::Sha512 => sha512,
+                _ => return None,
+            }
+        }
         (Hash::Sha256, _, true) => &RSA_PSS_SHA256,
         (Hash::Sha384, _, true) => &RSA_PSS_SHA384,
         (Hash::Sha512, _, true) => &RSA_PSS_SHA512,

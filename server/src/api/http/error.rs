@@ -21,6 +21,7 @@ use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
 /// | revocation of an unknown lease | 204 |
 /// | the same without sudo, since the lease may be another token's | 403 |
 /// | any other unknown token, accessor, lease or member | 400 |
+/// | no backup of key shares | 400 |
 /// | unknown mount | 403 under `sys/internal/ui/mounts`, else 400 |
 /// | path under no mount, unknown to its engine, or without data | 404 |
 /// | token option that the caller may not use | 400 |
@@ -31,6 +32,7 @@ use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
 /// | sealed, uninitialized, no active node, or overloaded | 503 |
 /// | no writable audit device | 500 |
 /// | unknown pki issuer or key, as hvac and Terraform expect | 500 |
+/// | disallowed transit backup, or restore over a key, as hvac expects | 500 |
 /// | unsupported feature (clients read 501 as uninitialized) | 400 |
 fn http_status(code: Code, reason: Reason, pattern: &str) -> StatusCode {
     let is_token_create = pattern.starts_with("/v1/auth/token/create");
@@ -42,8 +44,11 @@ fn http_status(code: Code, reason: Reason, pattern: &str) -> StatusCode {
         (_, Reason::TokenNotFound | Reason::LeaseNotFound | Reason::NoSuchMember) => {
             StatusCode::BAD_REQUEST
         }
-        (_, Reason::HeaderNotFound) => StatusCode::BAD_REQUEST,
+        (_, Reason::HeaderNotFound | Reason::NoBackup) => StatusCode::BAD_REQUEST,
         (_, Reason::NotAudited | Reason::PkiReferenceNotFound) => StatusCode::INTERNAL_SERVER_ERROR,
+        (_, Reason::TransitBackupDisallowed | Reason::TransitKeyExists) => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
         (_, Reason::MountNotFound) if pattern.starts_with("/v1/sys/internal/ui/mounts") => {
             StatusCode::FORBIDDEN
         }

@@ -25,6 +25,7 @@ use Suffix::{Nothing, TenureMessage};
 /// row applies.
 const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
     (Reason::NotAudited, "", "internal error", TenureMessage),
+    (Reason::NoBackup, "", "no backed-up keys found", Nothing),
     // Renewals. Nomad stops renewing a token when it sees these.
     (Reason::NotRenewable, "", "lease is not renewable", Nothing),
     (

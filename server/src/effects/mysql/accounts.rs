@@ -27,6 +27,13 @@ impl CreatedHosts {
         }
     }
 
+    pub fn from_hosts(hosts: &[String]) -> Self {
+        Self {
+            named: hosts.to_vec(),
+            is_open_ended: false,
+        }
+    }
+
     pub fn contains(&self, host: &str) -> bool {
         // MariaDB stores an empty host as `%`.
         let is_same = |named: &String| named == host || (named.is_empty() && host == "%");
@@ -127,7 +134,21 @@ pub(super) async fn remove(
 ) -> Result<(), SessionError> {
     if !hosts.is_empty() {
         let sql = format!("DROP USER {}", quote_all(name, hosts, ""));
-        session.run(&sql, deadline).await?;
+        session
+            .run(&sql, deadline)
+            .await
+            .map_err(with_definer_hint)?;
     }
     Ok(())
+}
+
+/// Adds the remedy to MySQL's error for dropping an account that has defined a stored object.
+pub(super) fn with_definer_hint(error: SessionError) -> SessionError {
+    error.map_message(|problem| match problem.contains("as a definer account") {
+        true => format!(
+            "{problem} Drop the user's views and stored programs, or grant \
+             ALLOW_NONEXISTENT_DEFINER (MySQL 8.0: SET_USER_ID) to the admin"
+        ),
+        false => problem,
+    })
 }

@@ -17,6 +17,7 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject},
 };
 use tenure_backends::database::DatabaseServer;
+use tenure_tls::without_byte_order_marks;
 use tokio::{
     net::lookup_host,
     task::JoinSet,
@@ -28,7 +29,7 @@ use super::{
     dsn::{Address, Dsn, TlsMode},
     session::{Session, SessionError, code},
 };
-use crate::effects::{https::is_allowed_address, session_pool::TIMED_OUT};
+use crate::effects::{client_certificate, https::is_allowed_address, session_pool::TIMED_OUT};
 
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -111,7 +112,7 @@ pub(super) async fn open_as(
     (user, password): (&str, &str),
     deadline: Instant,
 ) -> Result<Session, SessionError> {
-    let options = OptsBuilder::from_opts(session.options().clone());
+    let options = OptsBuilder::from_opts(session.options.clone());
     let options = options.user(Some(user)).pass(Some(password));
     log_in(options.db_name(None::<String>), deadline).await
 }
@@ -134,18 +135,12 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
         roots.retain(is_valid);
         roots
     } else {
-        let roots = CertificateDer::pem_slice_iter(server.ca_certificates.as_bytes());
+        let pem = without_byte_order_marks(server.ca_certificates.as_bytes());
+        let roots = CertificateDer::pem_slice_iter(&pem);
         let roots = roots.collect::<Result<Vec<_>, _>>().ok();
         let roots = roots.filter(|roots| !roots.is_empty() && roots.iter().all(is_valid));
         roots.ok_or("tls_ca: expected certificates in PEM")?
     };
-    let pem = server.certificate.expose();
-    let identity = (!pem.is_empty()).then(|| {
-        ClientIdentity::new(
-            pem.clone().into_bytes().into(),
-            pem.clone().into_bytes().into(),
-        )
-    });
     let name = match server.tls_server_name.as_str() {
         "" => host,
         name => name,
@@ -153,8 +148,25 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
     Ok(SslOpts::default()
         .with_disable_built_in_roots(true)
         .with_root_certs(roots.iter().map(|root| root.to_vec().into()).collect())
-        .with_client_identity(identity)
+        .with_client_identity(client_identity(server)?)
         .with_danger_tls_hostname_override(Some(name.to_owned())))
+}
+
+/// Returns the client certificate, if any. It is checked here, because `mysql_async` would report
+/// its faults like those of the server's certificate.
+fn client_identity(server: &DatabaseServer) -> Result<Option<ClientIdentity>, String> {
+    let pem = without_byte_order_marks(server.certificate.expose().as_bytes());
+    if pem.is_empty() {
+        return Ok(None);
+    }
+    let identity = client_certificate::parse(&pem);
+    let identity = identity.map_err(|problem| format!("tls_certificate_key: {problem}"))?;
+    if client_certificate::is_old_version(&identity) {
+        let problem = "tls_certificate_key: MySQL connections need an X.509 version 3 certificate; \
+             issue it again with an extension, such as extendedKeyUsage=clientAuth";
+        return Err(problem.to_owned());
+    }
+    Ok(Some(ClientIdentity::new(pem.clone().into(), pem.into())))
 }
 
 /// Opens a session at one address.
@@ -193,9 +205,6 @@ async fn log_in(options: OptsBuilder, deadline: Instant) -> Result<Session, Sess
             "the server does not support TLS; enable TLS in the server, or set tls=false in \
              connection_url and leave tls_ca and tls_certificate_key empty"
         }
-        Some(Ok(Err(Error::Driver(DriverError::NoKeyFound)))) => {
-            "tls_certificate_key: expected a certificate and its key in PEM"
-        }
         Some(Ok(Err(Error::Driver(DriverError::CleartextPluginDisabled)))) => {
             "the server asks for a cleartext password; set allowCleartextPasswords=true in \
              connection_url"
@@ -208,6 +217,11 @@ async fn log_in(options: OptsBuilder, deadline: Instant) -> Result<Session, Sess
 
 fn with_certificate_hint(error: SessionError) -> SessionError {
     match error {
+        SessionError::ConnectionLost(problem) if problem.contains("UnsupportedCertVersion") => {
+            SessionError::ConnectionLost(format!(
+                "{problem}; the server needs an X.509 version 3 certificate, with a subjectAltName"
+            ))
+        }
         SessionError::ConnectionLost(problem) if problem.contains("invalid peer certificate") => {
             SessionError::ConnectionLost(format!(
                 "{problem}; the server's certificate must be issued by a CA in tls_ca for the host \

@@ -7,10 +7,10 @@ use tokio::time::Instant;
 use super::{
     TOO_LATE,
     accounts::{self, CreatedHosts},
-    script,
+    marker, script,
     session::{IfLocked, Session, SessionError},
 };
-use crate::effects::driver::IsInTime;
+use crate::effects::driver::{ClusterId, IsInTime};
 
 /// Fails if an account has this name.
 pub(super) async fn check_name_is_free(
@@ -33,6 +33,7 @@ pub(super) async fn check_name_is_free(
 pub(super) async fn create(
     session: &mut Session,
     (server, user): (&DatabaseServer, &Statements),
+    cluster: Option<ClusterId>,
     is_in_time: IsInTime<'_>,
     deadline: Instant,
 ) -> (DatabaseOutcome, ChangeOutcome) {
@@ -55,7 +56,14 @@ pub(super) async fn create(
     }
     let created = async {
         script::run_all(session, user, deadline).await?;
-        check_revocable(session, name, &hosts, deadline).await
+        let created = check_revocable(session, name, &hosts, deadline).await?;
+        marker::add(
+            session,
+            (cluster, &server.connection),
+            (name, &created),
+            deadline,
+        )
+        .await
     };
     match created.await {
         Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
@@ -75,13 +83,14 @@ pub(super) async fn create(
     }
 }
 
-/// Fails unless a revocation would find the new user, and recognize all its accounts.
+/// Returns the hosts of the new user's accounts. Fails unless a revocation would find the user, and
+/// recognize all its accounts.
 async fn check_revocable(
     session: &mut Session,
     name: &str,
     hosts: &CreatedHosts,
     deadline: Instant,
-) -> Result<(), SessionError> {
+) -> Result<Vec<String>, SessionError> {
     let created = hosts.find_accounts(session, name, deadline).await?;
     let problem = match created.iter().find(|host| !hosts.contains(host)) {
         Some(host) => format!(
@@ -91,7 +100,7 @@ async fn check_revocable(
         None if created.is_empty() => {
             "the statements created no account with exactly the given name".to_owned()
         }
-        None => return Ok(()),
+        None => return Ok(created),
     };
     Err(problem.into())
 }

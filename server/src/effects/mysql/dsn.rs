@@ -95,10 +95,14 @@ impl<'a> Dsn<'a> {
             allows_cleartext_passwords: false,
             variables: Vec::new(),
         };
-        for parameter in parameters.split('&').filter(|text| !text.is_empty()) {
-            let (name, value) = (parameter.split_once('='))
-                .filter(|(name, _)| is_identifier(name))
-                .ok_or("each parameter of the URL must have the form name=value")?;
+        // Go's driver skips a parameter without `=`. Writing such a URL returns a warning.
+        for (name, value) in parameters
+            .split('&')
+            .filter_map(|text| text.split_once('='))
+        {
+            if !is_identifier(name) {
+                return Err("each parameter of the URL must have the form name=value".to_owned());
+            }
             let applied = decode(&value.replace('+', " ")).and_then(|value| dsn.set(name, &value));
             applied.map_err(|problem| format!("parameter {name}: {problem}"))?;
         }
@@ -234,6 +238,8 @@ mod tests {
         for (url, expected) in [
             ("/", TlsMode::Verify),
             ("/?tls=", TlsMode::Verify),
+            ("/?tls", TlsMode::Verify),
+            ("/?parseTime&tls=false", TlsMode::Disable),
             ("/?tls=preferred", TlsMode::Verify),
             ("/?tls=custom", TlsMode::Verify),
             ("/?tls=false", TlsMode::Disable),
@@ -255,7 +261,7 @@ mod tests {
             ("mysql://u:canary@db/", "scheme"),
             ("tcp(db:99999)/", "port"),
             ("tcp(a:1,b:2)/", "one host"),
-            ("/?canary", "name=value"),
+            ("/?canary!=1", "name=value"),
             ("/?timeout=soon", "parameter timeout"),
             ("/?password=canary", "parameter password"),
             ("/?allowOldPasswords=1", "parameter allowOldPasswords"),

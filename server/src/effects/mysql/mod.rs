@@ -4,12 +4,13 @@ mod accounts;
 mod connect;
 mod creation;
 mod dsn;
+mod marker;
 mod revocation;
 mod rotation;
 mod script;
 mod session;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, MYSQL_PLUGIN, Statements,
@@ -106,7 +107,7 @@ impl DatabaseDriver for MysqlDriver {
         &self,
         server: &DatabaseServer,
         user: &Statements,
-        _marker: (&NameChain, Option<ClusterId>),
+        (_, cluster): (&NameChain, Option<ClusterId>),
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, ChangeOutcome) {
@@ -120,8 +121,8 @@ impl DatabaseDriver for MysqlDriver {
                 );
             }
         };
-        let result =
-            creation::create(&mut pooled.session, (server, user), is_in_time, deadline).await;
+        let session = &mut pooled.session;
+        let result = creation::create(session, (server, user), cluster, is_in_time, deadline).await;
         check_in(&pool, pooled, deadline).await;
         result
     }
@@ -214,20 +215,32 @@ impl DatabaseDriver for MysqlDriver {
         }
     }
 
-    /// Always returns no users, because MariaDB cannot store the marker that identifies an
-    /// account's cluster and lease.
     async fn list_users(
         &self,
-        _server: &DatabaseServer,
-        _cluster: Option<ClusterId>,
-        _after: &str,
-        _deadline: Instant,
+        server: &DatabaseServer,
+        cluster: Option<ClusterId>,
+        after: &str,
+        deadline: Instant,
     ) -> Result<Vec<MarkedUser>, String> {
-        tracing::warn!(
-            "MySQL users that were created after the restored snapshot have no lease; drop any that \
-             remain by hand"
-        );
-        Ok(Vec::new())
+        let pool = self.pools.get(server);
+        let mut pooled = pool.check_out_session(deadline).await?;
+        let accounts = marker::list(&mut pooled.session, (cluster, &server.connection), deadline);
+        // After a failure the session is closed, as in `drop_users`.
+        let accounts = accounts.await.map_err(SessionError::into_message)?;
+        check_in(&pool, pooled, deadline).await;
+        let mut users = BTreeMap::<_, Vec<_>>::new();
+        for (name, host) in accounts
+            .into_iter()
+            .filter(|(name, _)| name.as_str() > after)
+        {
+            users.entry(name).or_default().push(host);
+        }
+        let users = users.into_iter().map(|(name, hosts)| MarkedUser {
+            name,
+            lease: None,
+            hosts,
+        });
+        Ok(users.collect())
     }
 
     fn reset(&self, connection: &ConnectionKey) {

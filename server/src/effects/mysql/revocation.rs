@@ -10,7 +10,8 @@ use zeroize::Zeroizing;
 
 use super::{
     accounts::{self, CreatedHosts},
-    connect, script,
+    connect, marker,
+    script::{self, Statement},
     session::{IfLocked, Session, SessionError, code},
 };
 use crate::{
@@ -32,7 +33,10 @@ pub(super) async fn revoke(
     session
         .lock_user((server, name), IfLocked::KillHolder, deadline)
         .await?;
-    let created = CreatedHosts::from_statements(&user.creation, session);
+    let created = match user.hosts.as_slice() {
+        [] => CreatedHosts::from_statements(&user.creation, session),
+        hosts => CreatedHosts::from_hosts(hosts),
+    };
     let found = created.find_accounts(session, name, deadline).await?;
     let (hosts, others): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|host| created.contains(host));
@@ -51,13 +55,17 @@ pub(super) async fn revoke(
         .is_ok();
     let revoked = async {
         close_sessions(session, name, &hosts, deadline).await?;
-        match user.templates.is_empty() {
-            true => accounts::remove(session, name, &hosts, deadline).await?,
+        let kept = match user.templates.is_empty() {
+            true => {
+                accounts::remove(session, name, &hosts, deadline).await?;
+                Vec::new()
+            }
             false => run_statements(session, user, (&created, &hosts), deadline).await?,
-        }
+        };
         // Close sessions again: a login that was in progress when the account was locked may have
         // completed since.
-        close_sessions(session, name, &[], deadline).await
+        close_sessions(session, name, &[], deadline).await?;
+        marker::remove(session, &server.connection, (name, &kept), deadline).await
     };
     revoked.await.map_err(|error| match is_locked {
         true => error,
@@ -66,13 +74,13 @@ pub(super) async fn revoke(
 }
 
 /// Runs the role's revocation statements, and then makes sure that no account can log in. `hosts`
-/// are the accounts that existed before.
+/// are the accounts that existed before. Returns those that remain, locked.
 async fn run_statements(
     session: &mut Session,
     user: &DatabaseUserRevocation,
     (created, hosts): (&CreatedHosts, &[String]),
     deadline: Instant,
-) -> Result<(), SessionError> {
+) -> Result<Vec<String>, SessionError> {
     let values = Statements {
         templates: Vec::new(),
         name: user.name.clone(),
@@ -81,23 +89,41 @@ async fn run_statements(
         ttl: None,
     };
     let statements = script::split(&user.templates, session.has_backslash_escapes);
+    let may_be_uncreated = hosts.is_empty() && !user.is_retry;
     for (index, statement) in statements.iter().enumerate() {
         match statement.run(index, session, &values, deadline).await {
-            // After an interrupted creation or revocation, some of the accounts and grants that the
-            // statements remove do not exist.
-            Err(error) if error.is_one_of(&code::NOTHING_TO_REMOVE) => {}
-            Err(SessionError::Rejected(..)) if hosts.is_empty() => {}
-            result => result?,
+            Err(error) if had_nothing_to_do(statement, &error, may_be_uncreated) => {}
+            result => result.map_err(accounts::with_definer_hint)?,
         }
     }
     script::commit(session, deadline).await?;
     let mut remaining = created.find_accounts(session, &user.name, deadline).await?;
     remaining.retain(|host| hosts.contains(host));
     // Statements that drop the user may name the wrong host, or only one of several.
-    match (statements.iter()).any(|statement| statement.starts_with(&["drop user"])) {
-        true => accounts::remove(session, &user.name, &remaining, deadline).await,
-        false => accounts::lock(session, &user.name, &remaining, deadline).await,
+    if (statements.iter()).any(|statement| statement.starts_with(&["drop user"])) {
+        accounts::remove(session, &user.name, &remaining, deadline).await?;
+        return Ok(Vec::new());
     }
+    accounts::lock(session, &user.name, &remaining, deadline).await?;
+    Ok(remaining)
+}
+
+/// Returns whether a revocation statement failed only because the thing that it removes does not
+/// exist, as after an interrupted creation or revocation. Any other failure means that work remains,
+/// even if the account is gone. `may_be_uncreated` is whether the user's creation may have failed.
+fn had_nothing_to_do(
+    statement: &Statement<'_>,
+    error: &SessionError,
+    may_be_uncreated: bool,
+) -> bool {
+    let lacks_account = error.is_one_of(&code::NOTHING_TO_REMOVE);
+    let lacks_object = error.is_one_of(&code::NO_SUCH_OBJECT);
+    if may_be_uncreated {
+        return lacks_account || lacks_object || error.is_one_of(&code::SIGNALLED);
+    }
+    // A procedure stops at its first error, so its later statements have not run.
+    (lacks_account && !statement.starts_with(&["call"]))
+        || (lacks_object && statement.starts_with(&["drop", "revoke"]))
 }
 
 /// Closes a user's sessions. If the admin lacks the privileges for that, it logs in to one of the
@@ -206,5 +232,35 @@ async fn kill_sessions(
             }
         }
         sleep(Duration::from_millis(DATABASE_SESSION_EXIT_POLL_MS)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failures_that_leave_no_work_are_skipped() {
+        // Each row ends with the results for a created user, and for one that may not have been.
+        for (sql, code, expected) in [
+            ("DROP USER u", 1396, [true, true]),
+            ("DROP DATABASE d", 1008, [true, true]),
+            ("DROP TABLE d.t", 1051, [true, true]),
+            ("DROP DATABASE d", 1205, [false, false]),
+            ("DROP DATABASE d", 1044, [false, false]),
+            ("DORP DATABASE d", 1064, [false, false]),
+            ("DELETE FROM d.t", 1146, [false, true]),
+            ("CALL d.p()", 1305, [false, true]),
+            ("CALL d.p()", 1396, [false, true]),
+            ("CALL d.p()", 1644, [false, true]),
+        ] {
+            let (templates, error) = (
+                [sql.to_owned()],
+                SessionError::Rejected(Some(code), String::new()),
+            );
+            let statement = &script::split(&templates, true)[0];
+            let skipped = [false, true].map(|flag| had_nothing_to_do(statement, &error, flag));
+            assert_eq!(skipped, expected, "{sql}: {code}");
+        }
     }
 }

@@ -53,7 +53,7 @@ async fn prepare(
         }
         _ if !user.templates.is_empty() => return Ok(user),
         // In MariaDB, `ALTER USER` would also reset the account's authentication methods.
-        PasswordUpdate::Admin(_) if is_mariadb(session, deadline).await? => {
+        PasswordUpdate::Admin(_) if session.is_mariadb => {
             let statement = "SET PASSWORD = PASSWORD('{{password}}')";
             user.templates.push(statement.to_owned());
             return Ok(user);
@@ -71,11 +71,6 @@ async fn prepare(
     let accounts = accounts::quote_all(name, &hosts, " IDENTIFIED BY '{{password}}'");
     user.templates.push(format!("ALTER USER {accounts}"));
     Ok(user)
-}
-
-async fn is_mariadb(session: &mut Session, deadline: Instant) -> Result<bool, SessionError> {
-    let version = session.value("SELECT VERSION()", deadline).await?;
-    Ok(version.contains("MariaDB"))
 }
 
 /// Runs the statements. A failure does not undo the earlier ones, so the outcome depends on whether

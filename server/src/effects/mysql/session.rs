@@ -4,21 +4,28 @@
 //! it is running. Each change to a user therefore holds a named lock, which the server releases
 //! only when the session has ended. The next holder of the lock sees the final outcome.
 
+use std::time::Duration;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use mysql_async::{Conn, Error, Opts, Row, Value, prelude::Queryable};
 use tenure_backends::database::{DatabaseOutcome, DatabaseServer};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout, timeout_at},
+};
 
 use super::connect::{self, LoginCache};
 use crate::{
     effects::session_pool::{Poolable, TIMED_OUT},
-    limits::{DATABASE_IDLE_MS_MAX, DATABASE_STATEMENT_MS_MAX},
+    limits::{DATABASE_CONNECT_MS_MAX, DATABASE_IDLE_MS_MAX, DATABASE_STATEMENT_MS_MAX},
 };
 
 /// The server's error codes.
 pub(super) mod code {
     /// MariaDB returns the second code if the account can also authenticate without a password.
     pub const WRONG_PASSWORD: [u16; 2] = [1045, 1698];
+    pub const SYNTAX_ERROR: u16 = 1064;
+    pub const NO_SUCH_COLUMN_OR_FUNCTION: [u16; 2] = [1054, 1305];
     pub const NO_SUCH_SESSION: u16 = 1094;
     pub const KILL_DENIED: u16 = 1095;
     /// The account of an account statement is missing, or already exists.
@@ -27,6 +34,13 @@ pub(super) mod code {
     pub const ACCESS_DENIED: [u16; 5] = [1044, 1142, 1143, 1227, 1370];
     /// The account, grant or role that a statement removes does not exist.
     pub const NOTHING_TO_REMOVE: [u16; 8] = [1133, 1141, 1147, 1269, 1396, 1403, 1962, 3523];
+    /// The database, table, column, index, routine, trigger, event, user, sequence or view does not
+    /// exist.
+    pub const NO_SUCH_OBJECT: [u16; 11] = [
+        1008, 1049, 1051, 1146, 1091, 1305, 1360, 1539, 3162, 4091, 4092,
+    ];
+    /// A stored procedure has raised an error with `SIGNAL`.
+    pub const SIGNALLED: [u16; 2] = [1643, 1644];
     /// The statement was interrupted by a shutdown, a kill or a timeout, and may have taken effect.
     pub const INTERRUPTED: [u16; 5] = [1053, 1317, 1927, 1969, 4031];
 }
@@ -109,7 +123,10 @@ pub(super) enum IfLocked {
 
 /// A session that is logged in.
 pub(super) struct Session {
-    connection: Conn,
+    /// Taken only when the session is dropped.
+    connection: Option<Conn>,
+    /// The options that the session was opened with.
+    pub options: Opts,
     /// Whether a statement was abandoned, or the connection broke.
     is_broken: bool,
     /// The name of the lock that the session may hold.
@@ -118,22 +135,33 @@ pub(super) struct Session {
     pub has_custom_state: bool,
     /// Whether a backslash starts an escape sequence in a string, which depends on `sql_mode`.
     pub has_backslash_escapes: bool,
+    /// Whether the server is MariaDB rather than MySQL.
+    pub is_mariadb: bool,
+}
+
+impl Drop for Session {
+    /// Sends `COM_QUIT`. `mysql_async` only closes the socket of a dropped connection, which the
+    /// server counts and logs as an aborted one.
+    fn drop(&mut self) {
+        let connection = self.connection.take().filter(|_| !self.is_broken);
+        if let (Some(connection), Ok(runtime)) = (connection, Handle::try_current()) {
+            let time_limit = Duration::from_millis(DATABASE_CONNECT_MS_MAX);
+            runtime.spawn(async move { drop(timeout(time_limit, connection.disconnect()).await) });
+        }
+    }
 }
 
 impl Session {
     pub fn new(connection: Conn) -> Self {
         Self {
-            connection,
+            options: connection.opts().clone(),
+            connection: Some(connection),
             is_broken: false,
             lock: None,
             has_custom_state: false,
             has_backslash_escapes: true,
+            is_mariadb: false,
         }
-    }
-
-    /// Returns the options that the session was opened with.
-    pub fn options(&self) -> &Opts {
-        self.connection.opts()
     }
 
     /// Runs one statement and returns its rows. NULL becomes an empty string.
@@ -142,11 +170,12 @@ impl Session {
         sql: &str,
         deadline: Instant,
     ) -> Result<Vec<Vec<String>>, SessionError> {
-        if self.is_broken || Instant::now() >= deadline {
+        let is_usable = !self.is_broken && Instant::now() < deadline;
+        let Some(connection) = self.connection.as_mut().filter(|_| is_usable) else {
             return Err(SessionError::ConnectionLost(TIMED_OUT.to_owned()));
-        }
+        };
         self.is_broken = true;
-        let result = timeout_at(deadline, self.connection.query::<Row, _>(sql)).await;
+        let result = timeout_at(deadline, connection.query::<Row, _>(sql)).await;
         let result = result.map_err(|_| SessionError::ConnectionLost(TIMED_OUT.to_owned()))?;
         let result = result.map_err(SessionError::from);
         self.is_broken = matches!(result, Err(SessionError::ConnectionLost(_)));
@@ -172,23 +201,27 @@ impl Session {
         variables: &[String],
         deadline: Instant,
     ) -> Result<(), SessionError> {
+        // The pool closes an idle session within twice its limit, before the server would abort it.
         let required = format!(
             "autocommit = 1, lock_wait_timeout = {LOCK_WAIT_SECONDS}, wait_timeout = {}",
-            2 * DATABASE_IDLE_MS_MAX / 1_000
+            3 * DATABASE_IDLE_MS_MAX / 1_000
         );
         let sql = format!("SET {}", [variables, &[required]].concat().join(", "));
         self.run(&sql, deadline).await.map(drop)
     }
 
-    /// Fails if the server is read-only. Also learns how the session parses strings.
+    /// Fails if the server is read-only. Also learns its type, and how the session parses strings.
     pub async fn check_writable(&mut self, deadline: Instant) -> Result<(), SessionError> {
         // An Aurora reader sets only `innodb_read_only`.
-        let query =
-            "SHOW VARIABLES WHERE Variable_name IN ('read_only', 'innodb_read_only', 'sql_mode')";
+        let query = "SHOW VARIABLES \
+             WHERE Variable_name IN ('read_only', 'innodb_read_only', 'sql_mode', 'version')";
         for row in self.run(query, deadline).await? {
             match row.as_slice() {
                 [name, mode] if name == "sql_mode" => {
                     self.has_backslash_escapes = !mode.contains("NO_BACKSLASH_ESCAPES");
+                }
+                [name, version] if name == "version" => {
+                    self.is_mariadb = version.contains("MariaDB")
                 }
                 [_, value] if value == "OFF" => {}
                 _ => return Err("the server is read-only".to_owned().into()),

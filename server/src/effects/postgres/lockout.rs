@@ -36,6 +36,7 @@ pub(super) async fn check_new_user(
         name: name.to_owned(),
         templates: Vec::new(),
         creation: Vec::new(),
+        hosts: Vec::new(),
         issuing_path: "failed requests".to_owned(),
         is_retry: false,
     };

@@ -341,6 +341,7 @@ mod tests {
     fn user(texts: &[&str]) -> DatabaseUserRevocation {
         DatabaseUserRevocation {
             creation: Vec::new(),
+            hosts: Vec::new(),
             name: "v-\"a".to_owned(),
             templates: texts.iter().map(|text| (*text).to_owned()).collect(),
             issuing_path: "db/creds/app".to_owned(),

@@ -243,7 +243,11 @@ impl Session {
             .await?;
         let marked = rows.into_iter().filter_map(|row| {
             let [name, lease] = <[String; 2]>::try_from(row).ok()?;
-            Some((name, NameChain::from_slice(&hex::decode(lease).ok()?)?))
+            Some(MarkedUser {
+                name,
+                lease: Some(NameChain::from_slice(&hex::decode(lease).ok()?)?),
+                hosts: Vec::new(),
+            })
         });
         Ok(marked.collect())
     }

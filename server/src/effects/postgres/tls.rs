@@ -1,18 +1,15 @@
 //! The TLS client configuration for a database connection.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
-use rustls::{
-    ClientConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
+use rustls::{ClientConfig, sign::SingleCertAndKey};
 use tenure_backends::database::DatabaseServer;
 use tenure_tls::{ServerVerifier, client_config_builder_with_versions, without_byte_order_marks};
 use tokio::io::AsyncReadExt;
 use zeroize::Zeroizing;
 
 use super::address::{Address, TlsMode};
-use crate::limits::DATABASE_CA_FILE_BYTES_MAX;
+use crate::{effects::client_certificate, limits::DATABASE_CA_FILE_BYTES_MAX};
 
 /// Returns the TLS configuration for a database. `tls_ca` takes precedence over `sslrootcert`.
 pub(super) async fn client_config(
@@ -36,11 +33,9 @@ pub(super) async fn client_config(
     let mut config = if identity.is_empty() {
         builder.with_no_client_auth()
     } else {
-        let invalid = |_| "tls_certificate: expected a certificate and its key in PEM".to_owned();
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&identity).collect();
-        let key = PrivateKeyDer::from_pem_slice(&identity).map_err(invalid)?;
-        let config = builder.with_client_auth_cert(chain.map_err(invalid)?, key);
-        config.map_err(|error| format!("tls_certificate: {error}"))?
+        let identity = client_certificate::parse(&identity);
+        let identity = identity.map_err(|problem| format!("tls_certificate: {problem}"))?;
+        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
     };
     config.enable_sni = address.sends_server_name;
     if address.is_direct_tls() {

@@ -16,7 +16,7 @@ resource "vault_database_secret_backend_connection" "postgres" {
     password                = var.database_password
     username_template       = "${local.text}-{{random 20}}"
     password_authentication = var.updated ? "password" : "scram-sha-256"
-    max_open_connections    = var.updated ? 8 : 4
+    max_open_connections    = var.updated ? -1 : 4
     max_idle_connections    = 2
     max_connection_lifetime = local.seconds
     disable_escaping        = true

@@ -4,6 +4,11 @@ resource "vault_mount" "transit" {
   description = local.text
 }
 
+resource "vault_transit_secret_cache_config" "cache" {
+  backend = vault_mount.transit.path
+  size    = var.updated ? 1000 : 500
+}
+
 resource "vault_transit_secret_backend_key" "key" {
   for_each = toset([
     "aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "ed25519", "ecdsa-p256", "ecdsa-p384", "rsa-2048", "hmac",

@@ -10,6 +10,7 @@ fn connections_and_passwords_work() {
         "database::mysql::connections::connections",
         async |scenario| {
             let mut db = Fixture::start(scenario).await?;
+            sessions_are_closed_cleanly(&mut db).await?;
             connection_strings_are_understood(&mut db).await?;
             variants_have_their_name_lengths(&mut db).await?;
             sessions_always_use_autocommit(&mut db).await?;
@@ -19,6 +20,23 @@ fn connections_and_passwords_work() {
             tls_is_verified(&mut db, scenario).await
         },
     );
+}
+
+/// A session that has run a role's statements is closed. So is the one that verifies a connection,
+/// and a reset closes the idle ones.
+async fn sessions_are_closed_cleanly(db: &mut Fixture) -> Outcome<()> {
+    let user = db.issue("app").await?;
+    db.revoke(&user).await?.must_be(204)?;
+    db.post("reset/admin", json!({})).await?;
+    let open = "SELECT ID FROM information_schema.PROCESSLIST WHERE USER IN ('admin', 'limited')";
+    wait_until("the sessions are closed", DB_TIMEOUT, async || {
+        db.expect_query(open, "")
+    })
+    .await?;
+    db.expect_query(
+        "SHOW GLOBAL STATUS LIKE 'Aborted_clients'",
+        "Aborted_clients\t0",
+    )
 }
 
 async fn connection_strings_are_understood(db: &mut Fixture) -> Outcome<()> {
@@ -109,7 +127,7 @@ async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> Outcome<()> {
         "connection_url": url(&db.database, ""),
         "tls_ca": ca.pem(),
         "tls_server_name": name,
-        "tls_certificate_key": read(key)? + &read(certificate)?,
+        "tls_certificate_key": read(key.clone())? + &read(certificate)?,
     });
     for (field, value, expected) in [
         ("tls_ca", json!(""), "certificate"),
@@ -121,6 +139,16 @@ async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> Outcome<()> {
             "tls_certificate_key",
             json!(ca.pem()),
             "tls_certificate_key",
+        ),
+        (
+            "tls_certificate_key",
+            json!(crate::database::VERSION_1_CLIENT),
+            "tls_certificate_key: MySQL connections need an X.509 version 3",
+        ),
+        (
+            "tls_certificate_key",
+            json!(format!("{}{}", ca.pem(), read(key.clone())?)),
+            "tls_certificate_key: the key does not belong",
         ),
         ("tls_skip_verify", json!(true), "tls_skip_verify"),
     ] {

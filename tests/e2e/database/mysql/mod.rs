@@ -5,6 +5,7 @@ mod connections;
 mod guide;
 mod interrupted;
 mod passwords;
+mod restored;
 mod users;
 
 use std::path::PathBuf;
@@ -38,7 +39,7 @@ struct Fixture {
     database: Mysql,
     http: Http,
     logs: PathBuf,
-    _cluster: ServerCluster,
+    cluster: ServerCluster,
 }
 
 impl Fixture {
@@ -50,7 +51,7 @@ impl Fixture {
             database,
             http: Http::connect(&cluster, 0, cluster.root().expose()).await?,
             logs: scenario.logs(),
-            _cluster: cluster,
+            cluster,
         };
         let mounted = db
             .http

@@ -14,6 +14,10 @@ fn no_account_or_session_outlives_its_lease() {
             revocation_statements_are_completed(&mut db, connection).await?;
             a_taken_name_is_rejected(&mut db, connection).await?;
         }
+        let markers = "SELECT User FROM mysql.user WHERE User LIKE 'tenure:%'";
+        db.expect_query(markers, "")?;
+        a_failed_statement_is_retried_after_the_user_is_gone(&mut db).await?;
+        a_definer_is_dropped_or_the_remedy_is_named(&mut db).await?;
         an_unrecognized_account_fails_the_creation(&mut db).await?;
         other_accounts_are_never_dropped(&mut db).await?;
         sessions_that_remain_fail_the_revocation(&mut db).await?;
@@ -92,6 +96,41 @@ async fn revocation_statements_are_completed(db: &mut Fixture, connection: &str)
             .sql(&format!("DROP USER IF EXISTS '{}'", user.name))?;
     }
     Ok(())
+}
+
+/// The third statement fails while a child row exists. By then the account and the first table are
+/// gone, which must neither hide that failure nor block the retry.
+async fn a_failed_statement_is_retried_after_the_user_is_gone(db: &mut Fixture) -> Outcome<()> {
+    db.database.sql(
+        "USE shop; CREATE TABLE scratch (id INT); CREATE TABLE parent (id INT PRIMARY KEY);
+        CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES parent (id));
+        INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)",
+    )?;
+    let revocation = "DROP USER '{{name}}'; DROP TABLE shop.scratch; DELETE FROM shop.parent";
+    let user = db.issue_with("admin", (CREATE_USER, revocation)).await?;
+    for _ in 0..2 {
+        expect_error(db.revoke(&user).await?, "statement 3")?;
+    }
+    db.expect_hosts(&user.name, "")?;
+    db.database.sql("DELETE FROM shop.child")?;
+    db.revoke_leaving(&user, "").await?;
+    db.expect_query("SELECT id FROM shop.parent", "")
+}
+
+/// MySQL, unlike MariaDB, needs a privilege to drop the definer of a view.
+async fn a_definer_is_dropped_or_the_remedy_is_named(db: &mut Fixture) -> Outcome<()> {
+    let user = db.issue_with("limited", (CREATE_USER, "")).await?;
+    let view = format!(
+        "CREATE DEFINER = '{}' VIEW shop.report AS SELECT 1",
+        user.name
+    );
+    db.database.sql(&view)?;
+    if !db.database.is_mariadb() {
+        expect_error(db.revoke(&user).await?, "ALLOW_NONEXISTENT_DEFINER")?;
+        db.database
+            .sql("GRANT ALLOW_NONEXISTENT_DEFINER ON *.* TO limited")?;
+    }
+    db.revoke_leaving(&user, "").await
 }
 
 async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> Outcome<()> {

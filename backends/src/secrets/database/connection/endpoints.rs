@@ -58,7 +58,10 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             AUTHENTICATION.name: authentication,
             TLS_CA.name: connection.ca_certificates,
             SERVER_NAME.name: connection.tls_server_name,
-            CONNECTIONS.name: connection.connections_max,
+            CONNECTIONS.name: match connection.requested_connections_max {
+                0 => connection.connections_max.into(),
+                requested => requested,
+            },
         },
     });
     if let Some(details) = data["connection_details"].as_object_mut() {
@@ -85,6 +88,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         (FIELDS.iter()).partition(|field| connection.plugin().supports(field.name));
     unsupported::reject(request, &fields)?;
     connection.update(request)?;
+    let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
     let change = connection.password_change.take();
     let changes_login = request.is_given(&PASSWORD)
         || old_user != connection.username
@@ -127,7 +131,9 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(RequestError::argument(URL.name, message));
         }
     }
-    let mut warnings = settings::update(&mut connection.settings, request)?;
+    warnings.extend(settings::update(&mut connection.settings, request)?);
+    let url_warning = (connection.plugin().url_warning)(&connection.url);
+    warnings.extend(url_warning.map(|warning| format!("{}: {warning}", URL.name)));
     for field in ignored_fields
         .iter()
         .filter(|field| request.is_given(field))
@@ -242,6 +248,26 @@ impl Connection {
         Ok(())
     }
 
+    /// Applies `max_open_connections`. Returns a warning if the value is capped.
+    fn update_pool_size(&mut self, request: &Request<'_>) -> Result<Option<String>, RequestError> {
+        let Some(requested) = request.signed_number(&CONNECTIONS)? else {
+            return Ok(None);
+        };
+        let size = u32::try_from(requested).ok();
+        let size = size.filter(|size| *size <= DATABASE_CONNECTIONS_MAX);
+        self.connections_max = size.unwrap_or(DATABASE_CONNECTIONS_MAX);
+        let is_storable = cluster_version::is_at_least(request.context.view, ClusterVersion::V5);
+        self.requested_connections_max = if size.is_none() && is_storable {
+            requested
+        } else {
+            0
+        };
+        Ok(size.is_none().then(|| {
+            let field = CONNECTIONS.name;
+            format!("{field}: Tenure opens at most {DATABASE_CONNECTIONS_MAX} connections")
+        }))
+    }
+
     /// Applies the other fields of a write request. Omitted fields keep their values.
     fn update(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
         let plugin = self.plugin();
@@ -275,13 +301,6 @@ impl Connection {
         }
         if let Some(authentication) = request.text(&AUTHENTICATION)? {
             self.sends_plaintext_password = authentication == PLAIN;
-        }
-        if let Some(connections) = request.number(&CONNECTIONS)? {
-            let number = u32::try_from(connections).ok();
-            let number = number.filter(|_| connections <= DATABASE_CONNECTIONS_MAX);
-            let problem = format!("must be at most {DATABASE_CONNECTIONS_MAX}");
-            self.connections_max =
-                number.ok_or_else(|| RequestError::argument(CONNECTIONS.name, problem))?;
         }
         if self.url.is_empty() {
             return Err(RequestError::argument(URL.name, "this field is required"));

@@ -101,8 +101,9 @@ pub(super) const PRIVATE_KEY: Field = Field::new(
 .secret();
 pub(super) const CONNECTIONS: Field = Field::new(
     "max_open_connections",
-    FieldKind::Number,
-    "Maximum number of open connections to the database. If 0, the default of 4 applies.",
+    FieldKind::SignedNumber,
+    "Maximum number of open connections to the database. If 0, the default of 4 applies. Tenure opens \
+     at most 64, also if the value is higher or negative, which in Vault means no limit.",
 );
 
 pub(crate) const FIELDS: &[Field] = &[

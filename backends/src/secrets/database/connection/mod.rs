@@ -65,6 +65,10 @@ pub(super) struct Connection {
     /// Empty for the default plugin.
     #[prost(string, tag = "17")]
     tls_server_name: String,
+    /// A `max_open_connections` that was capped, as written. Otherwise 0, as it is before cluster
+    /// version 5.
+    #[prost(sint64, tag = "18")]
+    requested_connections_max: i64,
 }
 
 impl Record for Connection {

@@ -56,6 +56,8 @@ pub(super) struct Plugin {
     pub redact_url: fn(&str) -> String,
     /// Returns whether the URL contains a literal user or password instead of only placeholders.
     pub has_literal_credentials: fn(&str) -> bool,
+    /// Returns a warning if the driver ignores part of the URL.
+    pub url_warning: fn(&str) -> Option<&'static str>,
     /// Returns the parts of the URL that identify where the users are stored.
     pub database_target: fn(&str) -> String,
 }

@@ -16,6 +16,7 @@ pub(super) const PLUGIN: Plugin = Plugin {
     has_transactional_ddl: false,
     redact_url: redact,
     has_literal_credentials,
+    url_warning,
     database_target,
 };
 
@@ -55,6 +56,12 @@ fn has_literal_credentials(url: &str) -> bool {
     !(user.is_empty() || user.contains("{{username}}")) || !matches!(password, "" | "{{password}}")
 }
 
+fn url_warning(url: &str) -> Option<&'static str> {
+    let (_, parameters) = url.trim().rsplit_once('/')?.1.split_once('?')?;
+    let lacks_value = |parameter: &str| !parameter.is_empty() && !parameter.contains('=');
+    (parameters.split('&').any(lacks_value)).then_some("a parameter without `=` is ignored")
+}
+
 /// Returns the address. Accounts belong to the server, so the database name does not matter.
 fn database_target(url: &str) -> String {
     let server = url.rsplit_once('/').map_or(url, |(server, _)| server);
@@ -84,6 +91,14 @@ mod tests {
         ] {
             assert_eq!(has_literal_credentials(url), is_literal, "{url}");
             assert_eq!(redact(url), redacted.unwrap_or(url));
+        }
+    }
+
+    #[test]
+    fn a_parameter_without_a_value_causes_a_warning() {
+        assert!(url_warning("tcp(h)/d?tls=false&parseTime").is_some());
+        for url in ["tcp(h)/", "tcp(h)/d?", "u:p?w@tcp(h)/d?tls=false&\n"] {
+            assert_eq!(url_warning(url), None, "{url}");
         }
     }
 

@@ -17,6 +17,7 @@ pub(super) const PLUGIN: Plugin = Plugin {
     has_transactional_ddl: true,
     redact_url: redact,
     has_literal_credentials,
+    url_warning: |_| None,
     database_target,
 };
 
@@ -131,6 +132,8 @@ mod tests {
         for (other, is_same) in [
             ("postgres://u:p@h:5432/d", true),
             ("host=h port=5432 dbname=d keepalives=1", true),
+            ("host=h port=5432 database=d", true),
+            ("postgres://h:5432/d?database=e", false),
             ("postgres://i:5432/d?user=u@h:5432/d", false),
             ("postgresql://{{username}}:{{password}}@h:5433/d", false),
             ("postgresql://{{username}}:{{password}}@i:5432/d", false),

@@ -188,13 +188,13 @@ fn export_requires_exportable_key() {
     cluster
         .write("t/keys/k", json!({"type": "ecdsa-p256"}))
         .unwrap();
-    for path in [
-        "t/export/signing-key/k",
-        "t/export/hmac-key/k",
-        "t/backup/k",
-    ] {
+    for path in ["t/export/signing-key/k", "t/export/hmac-key/k"] {
         assert_eq!(reason(cluster.read(path)), "INVALID_ARGUMENT", "{path}");
     }
+    assert_eq!(
+        reason(cluster.read("t/backup/k")),
+        "TRANSIT_BACKUP_DISALLOWED"
+    );
     let public = cluster.read("t/export/public-key/k").unwrap();
     let public = text(&public["keys"], "1");
     assert!(public.starts_with("-----BEGIN PUBLIC KEY-----\n"));
@@ -212,5 +212,38 @@ fn export_requires_exportable_key() {
         reason(cluster.read("t/export/signing-key/k/2")),
         "INVALID_ARGUMENT"
     );
-    assert_eq!(reason(cluster.read("t/backup/k")), "INVALID_ARGUMENT");
+    assert_eq!(
+        reason(cluster.read("t/backup/k")),
+        "TRANSIT_BACKUP_DISALLOWED"
+    );
+}
+
+#[test]
+fn the_cache_size_is_stored_once_the_cluster_version_allows_it() {
+    use tenure_core::types::ClusterVersion;
+    let mut cluster = transit_cluster(6);
+    cluster.store.set_cluster_version(ClusterVersion::V4);
+    let too_early = cluster.write("t/cache-config", json!({"size": 500}));
+    assert_eq!(reason(too_early), "CLUSTER_VERSION_TOO_LOW");
+    cluster.store.set_cluster_version(ClusterVersion::V5);
+    assert_eq!(cluster.read("t/cache-config").unwrap(), json!({"size": 0}));
+    cluster
+        .write("t/cache-config", json!({"size": 10}))
+        .unwrap();
+    for size in [-1, 1, 9] {
+        assert_eq!(
+            reason(cluster.write("t/cache-config", json!({"size": size}))),
+            "INVALID_ARGUMENT"
+        );
+    }
+    cluster
+        .write("t/config/keys", json!({"disable_upsert": true}))
+        .unwrap();
+    assert_eq!(cluster.read("t/cache-config").unwrap(), json!({"size": 10}));
+    cluster.write("t/cache-config", json!({})).unwrap();
+    assert_eq!(cluster.read("t/cache-config").unwrap(), json!({"size": 0}));
+    assert_eq!(
+        cluster.read("t/config/keys").unwrap()["disable_upsert"],
+        true
+    );
 }

@@ -300,3 +300,34 @@ fn largest_plaintext_can_be_decrypted() {
 fn result_count(response: Value) -> usize {
     response["batch_results"].as_array().unwrap().len()
 }
+
+#[test]
+fn pss_signs_with_any_salt_length_that_fits() {
+    let mut cluster = transit_cluster(20);
+    cluster
+        .write("t/keys/k", json!({"type": "rsa-2048"}))
+        .unwrap();
+    for (hash, bytes_max) in [("sha2-256", 222), ("sha2-384", 206), ("sha2-512", 190)] {
+        let request =
+            |salt: u32| json!({"input": HELLO, "hash_algorithm": hash, "salt_length": salt});
+        for salt in [1, 20, bytes_max] {
+            let signature = text(
+                &cluster.write("t/sign/k", request(salt)).unwrap(),
+                "signature",
+            );
+            for (expected_salt, is_valid) in [(salt, true), (0, true), (salt + 1, false)] {
+                let mut request = request(expected_salt);
+                request["signature"] = signature.as_str().into();
+                let verified = cluster.write("t/verify/k", request).unwrap();
+                assert_eq!(verified["valid"], is_valid, "{hash} {salt} {expected_salt}");
+            }
+        }
+        let error = cluster
+            .write("t/sign/k", request(bytes_max + 1))
+            .unwrap_err();
+        assert!(
+            error.to_string().contains(&format!("at most {bytes_max}")),
+            "{error}"
+        );
+    }
+}

@@ -334,7 +334,7 @@ fn field_schema(field: &FieldDescription) -> Value {
         FieldKind::Text => json!({ "type": "string" }),
         FieldKind::Choice(choices) => json!({ "type": "string", "enum": choices }),
         FieldKind::Duration => json!({ "type": "string", "format": "duration" }),
-        FieldKind::Number => json!({ "type": "integer" }),
+        FieldKind::Number | FieldKind::SignedNumber => json!({ "type": "integer" }),
         FieldKind::Bool => json!({ "type": "boolean" }),
         FieldKind::Numbers => list("integer"),
         FieldKind::StringList | FieldKind::Statements | FieldKind::Networks => list("string"),
