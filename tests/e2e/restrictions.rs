@@ -242,6 +242,10 @@ impl Writer {
             ensure(response.status < 300, || {
                 format!("{path}: {}", response.json())
             })?;
+            // A token that lost a restriction has the policies of one that never had it.
+            if path == "auth/token/create" {
+                return Ok(Some(response.json()["auth"]["policies"].clone()));
+            }
         }
         if pattern.starts_with('!') {
             return Ok(Some(Value::Null));
