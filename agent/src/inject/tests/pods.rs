@@ -287,7 +287,7 @@ fn methods_without_roles_ignore_the_role_with_a_warning() {
         ("github", &["token-file-path"]),
         ("token_file", &["token-file-path"]),
         ("userpass", &["username", "password-file-path"]),
-        ("aws", &[]),
+        ("aws", &["type"]),
         ("jwt", &["path"]),
     ] {
         let names: Vec<_> = keys
@@ -295,7 +295,7 @@ fn methods_without_roles_ignore_the_role_with_a_warning() {
             .map(|key| format!("auth-config-{key}"))
             .collect();
         let mut annotations = vec![("auth-type", kind.into()), ("role", "orders".into())];
-        annotations.extend(names.iter().map(|name| (name.as_str(), "/a".into())));
+        annotations.extend(names.iter().map(|name| (name.as_str(), "iam".into())));
         let result = TestReview::with(&annotations).send();
         assert_config_loads(&result);
         let config = result.config("containers", "vault-agent");
