@@ -441,3 +441,29 @@ def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
     r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})
     r.read("sys/mounts/flagged")
+
+
+def write_version_5(r: Recorder) -> None:
+    """Needs cluster version 5, and the transit, pki and mysql mounts."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 5:
+        return
+    policy = 'path "kv1/{{identity.entity.metadata.secret}}" { capabilities = ["read"] }'
+    options = {f"allow_{kind}_in_identity_templates": True for kind in ("slashes", "wildcards")}
+    r.store("sys/policies/acl/templated", {"policy": policy} | options)
+
+    r.write("sys/auth/anycase", {"type": "userpass", "config": {"case_insensitive_aliases": True}})
+    r.read("sys/auth/anycase/tune")
+    accessor = r.node.call("GET", "sys/auth")["data"]["anycase/"]["accessor"]
+    bob = {"name": "bob", "metadata": {"secret": "team/app"}, "policies": ["templated"]}
+    entity = r.write("identity/entity", bob)["data"]["id"]
+    alias = {"name": "Bob.Smith", "mount_accessor": accessor, "canonical_id": entity}
+    r.write("identity/entity-alias", alias)
+    password = {"password": "correct horse"}
+    r.write("auth/anycase/users/bob.smith", password)
+    r.read("kv1/team/app", r.write("auth/anycase/login/bob.smith", password)["auth"]["client_token"])
+    lookup = {"alias_name": "BOB.smith", "alias_mount_accessor": accessor}
+    r.expect("POST", "identity/lookup/entity", lookup, response={"data": {"id": entity}})
+
+    r.store("transit/cache-config", {"size": 500})
+    r.store("pki/roles/ed25519", {"key_type": "ed25519", "key_bits": 2048})
+    r.store("mysql/config/main", {"max_open_connections": -1, "verify_connection": False})

@@ -176,6 +176,7 @@ def write_shamir(node: Node, binary: Path, target: Path) -> None:
         content.write_groups(recorder)
         content.write_cert_auth(recorder)
         content.write_pki_revocation(recorder)
+        content.write_version_5(recorder)
     snapshot = snapshot_during_cleanup(recorder, short_lived)
     save(recorder, snapshot, target, {"unseal_key": key})
 
