@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from application import ROLE_ID
 from command import Migrate, Report
 from content import MARKER, READ_ONLY
 from cryptography.hazmat.primitives import serialization
@@ -63,7 +64,7 @@ def sso_status(server: DevServer, email: str, groups: list[str]) -> int:
     def encode(part: bytes) -> bytes:
         return base64.urlsafe_b64encode(part).rstrip(b"=")
 
-    claims = {"aud": "tenure", "email": email, "groups": groups, "exp": 4_000_000_000}
+    claims = {"aud": "tenure", "email": email, "groups": groups, "nbf": 1, "iat": 1, "exp": 4_000_000_000}
     signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": "EdDSA"}, claims))
     token = (signed + b"." + encode(KEY.sign(signed))).decode()
     return server.request("POST", "auth/sso/login", {"role": "staff", "jwt": token})[0]
@@ -112,7 +113,9 @@ def check_same_behavior(migrate: Migrate, source: DevServer, target: DevServer, 
         source.call("POST", f"database/config/{name}", {**connection, "connection_url": url, "verify_connection": False})
     source.call("POST", "sys/mounts/transit", {"type": "transit"})
     source.call("POST", "transit/keys/daily", {"exportable": True})
-    for _ in range(500):
+    # More versions than Tenure exports at once. That is slow, so one source is enough.
+    rotations = 500 if kind == "vault" else 1
+    for _ in range(rotations):
         source.call("POST", "transit/keys/daily/rotate", {})
 
     report = predicted_run(migrate)
@@ -124,7 +127,7 @@ def check_same_behavior(migrate: Migrate, source: DevServer, target: DevServer, 
     same(target.call("POST", "identity/lookup/group", {"name": "/engineering/platform"})["data"]["policies"], ["home"])
     same(data(target, "sys/auth")["sso/"]["description"], "Staff\n")
     same(data(target, "secret/data/config")["data"] == XML, True)
-    same(data(target, "transit/keys/daily")["latest_version"], 501)
+    same(data(target, "transit/keys/daily")["latest_version"], rotations + 1)
     for name, url in ADDRESSES.items():
         details = data(target, f"database/config/{name}")["connection_details"]
         same((details["username"], details["connection_url"]), ("old", url))
@@ -154,10 +157,10 @@ def check_overwrite_and_leftovers(migrate: Migrate, source: DevServer, target: D
 
 
 def check_rejections(migrate: Migrate, source: DevServer, target: DevServer) -> None:
-    """Tenure rejects a policy that is too large, an entity with too many policies, and a long path."""
+    """Tenure rejects a denial with an unknown template, an entity with too many policies, and a long path."""
     restriction = rule("production", "deny")
-    too_large = restriction + "#" * (1 << 20)
-    write_policy(source, "no-production", too_large)
+    rejected = restriction + rule("{{identity.unknown}}", "deny")
+    write_policy(source, "no-production", rejected)
     write_policy(source, "old", restriction)
     write_user(source, "direct", "everything,no-production")
     write_user(source, "later", "everything,old")
@@ -168,6 +171,8 @@ def check_rejections(migrate: Migrate, source: DevServer, target: DevServer) -> 
     source.call("POST", "identity/group", {"name": "outer", "member_group_ids": [inner], "policies": ["no-production"]})
     write_entity(source, "too-large", {"userpass": "too-large"}, policies=["old", *(f"p{n}" for n in range(300))])
     source.call("POST", "auth/token/roles/ci", {"allowed_policies": ["everything", "old"]})
+    source.call("POST", "sys/auth/approle", {"type": "approle"})
+    source.call("POST", "auth/approle/role/app", {"role_id": ROLE_ID, "token_policies": ["everything", "old"]})
     source.call("POST", "secret/data/" + "x" * 300, {"data": {"a": MARKER}})
 
     failed = {
@@ -177,19 +182,22 @@ def check_rejections(migrate: Migrate, source: DevServer, target: DevServer) -> 
     same(predicted_run(migrate, status=2).paths("failed"), failed)
     same([log_in(target, name) for name in ("direct", "member", "too-large")], [None] * 3)
     same(readable(target, "later", "staging", "production"), ["staging"])
+    login = {"role_id": ROLE_ID, **target.call("POST", "auth/approle/role/app/secret-id", {})["data"]}
 
     # An update that is rejected takes the earlier copies out of use.
-    write_policy(source, "old", too_large + "\n" + rule("staging", "deny"))
-    failed |= {"sys/policies/acl/old", "auth/userpass/users/later", "auth/token/roles/ci"}
+    write_policy(source, "old", rejected + rule("staging", "deny"))
+    failed |= {"sys/policies/acl/old", "auth/userpass/users/later", "auth/token/roles/ci", "auth/approle/role/app"}
     same(predicted_run(migrate, status=2).paths("failed"), failed)
     same([log_in(target, name) for name in ("later", "member", "too-large")], [None] * 3)
     same(target.request("GET", "auth/token/roles/ci")[0], 404)
+    assert target.request("POST", "auth/approle/login", login)[0] in (400, 403)
 
     for name in ("old", "no-production"):
         write_policy(source, name, restriction)
     source.call("POST", "identity/entity/name/too-large", {"policies": ["old"]})
     source.call("DELETE", "secret/metadata/" + "x" * 300)
     assert migrate.run().document["verified"]
+    same(target.call("POST", "auth/approle/login", login)["auth"]["policies"], ["default", "everything", "old"])
     for name in ("direct", "later", "member", "too-large"):
         same(readable(target, name, "staging", "production"), ["staging"], name)
 
