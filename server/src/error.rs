@@ -149,7 +149,7 @@ impl Error {
     pub fn expiry_pending() -> Self {
         let message = "a token or lease has reached its expiry time, but an earlier renewal may \
              still be committed; retry shortly";
-        Self::new(Code::Unavailable, "EXPIRY_PENDING", message)
+        Self::new(Code::Unavailable, reason::EXPIRY_PENDING, message)
     }
 
     /// Adjusts the error of a request that has spent a use of its token, and so has changed

@@ -14,3 +14,5 @@ pub const SECRET_NOT_FOUND: &str = "SECRET_NOT_FOUND";
 pub const WRONG_MOUNT_TYPE: &str = "WRONG_MOUNT_TYPE";
 /// An external system did not respond.
 pub const SYSTEM_UNREACHABLE: &str = "SYSTEM_UNREACHABLE";
+/// A token or lease has reached its expiry time, but an earlier renewal may still commit.
+pub const EXPIRY_PENDING: &str = "EXPIRY_PENDING";

@@ -146,6 +146,9 @@ impl Txn {
 
     /// Emits an event to watchers when this transaction commits.
     pub fn emit(&mut self, event: Event) {
+        if event.kind == EventKind::Revoked {
+            self.mark_urgent(Urgency::Revocation);
+        }
         self.events.push(event);
     }
 

@@ -1,12 +1,10 @@
 //! Decides which transactions may use the capacity that the active node reserves for revocations
 //! and renewals.
 
-use super::{EventKind, Op, Policies, TAG, Table, Txn};
-use crate::types::limits::LEASE_PAYLOAD_BYTES_MAX;
+use super::{Op, Policies, TAG, Table, Txn};
 
-/// A larger transaction is ordinary. Otherwise the last use of a token, which revokes it, could
-/// carry a large write into the reserve. A renewal rewrites its lease's payload.
-const URGENT_BYTES_MAX: usize = 2 * LEASE_PAYLOAD_BYTES_MAX;
+/// A larger policy is an ordinary write, so that a few of them cannot fill the reserve.
+const URGENT_POLICY_BYTES_MAX: usize = 16 << 10;
 
 /// Why a transaction must not be crowded out by others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,22 +24,22 @@ impl Txn {
         self.urgency = self.urgency.max(urgency);
     }
 
-    /// Returns the transaction's urgency. It needs no mark if it revokes a token or a lease, or
-    /// changes a policy. Call this before the events are sealed.
+    /// Replaces the marks of this transaction.
+    pub fn set_urgency(&mut self, urgency: Urgency) {
+        self.urgency = urgency;
+    }
+
+    /// Returns the transaction's urgency. It needs no mark if it emits a revocation event or changes
+    /// a policy.
     pub fn urgency(&self) -> Urgency {
         let changes_policy = |op: &Op| match op {
             Op::Put { key, .. } | Op::Delete(key) => key.starts_with(&[TAG, Policies::ID]),
             Op::PutAtRevision { .. } | Op::DeleteRange(..) => false,
         };
-        let mut events = self.events().iter();
-        if self.size_bytes() > URGENT_BYTES_MAX {
-            Urgency::Ordinary
-        } else if events.any(|event| event.kind == EventKind::Revoked)
-            || self.ops().iter().any(changes_policy)
+        match self.ops().iter().any(changes_policy) && self.size_bytes() <= URGENT_POLICY_BYTES_MAX
         {
-            Urgency::Revocation
-        } else {
-            self.urgency
+            true => Urgency::Revocation,
+            false => self.urgency,
         }
     }
 }

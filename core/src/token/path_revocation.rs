@@ -21,7 +21,7 @@ use crate::{
     random::Random,
     state::{
         CleanupQueue, CleanupTask, EventKind, Row, TokenLeases, TokenPathTombstones, Tokens,
-        Tombstones, Txn, key_of, range_of, successor,
+        Tombstones, Txn, Urgency, key_of, range_of, successor,
     },
     types::{
         Path, UnixMillis,
@@ -45,6 +45,7 @@ pub(crate) fn revoke_path(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     let (view, barrier) = (context.view, context.view.barrier());
+    txn.mark_urgent(Urgency::Revocation);
     // This tombstone supersedes those on paths under it. Delete them only if any exist, because a
     // range deletion slows every later read.
     let (_, end) = range_of::<TokenPathTombstones>(path.as_bytes());

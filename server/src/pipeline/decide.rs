@@ -7,7 +7,7 @@ use tenure_core::{
     dedupe::{DedupeError, PendingRequest, RequestKey, SavedResponse},
     policy::Operation,
     quota,
-    state::{Txn, View, ViewReadSet},
+    state::{Txn, Urgency, View, ViewReadSet},
     token,
     types::{Secret, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
@@ -62,10 +62,15 @@ impl Pipeline {
         calls.take_log_warnings();
         let view = View::new(&pinned.state, &keys.barrier);
         let decision = self.authenticate_and_plan(call, context, (pinned, &view, keys), calls);
-        match (PendingExpiry::find(pinned, &view), calls.take_pending()) {
-            (Some(expiry), _) => Ok(Decision::AwaitExpiry(expiry)),
-            (None, Some(pending)) => Ok(Decision::CallExternal(pending)),
-            (None, None) => decision,
+        if let Some(pending) = calls.take_pending() {
+            return Ok(Decision::CallExternal(pending));
+        }
+        // A commit makes an expiry final by itself, because it conflicts with any renewal of what it
+        // read. That does not hold for the rows of a list.
+        let is_final = matches!(decision, Ok(Decision::Commit { .. })) && !call.kind().is_list;
+        match PendingExpiry::find(pinned, &view) {
+            Some(expiry) if !is_final => Ok(Decision::AwaitExpiry(expiry)),
+            _ => decision,
         }
     }
 
@@ -154,6 +159,8 @@ impl Pipeline {
         // The call spends a use whether it succeeds or fails, in the same transaction.
         let spend = token::spend_use(token_context, &caller, &mut SystemRandom)?;
         let mut txn = spend.txn;
+        // A last use revokes the token, but must not carry any write into the revocations' reserve.
+        txn.set_urgency(Urgency::Ordinary);
         let scope = Scope {
             caller: &spend.response,
             ..scope

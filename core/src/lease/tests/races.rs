@@ -219,15 +219,17 @@ fn revocations_are_urgent_and_grants_are_not() {
     let token = create_with_ttl(&mut cluster, &root, "1h");
     let (_, grant) = plan_grant(&mut cluster, &token, "app");
     assert_eq!(grant.urgency(), Urgency::Ordinary);
+    cluster.grant_default(&token, "app");
     let (_, by_prefix) = plan_revoke_prefix(&mut cluster, &root, "app");
     assert_eq!(by_prefix.urgency(), Urgency::Revocation);
     let (_, by_path) = plan_revoke_prefix(&mut cluster, &root, "auth/token");
     assert_eq!(by_path.urgency(), Urgency::Revocation);
-    let (_, mut revocation) = plan_revoke_token(&mut cluster, &root, &token);
+    let (_, revocation) = plan_revoke_token(&mut cluster, &root, &token);
     assert_eq!(revocation.urgency(), Urgency::Revocation);
-    // A token's last use revokes it, together with whatever the request writes.
-    while revocation.size_bytes() < 1 << 20 {
-        revocation.append(grant.clone());
-    }
-    assert_eq!(revocation.urgency(), Urgency::Ordinary);
+    // A keep-alive message renews many leases in one transaction.
+    let lease = cluster.grant_default(&token, "app");
+    let (_, renewal) = plan_renew(&mut cluster, &token, &lease);
+    let mut renewals = Txn::default();
+    (0..2_000).for_each(|_| renewals.append(renewal.clone()));
+    assert_eq!(renewals.urgency(), Urgency::Renewal);
 }

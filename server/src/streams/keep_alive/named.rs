@@ -173,17 +173,15 @@ where
     let request = Request::from_parts(metadata.clone(), extensions, call);
     match pipeline.call(request, CallOptions::default()).await {
         Ok(response) => Ok(Ok(response.into_inner().into_message()?)),
-        Err(error) if error.code() == Code::Unavailable && !is_external_system_error(&error) => {
-            Err(error)
-        }
+        Err(error) if error.code() == Code::Unavailable && !affects_only_one(&error) => Err(error),
         Err(error) => Ok(Err(error)),
     }
 }
 
-/// Returns whether the error concerns an external system, which affects only the token or lease
-/// that depends on it.
-fn is_external_system_error(error: &Status) -> bool {
-    reason(error) == reason::SYSTEM_UNREACHABLE
+/// Returns whether the error affects only one token or lease: its external system is unreachable,
+/// or its expiry is not final yet.
+fn affects_only_one(error: &Status) -> bool {
+    [reason::SYSTEM_UNREACHABLE, reason::EXPIRY_PENDING].contains(&reason(error).as_str())
 }
 
 fn reason(error: &Status) -> String {

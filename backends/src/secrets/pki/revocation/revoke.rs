@@ -278,6 +278,7 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut issuer = (issuers.config).issuer(request, request.segment("issuer_ref"))?;
     let mut warnings = Vec::new();
     if issuer.revoked_at_ms == 0 {
+        request.txn.mark_urgent(Urgency::Revocation);
         let certificate = issuer.parse()?;
         let (serial, is_root) = (&certificate.serial, certificate.is_root());
         let new = Revocation::new(request, &certificate, issuers.issuer_of(&certificate, ""))?;
