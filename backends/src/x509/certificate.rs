@@ -186,7 +186,13 @@ impl<'a> Certificate<'a> {
         let [not_before, not_after] = validity.children(SEQUENCE)?[..] else {
             return None;
         };
-        let extensions = rest.iter().find(|field| field.tag == constructed(3));
+        // Only the unique IDs and the extensions may follow. Another field could hide a restriction.
+        let mut rest = rest.iter().peekable();
+        let [_, _, extensions] = [asn1::primitive(1), asn1::primitive(2), constructed(3)]
+            .map(|tag| rest.next_if(|field| field.tag == tag));
+        if rest.next().is_some() {
+            return None;
+        }
         Some(Self {
             signed,
             serial: Serial::new(serial.content_of(INTEGER)?),

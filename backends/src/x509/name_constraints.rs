@@ -54,10 +54,17 @@ fn check(constraints: &[u8], names: &[GeneralName<'_>]) -> Option<bool> {
         let bases = subtrees.iter().map(|subtree| {
             // RFC 5280 forbids a subtree's other fields, minimum and maximum.
             let base = Element::parse(subtree.content_of(SEQUENCE)?)?;
-            Some((base.tag, base.content))
+            // A base of no known name type would constrain nothing.
+            matches!(base.tag, 0x81 | 0x82 | 0x86..=0x88 | 0xa0 | 0xa3..=0xa5)
+                .then_some((base.tag, base.content))
         });
-        let bases: Vec<_> = bases.collect::<Option<_>>()?;
-        if names.len().saturating_mul(bases.len()) > X509_NAME_COMPARISONS_MAX {
+        let bases = bases
+            .collect::<Option<Vec<_>>>()
+            .filter(|all| !all.is_empty())?;
+        // The cost of a comparison grows with the size of the names.
+        let weight =
+            |all: &[GeneralName<'_>]| -> usize { all.iter().map(|one| 1 + one.1.len() / 32).sum() };
+        if weight(names).saturating_mul(weight(&bases)) > X509_NAME_COMPARISONS_MAX {
             return None;
         }
         for name in names {
@@ -210,6 +217,9 @@ mod tests {
             assert_eq!(found, expected, "{base:?} {name:?}");
         }
         assert!(verdict(PERMITTED, (URI, b"a.test"), (DNS, b"b.test")));
+        // A base that is not a GeneralName, and a list without bases.
+        assert!(!verdict(PERMITTED, (0x16, b"a.test"), (DNS, b"b.test")));
+        assert_eq!(check(&[0x30, 2, PERMITTED, 0], &[(DNS, b"b.test")]), None);
     }
 
     #[test]

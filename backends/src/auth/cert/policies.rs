@@ -65,7 +65,11 @@ pub(super) fn are_satisfied(chain: &[&Certificate<'_>]) -> Option<bool> {
         inhibit_any: u64::MAX,
     };
     countdowns.restrict(&ca.fields.extensions)?;
-    let mut expected = Policies::from([ANY_POLICY]);
+    let mut own = asserted(&ca.fields.extensions)?;
+    if own.is_empty() {
+        own.insert(ANY_POLICY);
+    }
+    let mut expected = mapped(&own, &ca.fields.extensions, true)?;
     for (certificate, number) in below.iter().zip(1..) {
         let (fields, is_leaf) = (&certificate.fields, number == below.len());
         let is_rollover = !is_leaf && fields.subject == fields.issuer;

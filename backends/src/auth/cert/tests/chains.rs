@@ -84,6 +84,12 @@ fn certificate_policies_are_processed() {
         (required(), vec![], Some(GOLD), false),
         (required(), vec![policy(ANY)], Some(GOLD), true),
         (required(), vec![policy(GOLD)], Some(ANY), true),
+        (
+            vec![policy(GOLD), require_policy(0)],
+            vec![policy(ANY)],
+            Some(SILVER),
+            false,
+        ),
         (no_any, vec![policy(ANY)], Some(GOLD), false),
         (required(), mapped(), Some(SILVER), true),
         (required(), mapped(), Some(GOLD), false),
