@@ -299,6 +299,8 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
             // A disabled entity needs its aliases, so that its logins are denied.
             Err(error) if error.is_rejection => {
                 let (_, copy) = record.read(migration).await?;
+                // An entity of that name may be Tenure's own.
+                let copy = copy.filter(|_| migration.state.get(&record.name).is_some());
                 (Err(error), copy.map(|copy| text(&copy, "id").to_owned()))
             }
             Err(error) => return Err(error),

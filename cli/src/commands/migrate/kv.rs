@@ -224,7 +224,13 @@ impl VersionedSecret<'_> {
         if written.as_ref().is_err_and(|error| error.is_rejection)
             && (found.is_none() || plan.rebuild)
         {
-            migration.target.delete(&self.endpoint("metadata")).await?;
+            // A client's concurrent write also causes a rejection, and must survive.
+            let path = self.endpoint("metadata");
+            let metadata = migration.target.read(&path).await?;
+            let copy = self.load_target(metadata.as_ref()).await?;
+            if metadata.is_some() && Plan::new(&source, &copy).highest_removed == 0 {
+                migration.target.delete(&path).await?;
+            }
             migration.state.set(name, None)?;
         }
         let written = written?;

@@ -88,6 +88,14 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         (FIELDS.iter()).partition(|field| connection.plugin().supports(field.name));
     unsupported::reject(request, &fields)?;
     connection.update(request)?;
+    // Release 0.2.0 cannot connect with these URLs, so it could not revoke their users.
+    let mut parameters = connection.url.split(['?', '&', ' ']);
+    let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
+        || (connection.plugin().url_warning)(&connection.url).is_some();
+    if is_new_syntax && connection.url != old_url {
+        let feature = "a connection_url with database= or a parameter without a value";
+        cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
+    }
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
     let change = connection.password_change.take();
     let changes_login = request.is_given(&PASSWORD)
