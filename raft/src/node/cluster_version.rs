@@ -1,6 +1,6 @@
 //! Raises the cluster version, and keeps binaries that do not support it out of the cluster.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -127,8 +127,13 @@ impl Node {
         let end = now + wait.min(Duration::from_millis(RAISE_MEMBER_WAIT_MS));
         let metrics = core.raft.server_metrics();
         let stored = metrics.borrow_watched().membership_config.clone();
-        let members = stored.membership().nodes();
-        let others: Vec<(NodeId, String)> = members
+        // Raft's metrics can lag behind a join that has just been applied.
+        let applied = core.state.membership();
+        let members = stored
+            .membership()
+            .nodes()
+            .chain(applied.membership().nodes());
+        let others: BTreeMap<NodeId, String> = members
             .filter(|(id, _)| **id != core.identity.node_id)
             .map(|(id, member)| (*id, member.name.clone()))
             .collect();
