@@ -141,13 +141,15 @@ fn trailing_newlines_are_trimmed_from_parsed_values() {
     assert_eq!(renewed.token, "hvs.x");
     assert_eq!(renewed.increment.unwrap().seconds, 3600);
     let create = |body| parse_as::<v1::CreateTokenRequest>("/v1/auth/token/create", body);
-    let text = r#"{"num_uses":"3\n","renewable":"false\n","display_name":"a\n","ttl":"\n"}"#;
+    let text = r#"{"num_uses":"3\n","renewable":"false\n","display_name":"a\n","ttl":""}"#;
     let created = create(text).ok().unwrap();
     assert_eq!(
         (created.num_uses, created.renewable),
         (Some(3), Some(false))
     );
     assert_eq!((created.display_name.as_str(), created.ttl), ("a\n", None));
+    // Only an empty string is unset. A blank one must not remove a limit.
+    assert!(create(r#"{"ttl":"\n"}"#).is_err());
     let share = |body: &str| parse_as::<v1::UpdateRekeyRequest>("/v1/sys/rotate/root/update", body);
     for key in ["00ff01\\n", "AP8B\\n", "AP\\n8B"] {
         let read = share(&format!(r#"{{"key":"{key}","nonce":"n\n"}}"#))
