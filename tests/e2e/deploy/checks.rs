@@ -243,8 +243,13 @@ fn check_services(
     findings: &mut Findings,
 ) -> Outcome<()> {
     let ports_by_name: BTreeMap<&str, u64> = ports.iter().map(|(k, v)| (k.as_str(), *v)).collect();
-    let labels = &manifests.template()["metadata"]["labels"];
-    let mut selectors = vec![&manifests.stateful_set["spec"]["selector"]["matchLabels"]];
+    // The pods may have more labels than their StatefulSet selects by.
+    let mut labels = manifests.template()["metadata"]["labels"].clone();
+    let selected = &manifests.stateful_set["spec"]["selector"]["matchLabels"];
+    if let Some(labels) = labels.as_object_mut() {
+        labels.retain(|name, _| selected.get(name).is_some());
+    }
+    let mut selectors = vec![selected];
     let affinity = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
     let anti_affinity_terms = array_at(manifests.template(), affinity);
     let by_machine = anti_affinity_terms
@@ -279,7 +284,7 @@ fn check_services(
         }
     }
     for selector in selectors {
-        findings.expect_equal("selector, labels of the pods", selector, labels);
+        findings.expect_equal("selector, labels of the pods", selector, &labels);
     }
     let headless = manifests.resource(
         "Service",

@@ -16,7 +16,7 @@ pub fn check(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
     };
     let spec = &policy["spec"];
     findings.expect_equal("policyTypes", &spec["policyTypes"], &json!(["Ingress"]));
-    let pod_labels = &manifests.template()["metadata"]["labels"];
+    let pod_labels = &manifests.stateful_set["spec"]["selector"]["matchLabels"];
     let pod_selector = json!({ "matchLabels": pod_labels });
     findings.expect_equal(
         "NetworkPolicy: selector",
