@@ -466,4 +466,6 @@ def write_version_5(r: Recorder) -> None:
 
     r.store("transit/cache-config", {"size": 500})
     r.store("pki/roles/ed25519", {"key_type": "ed25519", "key_bits": 2048})
+    # This replaces the settings that an earlier check recorded.
+    r.checks[:] = [entry for entry in r.checks if entry["path"] != "mysql/config/main"]
     r.store("mysql/config/main", {"max_open_connections": -1, "verify_connection": False})

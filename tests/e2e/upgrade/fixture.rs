@@ -167,6 +167,8 @@ fn difference(expected: &Value, actual: &Value, pointer: &str) -> Option<String>
     match (expected, actual) {
         (Value::Object(fields), Value::Object(_)) => fields
             .iter()
+            // This is the version of the running server, which is not stored.
+            .filter(|(key, _)| *key != "running_plugin_version")
             .find_map(|(key, value)| difference(value, &actual[key], &format!("{pointer}/{key}"))),
         (Value::Array(expected), Value::Array(actual)) if expected.len() == actual.len() => {
             let mut pairs = expected.iter().zip(actual);
