@@ -81,7 +81,7 @@ fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static st
     let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
     let visibility = visibility.map(|text| (LISTING_VISIBILITY, json!(text)));
     let alias_case =
-        (mount.case_insensitive_aliases).then(|| (CASE_INSENSITIVE_ALIASES, json!(true)));
+        (mount.case_insensitive_aliases).then_some((CASE_INSENSITIVE_ALIASES, json!(true)));
     lists
         .map(|(field, names)| (field, json!(names)))
         .chain(visibility)
