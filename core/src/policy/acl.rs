@@ -192,8 +192,14 @@ impl Acl {
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
         let rejected = self.own.rejected.iter().find(|rule| {
             let matches = |path| rule.denial.pattern.matches(path);
-            found.is_none_or(|found| rule.intended.is_narrower_than(&found.grant))
-                && (matches(path) || trimmed.is_some_and(matches))
+            let restricts = |found: &MergedRule| {
+                // An exact rule would win over the rejected one, or be merged with it.
+                match found.pattern.is_exact() && found.pattern.head() == path {
+                    true => rule.intended.has_restrictions(),
+                    false => rule.intended.is_narrower_than(&found.grant),
+                }
+            };
+            found.is_none_or(restricts) && (matches(path) || trimmed.is_some_and(matches))
         });
         rejected.map(|rule| &rule.denial)
     }

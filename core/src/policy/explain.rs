@@ -126,8 +126,8 @@ impl fmt::Display for DecidingRule {
             None => write!(f, "no rule in {policies} matches the path"),
             Some(path) if self.is_rejected => write!(
                 f,
-                "a templated rule in {policies} denies {path:?}, because an identity value is not \
-                 valid in a path, or has a slash and the policy does not set \
+                "a templated rule in {policies} denies {path:?}, because its variable is unknown, \
+                 or its value is not valid in a path, or has a slash and the policy does not set \
                  allow_slashes_in_identity_templates"
             ),
             Some(path) if self.capabilities.contains(Capability::Deny) => {

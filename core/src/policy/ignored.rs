@@ -1,6 +1,7 @@
 //! Paths that a policy's text names but that never match: one with an unknown template variable, and
 //! the second path of a rule. Vault accepts both, so they are rejected only where they would have
-//! restricted access. Stored policies are not checked again, so that they keep loading.
+//! restricted access. Stored policies are not checked again, so that they keep loading; in them, a
+//! rule with constraints and an unknown variable denies the paths that it could be meant for.
 
 use super::{Acl, Policy, PolicyError, PolicyErrorKind, rule::Grant, template::PathTemplate};
 use crate::{hcl::Word, types::UnixMillis};
@@ -22,10 +23,15 @@ impl Policy {
         if self.ignored.is_empty() {
             return Ok(());
         }
-        let acl = Acl::compile(&[self], None, UnixMillis::new(0));
+        let mut filled = self.clone();
+        for rule in &mut filled.rules {
+            rule.path = rule.path.with_sample_values();
+        }
+        let acl = Acl::compile(&[&filled], None, UnixMillis::new(0));
         let restricts = |ignored: &&IgnoredPath| {
             let path = PathTemplate::parse(&ignored.path.text).ok();
-            let applied = path.and_then(|path| acl.grant(&path.sample(), false));
+            let path = path.map(|path| path.with_sample_values().sample());
+            let applied = path.and_then(|path| acl.grant(&path, false));
             let applied = applied.filter(|grant| !grant.capabilities.grants_nothing());
             ignored.grant.has_restrictions()
                 || applied.is_some_and(|applied| ignored.grant.is_narrower_than(applied))

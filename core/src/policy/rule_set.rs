@@ -79,7 +79,9 @@ impl RuleSet {
                 let pattern = match rule.path.fill(identity, policy.templates) {
                     Filled::Pattern(pattern) => pattern,
                     Filled::Absent => continue,
-                    Filled::Rejected(pattern) => {
+                    // Such a rule is skipped in Vault. With constraints it can no longer be written.
+                    Filled::Unknown(_) if !rule.grant.has_restrictions() => continue,
+                    Filled::Rejected(pattern) | Filled::Unknown(pattern) => {
                         rejected.push(RejectedRule::new(pattern, &rule.grant, policy_index));
                         continue;
                     }

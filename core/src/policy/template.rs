@@ -109,6 +109,8 @@ pub(super) enum Filled {
     /// A value is present but cannot be used. The pattern covers the paths that the rule could be
     /// meant for.
     Rejected(Pattern),
+    /// A directive is unknown. The pattern covers everything from that directive on.
+    Unknown(Pattern),
 }
 
 /// A rule's path before its templates are filled.
@@ -209,6 +211,13 @@ impl PathTemplate {
         for piece in &self.pieces {
             match piece {
                 Piece::Literal(literal) => text.push_str(literal),
+                Piece::Directive(Directive::Unknown(_)) => {
+                    text.truncate(irregular.unwrap_or(text.len()));
+                    if options.allow_wildcards {
+                        values.clear();
+                    }
+                    return Filled::Unknown(Pattern::new(text, true, &values));
+                }
                 Piece::Directive(directive) => {
                     let value = identity.and_then(|identity| directive.value(identity));
                     let Some(value) = value.filter(|value| !value.is_empty()) else {
@@ -247,6 +256,19 @@ impl PathTemplate {
         match is_rejected {
             true => Filled::Rejected(pattern),
             false => Filled::Pattern(pattern),
+        }
+    }
+
+    /// Returns the template with each known directive replaced by the same arbitrary text.
+    pub fn with_sample_values(&self) -> Self {
+        let pieces = self.pieces.iter().map(|piece| match piece {
+            Piece::Literal(_) | Piece::Directive(Directive::Unknown(_)) => piece.clone(),
+            // Unlike the sample for an unknown directive.
+            Piece::Directive(_) => Piece::Literal(SAMPLE_SEGMENT.repeat(2)),
+        });
+        Self {
+            pieces: pieces.collect(),
+            glob: self.glob,
         }
     }
 

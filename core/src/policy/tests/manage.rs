@@ -430,4 +430,13 @@ fn a_restriction_on_a_path_that_never_matches_is_rejected() {
             crate::policy::parse(&text).unwrap();
         }
     }
+    let broad = r#"path "a/{{identity.entity.id}}/*" { capabilities = ["read", "update"] }"#;
+    for (path, expected) in [
+        ("a/{{identity.entity.id}}/{{typo}}/*", "POLICY_MALFORMED"),
+        ("a/{{typo}}/*", "OK"),
+    ] {
+        let text = format!(r#"{broad} path "{path}" {{ capabilities = ["read"] }}"#);
+        let written = put_policy(&mut cluster, &root, "p", &text);
+        assert_eq!(reason(written), expected, "{text}");
+    }
 }

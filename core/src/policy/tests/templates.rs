@@ -229,6 +229,34 @@ fn a_rejected_rule_that_only_grants_more_changes_nothing() {
 }
 
 #[test]
+fn a_rejected_rule_without_constraints_leaves_an_exact_rule_alone() {
+    let allows_update = |rule: &str| {
+        let text = format!(
+            r#"path "s/a/b" {{ capabilities = ["update"] }}
+               path "s/{{{{identity.entity.name}}}}/*" {{ {rule} }}"#
+        );
+        let policy = parse(&text).unwrap();
+        let acl = Acl::compile(&[&policy], Some(&identity("..")), UnixMillis::new(0));
+        allows(&acl, Update, "s/a/b")
+    };
+    assert!(allows_update(r#"capabilities = ["read"]"#));
+    assert!(!allows_update(r#"capabilities = ["deny"]"#));
+}
+
+/// Earlier releases stored such rules.
+#[test]
+fn constraints_under_an_unknown_variable_deny() {
+    let constrained = r#"policy = "write" required_parameters = ["x"]"#;
+    for path in ["s/r/{{typo}}/x", "s/r/NAME/{{identity.entity.nme}}"] {
+        let acl = with_broad_grant(path, constrained, "eu", STRICT);
+        assert!(!allows(&acl, Update, "s/r/eu/x"), "{path}");
+        assert!(allows(&acl, Update, "s/other"), "{path}");
+        let acl = with_broad_grant(path, r#"policy = "read""#, "eu", STRICT);
+        assert!(allows(&acl, Update, "s/r/eu/x"), "{path}");
+    }
+}
+
+#[test]
 fn options_let_values_contain_slashes_and_wildcards() {
     for (options, template, name, path, expected) in [
         (STRICT, "t/NAME/*", "a/b", "t/a/b/c", false),
