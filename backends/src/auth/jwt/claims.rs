@@ -1,12 +1,11 @@
 //! The claims of a verified token, and their checks against a role. Only the holder of a genuine
 //! token gets this far, so errors name the claim that failed. They never contain its value.
 
-use std::fmt::Display;
-
 use serde_json::Value;
 use tenure_core::{request_error::RequestError, token::matches_glob, types::UnixMillis};
 
 use super::role::Role;
+use crate::auth::jws::invalid_token;
 use crate::limits::{JWT_CLOCK_SKEW_SECONDS_DEFAULT, JWT_LEEWAY_SECONDS_DEFAULT};
 
 /// The claims that describe an ID token rather than its user.
@@ -20,11 +19,6 @@ const TOKEN_CLAIMS: [&str; 8] = [
     "nonce",
     "auth_time",
 ];
-
-/// Returns the error for a token that is malformed, forged, expired or meant for another party.
-pub(super) fn invalid_token(problem: impl Display) -> RequestError {
-    RequestError::invalid(format!("error validating token: {problem}"))
-}
 
 fn invalid_claim(name: &str, problem: &str) -> RequestError {
     RequestError::invalid(format!("error validating claims: claim {name:?} {problem}"))

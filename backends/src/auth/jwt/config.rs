@@ -4,11 +4,9 @@ use serde_json::{Value, json};
 use tenure_core::{random, request_error::RequestError};
 use tenure_url::HttpUrl;
 
-use super::{
-    keys::{PublicKey, algorithm_names},
-    provider::{AUTHORIZATION_ENDPOINT, DISCOVERY_PATH, Provider, TOKEN_ENDPOINT},
-};
+use super::provider::{AUTHORIZATION_ENDPOINT, DISCOVERY_PATH, Provider, TOKEN_ENDPOINT};
 use crate::{
+    auth::jws::{PublicKey, algorithm_names},
     backend::Reply,
     errors::{NOT_CONFIGURED, NOT_FOUND},
     fields::{Field, FieldKind},

@@ -9,12 +9,13 @@ use tenure_core::{
 use zeroize::Zeroizing;
 
 use super::{
-    claims::{Claims, invalid_token},
+    claims::Claims,
     config::Config,
     provider::Provider,
     role::{ROLE_METADATA_KEY, Role},
 };
 use crate::{
+    auth::jws::invalid_token,
     backend::{Login, Reply},
     fields::{Field, FieldKind},
     request::Request,

@@ -3,7 +3,6 @@
 
 mod claims;
 mod config;
-mod keys;
 mod login;
 mod oidc;
 mod provider;

@@ -5,11 +5,11 @@ use tenure_core::request_error::RequestError;
 use tenure_url::HttpUrl;
 
 use super::{
-    claims::{Claims, invalid_token},
+    claims::Claims,
     config::{Config, KeySetUrl},
-    keys::{PublicKey, UnverifiedToken},
 };
 use crate::{
+    auth::jws::{PublicKey, UnverifiedToken, invalid_token},
     document::{CacheScope, DocumentKind, DocumentRequest},
     errors::{external_rejection, external_unreachable},
     request::Request,
@@ -218,14 +218,16 @@ impl<'r, 'a> Provider<'r, 'a> {
             self.verify_with_discovery(&token)?
         };
         let claims = verified.map_err(|problem| external_unreachable(&problem))?;
-        claims.ok_or_else(|| invalid_token("no known key verifies the token's signature"))
+        claims
+            .map(Claims::new)
+            .ok_or_else(|| invalid_token("no known key verifies the token's signature"))
     }
 
     /// Tries the key set that the discovery document names. If that fails, the set may have moved.
     fn verify_with_discovery(
         &self,
         token: &UnverifiedToken<'_>,
-    ) -> Result<Checked<Option<Claims>>, RequestError> {
+    ) -> Result<Checked<Option<Value>>, RequestError> {
         let verify = |url| {
             let ca_pem = self.config.discovery_ca_pem.clone();
             self.verify_with_key_sets(token, &[KeySetUrl { url, ca_pem }])
@@ -248,7 +250,7 @@ impl<'r, 'a> Provider<'r, 'a> {
         &self,
         token: &UnverifiedToken<'_>,
         sources: &[KeySetUrl],
-    ) -> Result<Checked<Option<Claims>>, RequestError> {
+    ) -> Result<Checked<Option<Value>>, RequestError> {
         let (mut cached, mut unavailable) = (Vec::new(), Vec::new());
         for source in sources {
             match self.key_set(source, false)? {

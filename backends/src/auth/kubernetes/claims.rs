@@ -6,7 +6,7 @@ use tenure_core::{
     types::{Ttl, UnixMillis},
 };
 
-use crate::{errors::LOGIN_DENIED, limits::CLOCK_SKEW_SECONDS_MAX};
+use crate::{auth::jws, errors::LOGIN_DENIED, limits::CLOCK_SKEW_SECONDS_MAX};
 
 /// The identity of a Kubernetes service account.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -45,8 +45,7 @@ type Seconds = Option<u64>;
 /// Kubernetes before trusting them.
 pub fn parse_unverified(jwt: &str) -> Option<Claims> {
     let is_compact = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let claims = jsonwebtoken::dangerous::insecure_decode_claims(jwt);
-    Claims::read(&claims.ok().filter(|_| jwt.chars().all(is_compact))?)
+    Claims::read(&jws::unverified_claims(jwt).filter(|_| jwt.chars().all(is_compact))?)
 }
 
 impl Claims {

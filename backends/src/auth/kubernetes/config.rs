@@ -140,7 +140,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     if signature::pem_blocks(&keys).any(|pem| signature::parse_public_key(pem).is_none()) {
         let problem =
-            "must contain only PEM-encoded RSA, P-256 or P-384 public keys or certificates";
+            "must contain only PEM-encoded RSA, ECDSA or Ed25519 public keys or certificates";
         return Err(RequestError::argument(KEYS.name, problem));
     }
     let written_host = text(&HOST)?;

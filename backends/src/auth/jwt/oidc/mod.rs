@@ -15,14 +15,14 @@ use self::{
     state::{AuthenticatedUser, LoginState, UsedState, invalid_state},
 };
 use super::{
-    claims::{Claims, invalid_token},
+    claims::Claims,
     config::Config,
-    keys::UnverifiedToken,
     login::{ROLE, authorize, find_role, role_name},
     provider::{AUTHORIZATION_ENDPOINT, Provider, TOKEN_ENDPOINT, USERINFO_ENDPOINT},
     role::Role,
 };
 use crate::{
+    auth::jws::{UnverifiedToken, invalid_token},
     backend::{Login, Reply},
     errors::UNSUPPORTED,
     fields::{Field, FieldKind},

@@ -2,10 +2,11 @@
 
 use aws_lc_rs::{
     encoding::AsDer,
-    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+    hmac,
+    rand::SystemRandom,
+    signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
 };
 use base64::{Engine, engine::general_purpose};
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 
 use super::{
     CONFIG, LOGIN, NOW_SECONDS, claims, login_data, mock_api_server, new_cluster, signature,
@@ -14,13 +15,27 @@ use super::{
 use crate::testing::*;
 
 /// Generates a signing key and its PEM-encoded public key.
-fn key() -> (EncodingKey, String) {
-    let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
+fn key() -> (EcdsaKeyPair, String) {
+    let pair = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
     let public = pair.public_key().as_der().unwrap();
     let public = general_purpose::STANDARD.encode(public.as_ref());
     let pem = format!("-----BEGIN PUBLIC KEY-----\n{public}\n-----END PUBLIC KEY-----\n");
-    let private = pair.to_pkcs8v1().unwrap();
-    (EncodingKey::from_ec_der(private.as_ref()), pem)
+    (pair, pem)
+}
+
+fn token<S: AsRef<[u8]>>(algorithm: &str, claims: &Value, sign: impl Fn(&[u8]) -> S) -> String {
+    let encode = |bytes: &[u8]| general_purpose::URL_SAFE_NO_PAD.encode(bytes);
+    let parts = [&json!({ "alg": algorithm }), claims];
+    let text = parts
+        .map(|part| encode(part.to_string().as_bytes()))
+        .join(".");
+    format!("{text}.{}", encode(sign(text.as_bytes()).as_ref()))
+}
+
+fn signed(key: &EcdsaKeyPair, claims: Value) -> String {
+    token("ES512", &claims, |text| {
+        key.sign(&SystemRandom::new(), text).unwrap()
+    })
 }
 
 /// Covers "kubernetes without its API" in `docs/semantics.md`. The API server is unreachable
@@ -29,9 +44,6 @@ fn key() -> (EncodingKey, String) {
 fn public_keys_verify_tokens() {
     let ((key, pem), (other_key, other_pem)) = (self::key(), self::key());
     let mut cluster = new_cluster(6, json!({ "pem_keys": [other_pem, pem] }));
-    let signed = |key: &EncodingKey, claims: Value| {
-        encode(&Header::new(Algorithm::ES256), &claims, key).unwrap()
-    };
     let mut log_in = |jwt: &str| reason(cluster.log_in(LOGIN, login_data(jwt)));
     let good = signed(&key, claims());
     assert_eq!(log_in(&good), "OK");
@@ -42,8 +54,8 @@ fn public_keys_verify_tokens() {
     );
     assert_eq!(log_in(&unsigned(&claims())), "PERMISSION_DENIED");
     // Algorithm confusion: an HMAC keyed with the public key must be rejected.
-    let secret = EncodingKey::from_secret(pem.as_bytes()).unwrap();
-    let confused = encode(&Header::new(Algorithm::HS256), &claims(), &secret).unwrap();
+    let secret = hmac::Key::new(hmac::HMAC_SHA256, pem.as_bytes());
+    let confused = token("HS256", &claims(), |text| hmac::sign(&secret, text));
     assert_eq!(log_in(&confused), "PERMISSION_DENIED");
     for (name, value, expected) in [
         ("exp", json!(NOW_SECONDS - 30), "OK"),
@@ -81,7 +93,7 @@ fn every_key_in_an_entry_is_used_and_validated() {
         json!({ "pem_keys": [format!("{first_pem}{second_pem}")] }),
     );
     for key in [first, second] {
-        let jwt = encode(&Header::new(Algorithm::ES256), &claims(), &key).unwrap();
+        let jwt = signed(&key, claims());
         assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), "OK");
     }
     let private = second_pem.replace("PUBLIC", "PRIVATE");
@@ -96,11 +108,7 @@ fn every_key_in_an_entry_is_used_and_validated() {
 /// Uses an RSA key and a certificate that OpenSSL generated.
 #[test]
 fn rsa_keys_and_certificates_are_accepted() {
-    let algorithms =
-        |pem| signature::parse_public_key(pem).map(|(_, algorithms)| algorithms.to_vec());
-    assert_eq!(algorithms(RSA_KEY), Some(vec![Algorithm::RS256]));
-    assert_eq!(algorithms(EC_CERTIFICATE), Some(vec![Algorithm::ES384]));
-    assert_eq!(algorithms("-----BEGIN PUBLIC KEY-----"), None);
+    assert!(signature::parse_public_key("-----BEGIN PUBLIC KEY-----").is_none());
     assert!(signature::verify(RSA_SIGNED, &[EC_CERTIFICATE.into(), RSA_KEY.into()]).is_some());
     assert!(signature::verify(EC_SIGNED, &[RSA_KEY.into(), EC_CERTIFICATE.into()]).is_some());
     assert!(signature::verify(EC_SIGNED, &[RSA_KEY.into()]).is_none());

@@ -1,5 +1,7 @@
-//! Public keys, and the verification of a JWT's signature. This uses aws-lc-rs directly, because
-//! jsonwebtoken lacks ES512 and would check times against the local clock.
+//! Public keys, and the verification of a JWT's signature. Each auth method checks the claims itself.
+//! This uses aws-lc-rs directly, because jsonwebtoken lacks ES512.
+
+use std::fmt::Display;
 
 use aws_lc_rs::{
     digest::{SHA256, SHA384, SHA512, digest},
@@ -12,7 +14,6 @@ use der::{Encode, asn1::UintRef};
 use serde_json::Value;
 use tenure_core::request_error::RequestError;
 
-use super::claims::{Claims, invalid_token};
 use crate::{
     limits::JWT_KEYS_MAX,
     x509::{certificate::Certificate, pem},
@@ -32,6 +33,11 @@ static ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 10] = [
     ("ES512", &signature::ECDSA_P521_SHA512_FIXED),
     ("EdDSA", &signature::ED25519),
 ];
+
+/// Returns the error for a token that is malformed, forged, expired or meant for another party.
+pub(super) fn invalid_token(problem: impl Display) -> RequestError {
+    RequestError::invalid(format!("error validating token: {problem}"))
+}
 
 /// Returns the names of the supported signature algorithms.
 pub(super) fn algorithm_names() -> Vec<&'static str> {
@@ -77,17 +83,20 @@ impl PublicKey {
         Some(Self(key))
     }
 
+    /// Returns whether the key is well-formed and of a supported type, whatever its size.
+    pub fn is_well_formed(&self) -> bool {
+        let mut algorithms = ALGORITHMS.iter();
+        algorithms.any(|(_, algorithm)| ParsedPublicKey::new(*algorithm, &self.0).is_ok())
+    }
+
     /// Returns whether one of the algorithms can use the key.
     pub fn is_supported(&self) -> bool {
-        let parse = |algorithm| ParsedPublicKey::new(algorithm, &self.0);
-        match parse(&signature::RSA_PKCS1_2048_8192_SHA256 as &'static dyn VerificationAlgorithm) {
+        match ParsedPublicKey::new(&signature::RSA_PKCS1_2048_8192_SHA256, &self.0) {
             // Unlike a verification key, an encryption key has its size checked when it is parsed.
             Ok(rsa) => rsa
                 .as_der()
                 .is_ok_and(|der| PublicEncryptingKey::from_der(der.as_ref()).is_ok()),
-            Err(_) => ALGORITHMS
-                .iter()
-                .any(|(_, algorithm)| parse(*algorithm).is_ok()),
+            Err(_) => self.is_well_formed(),
         }
     }
 }
@@ -100,6 +109,14 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 fn decode_object(text: &str) -> Option<Value> {
     let value: Value = serde_json::from_slice(&decode(text)?).ok()?;
     value.is_object().then_some(value)
+}
+
+/// Returns a token's claims without verifying anything, for a token that its issuer will review.
+pub(super) fn unverified_claims(token: &str) -> Option<Value> {
+    match token.split('.').collect::<Vec<_>>()[..] {
+        [_, payload, _] => decode_object(payload),
+        _ => None,
+    }
 }
 
 /// A JWT whose signature has not been verified. Its claims are available only from
@@ -152,14 +169,14 @@ impl<'a> UnverifiedToken<'a> {
     }
 
     /// Returns the claims if one of the keys signed the token.
-    pub fn verify(&self, keys: impl Iterator<Item = PublicKey>) -> Option<Claims> {
+    pub fn verify(&self, keys: impl Iterator<Item = PublicKey>) -> Option<Value> {
         let is_signer = |key: PublicKey| {
             let key = UnparsedPublicKey::new(self.algorithm, key.0);
             key.verify(self.signed_text.as_bytes(), &self.signature)
                 .is_ok()
         };
         let is_signed = keys.take(JWT_KEYS_MAX).any(is_signer);
-        is_signed.then(|| Claims::new(self.payload.clone()))
+        is_signed.then(|| self.payload.clone())
     }
 
     /// Checks that an ID token's `at_hash` claim, if it has one, is the hash of the access token
@@ -185,7 +202,7 @@ impl<'a> UnverifiedToken<'a> {
     }
 
     /// Like [`Self::verify`], with those JSON Web Keys that fit the token's key ID and algorithm.
-    pub fn verify_with_jwks(&self, jwks: &[Value]) -> Option<Claims> {
+    pub fn verify_with_jwks(&self, jwks: &[Value]) -> Option<Value> {
         let fits = |jwk: &Value, name: &str| match (jwk[name].as_str(), self.header[name].as_str())
         {
             (None | Some(""), _) | (_, None | Some("")) => true,
