@@ -51,6 +51,6 @@ pub use framework::{
     unsupported,
 };
 use framework::{
-    aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, watch,
+    aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, values, watch,
 };
 pub use registry::{ALL, check_cluster_version, check_mount};

@@ -13,9 +13,9 @@ use tenure_core::{
 use crate::framework::{
     backend::Backend,
     external_call::ExternalCalls,
-    fields::Body,
     hooks::{CredentialHooks, CredentialRevocation, LocalRevokeHook},
     request::{Page, Request, Scope},
+    values::Body,
 };
 
 /// Updates a credential's expiry time in the external system when its lease is renewed.

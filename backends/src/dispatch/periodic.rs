@@ -12,8 +12,8 @@ use super::route::Planned;
 use crate::framework::{
     backend::{Backend, EndpointHandler, Reply},
     external_call::ExternalCalls,
-    fields::Body,
     request::{Page, Request, Scope},
+    values::Body,
 };
 
 /// Returns the mounts whose backend has a periodic task.

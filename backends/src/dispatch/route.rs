@@ -15,10 +15,10 @@ use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
     external_call::ExternalCalls,
-    fields::{self, Body},
     pattern::Capture,
     request::{Page, Request, Scope},
     unsupported,
+    values::{self, Body},
 };
 
 /// A request to a path under a mount.
@@ -363,7 +363,7 @@ impl RequestParameters for Target<'_> {
             .map(|resolved| resolved.endpoint.fields);
         // Oversized data is rejected before the handler runs, so it need not be parsed.
         let data = self.checked_data().unwrap_or_default();
-        fields::parameters(data, declared.unwrap_or_default())
+        values::parameters(data, declared.unwrap_or_default())
     }
 }
 

@@ -24,4 +24,5 @@ pub(crate) mod records;
 pub(crate) mod request;
 pub(crate) mod secret_bytes;
 pub mod unsupported;
+pub(crate) mod values;
 pub(crate) mod watch;

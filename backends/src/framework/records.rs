@@ -325,7 +325,7 @@ mod tests {
     use tenure_core::{state::Mounts, token::Plan};
 
     use super::*;
-    use crate::{ALL, Page, external_call::ExternalCalls, fields::Body, testing::TestCluster};
+    use crate::{ALL, Page, external_call::ExternalCalls, testing::TestCluster, values::Body};
 
     impl Record for Duration {
         const KIND: u8 = 1;

@@ -25,9 +25,10 @@ use super::{
         Computation, Download, DownloadError, ExternalCall, ExternalCalls, ExternalResult,
         HttpsRequest, ServiceAccount,
     },
-    fields::{Body, Field, is_negative},
+    fields::Field,
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
+    values::{Body, is_negative},
 };
 
 /// A computation rejected its input. This is an internal error, because this crate built the input.

@@ -8,8 +8,9 @@ use crate::{
     auth::token_fields::{self, PERIODS, POLICIES},
     backend::{Endpoint, Reply, Verb},
     errors::NOT_FOUND,
-    fields::{Body, Field},
+    fields::Field,
     request::Request,
+    values::Body,
 };
 
 /// A role setting that has its own path.

@@ -18,10 +18,11 @@ use super::{
 use crate::{
     backend::Reply,
     errors::{NOT_FOUND, too_large},
-    fields::{Field, FieldKind, is_negative},
+    fields::{Field, FieldKind},
     json,
     request::{Request, Scope},
     unsupported,
+    values::is_negative,
 };
 
 /// The `cas` option: the version that must be current. 0 and `null` require that there is no
