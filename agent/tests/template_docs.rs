@@ -1,4 +1,4 @@
-//! Checks that the function reference in `docs/agent-templates.md` matches the code. `make docs`
+//! Checks that the function reference in `docs/agent/templates.md` matches the code. `make docs`
 //! regenerates it.
 
 #![allow(clippy::unwrap_used)]
@@ -34,7 +34,7 @@ fn the_page_lists_all_functions() {
     for (names, reason) in UNSUPPORTED {
         writeln!(functions, "| `{}` | {reason} |", names.join("`, `")).unwrap();
     }
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent-templates.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent/templates.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let (intro, current) = page.split_at(page.find(FUNCTIONS_HEADING).unwrap());
     if std::env::var_os(WRITE_DOCS_ENV).is_some() {
@@ -42,7 +42,7 @@ fn the_page_lists_all_functions() {
     } else {
         assert!(
             current == functions,
-            "docs/agent-templates.md is out of date: run `make docs`"
+            "docs/agent/templates.md is out of date: run `make docs`"
         );
     }
 }

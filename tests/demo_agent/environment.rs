@@ -76,7 +76,7 @@ impl Environment {
         }
     }
 
-    /// Creates the roles and policies from `docs/agent.md`.
+    /// Creates the roles and policies from `docs/agent/quick-start.md`.
     async fn configure(&self) -> Outcome<()> {
         let (server, root) = (Http(self.server), self.root_token()?);
         let url = format!(

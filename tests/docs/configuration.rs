@@ -1,4 +1,5 @@
-//! Generates docs/configuration.md and docs/agent-configuration.md from the parser's key tables.
+//! Generates docs/reference/server-configuration.md and docs/reference/agent-configuration.md from
+//! the parser's key tables.
 
 use std::{env, fmt::Write, fs, path::Path};
 
@@ -110,14 +111,14 @@ fn every_key_is_documented() {
         writeln!(expected, "| `{seal}` | `{key}` | {names} |").unwrap();
     }
     append_unsupported_keys(TABLES, &mut expected);
-    assert_up_to_date("docs/configuration.md", &expected);
+    assert_up_to_date("docs/reference/server-configuration.md", &expected);
 
     let (mut expected, tables) = (AGENT_INTRO.to_owned(), agent::tables());
     tables
         .iter()
         .for_each(|table| append_key_table(table, &mut expected));
     append_unsupported_keys(&tables, &mut expected);
-    assert_up_to_date("docs/agent-configuration.md", &expected);
+    assert_up_to_date("docs/reference/agent-configuration.md", &expected);
 }
 
 fn assert_up_to_date(name: &str, expected: &str) {

@@ -1,5 +1,5 @@
 //! Tests of the AppRole auth method: secret ID use counts across a cluster, the examples in
-//! docs/approle.md, and login with the CLI.
+//! docs/auth/approle.md, and login with the CLI.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::{ensure, guides, http_client::Http, paths::Shell, run, start, text, three_nodes};
 
-const GUIDE: &str = include_str!("../../docs/approle.md");
+const GUIDE: &str = include_str!("../../docs/auth/approle.md");
 const SECRET_ID_USES: usize = 60;
 
 #[test]

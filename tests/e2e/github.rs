@@ -295,7 +295,7 @@ fn all_github_tokens_are_revoked_at_once() {
     });
 }
 
-const GUIDE: &str = include_str!("../../docs/github.md");
+const GUIDE: &str = include_str!("../../docs/auth/github.md");
 
 #[test]
 fn github_guide_works() {

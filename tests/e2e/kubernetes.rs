@@ -169,7 +169,7 @@ fn nodes_in_pods_need_no_credentials() {
     });
 }
 
-const GUIDE: &str = include_str!("../../docs/kubernetes.md");
+const GUIDE: &str = include_str!("../../docs/auth/kubernetes.md");
 
 #[test]
 fn kubernetes_guide_works() {

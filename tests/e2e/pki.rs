@@ -1,4 +1,4 @@
-//! Issuing certificates on a cluster. The examples in docs/pki.md cover a single node.
+//! Issuing certificates on a cluster. The examples in docs/secrets/pki.md cover a single node.
 
 use serde_json::json;
 

@@ -1,11 +1,12 @@
-//! The TOTP engine: the examples in docs/totp.md, and single use of a code across the cluster.
+//! The TOTP engine: the examples in docs/secrets/totp.md, and single use of a code across the
+//! cluster.
 
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::{ensure, guides, http_client::Http, run, text, three_nodes};
 
-const GUIDE: &str = include_str!("../../docs/totp.md");
+const GUIDE: &str = include_str!("../../docs/secrets/totp.md");
 
 #[test]
 fn totp_guide_works() {

@@ -232,7 +232,7 @@ fn many_concurrent_signatures_succeed() {
     });
 }
 
-const GUIDE: &str = include_str!("../../docs/transit.md");
+const GUIDE: &str = include_str!("../../docs/secrets/transit.md");
 
 #[test]
 fn transit_guide_works() {

@@ -190,7 +190,7 @@ async fn check_mount_response_is_not_wrapped(cluster: &ServerCluster, index: usi
     }
 }
 
-const GUIDE: &str = include_str!("../../docs/cubbyhole-authentication.md");
+const GUIDE: &str = include_str!("../../docs/auth/cubbyhole-authentication.md");
 
 #[test]
 fn cubbyhole_authentication_guide_works() {

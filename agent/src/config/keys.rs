@@ -1,5 +1,5 @@
-//! The top-level and `vault` configuration keys. `docs/agent-configuration.md` is generated from
-//! these tables and those of the other stanzas, which are listed here.
+//! The top-level and `vault` configuration keys. `docs/reference/agent-configuration.md` is
+//! generated from these tables and those of the other stanzas, which are listed here.
 
 use tenure_edge::config::keys::UnsupportedKey::Ignored;
 use tenure_edge::config::keys::{

@@ -1,4 +1,5 @@
-//! The keys of the template stanzas. `docs/agent-configuration.md` is generated from these tables.
+//! The keys of the template stanzas. `docs/reference/agent-configuration.md` is generated from
+//! these tables.
 
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ pub const TEMPLATE: KeyTable = KeyTable {
         ),
         key(
             "perms",
-            ValueType::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
+            ValueType::Text("[file mode](../agent/templates.md#file-modes), such as `\"0640\"`"),
             || "the existing mode, or 0644 for a new file".into(),
             "Mode of the file.",
         ),
@@ -243,7 +244,7 @@ pub const SETTINGS: KeyTable = KeyTable {
             "watch_secrets",
             ValueType::Flag,
             || "true".into(),
-            "[Watch](agent-templates.md#watched-secrets) kv secrets and static roles, and render their changes immediately. Vault Agent has no such setting.",
+            "[Watch](../agent/templates.md#watched-secrets) kv secrets and static roles, and render their changes immediately. Vault Agent has no such setting.",
         ),
         key(
             "max_connections_per_host",

@@ -1,4 +1,4 @@
-//! Checks `docs/data-limits.md` against the constants.
+//! Checks `docs/reference/data-limits.md` against the constants.
 
 use tenure_core::types::limits::*;
 
@@ -116,7 +116,7 @@ fn documented_data_limits_match_the_constants() {
         count(AUDITED_HEADERS_MAX),
         bytes(AUDITED_HEADER_BYTES_MAX),
     ];
-    let page = include_str!("../../../docs/data-limits.md");
+    let page = include_str!("../../../docs/reference/data-limits.md");
     let rows = page.lines().filter_map(|line| {
         let (name, limit) = line.strip_suffix(" |")?.rsplit_once(" | ")?;
         let is_number = limit.starts_with(|first: char| first.is_ascii_digit());

@@ -139,7 +139,6 @@ mod tests {
         )
     }
 
-    /// Covers "token roles" in `docs/semantics.md`.
     #[test]
     fn role_lists_determine_token_policies() {
         for (lists, requested, expected) in [

@@ -1,6 +1,6 @@
 # A manually configured agent sidecar, equivalent to the one that injector.yaml generates from
 # annotations. The init container renders the file before the service starts, and the sidecar keeps
-# it up to date. Both log in with the pod's service account (docs/kubernetes.md creates the role
+# it up to date. Both log in with the pod's service account (docs/auth/kubernetes.md creates the role
 # `shop`). First copy Tenure's CA certificate into the pod's namespace:
 #     kubectl create configmap tenure-ca --from-file=ca.crt
 apiVersion: v1

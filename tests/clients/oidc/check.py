@@ -20,7 +20,7 @@ from typing import Any
 
 from dev_server import ROOT_TOKEN, DevServer, dev_server
 
-GUIDE = Path(__file__).resolve().parents[3] / "docs/oidc.md"
+GUIDE = Path(__file__).resolve().parents[3] / "docs/auth/oidc.md"
 CLIENT_SECRET = "a secret: with+symbols&%"
 TIMEOUT_SECONDS = 180
 CERTIFICATES = """

@@ -1,4 +1,4 @@
-//! Runs each shell block of docs/agent.md against a test server and database.
+//! Runs each shell block of docs/agent/quick-start.md against a test server and database.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ use super::wait_for_new_content;
 use crate::partition::report_skipped;
 use crate::{ensure, run, text};
 
-const PAGE: &str = include_str!("../../../docs/agent.md");
+const PAGE: &str = include_str!("../../../docs/agent/quick-start.md");
 /// Long-running commands, which a reader would start in their own terminals.
 const BACKGROUND_COMMANDS: [&str; 2] = ["tenure server ", "tenure agent "];
 

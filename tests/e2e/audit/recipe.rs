@@ -1,11 +1,11 @@
-//! Runs the shell commands in docs/audit.md.
+//! Runs the shell commands in docs/operations/audit.md.
 
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::tenure_binary;
 
 use crate::{ensure, run, run_with_input, text};
 
-const PAGE: &str = include_str!("../../../docs/audit.md");
+const PAGE: &str = include_str!("../../../docs/operations/audit.md");
 /// The server address that the page uses.
 const ADDRESS: &str = "127.0.0.1:8200";
 

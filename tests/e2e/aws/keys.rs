@@ -189,7 +189,7 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
     });
 }
 
-const GUIDE: &str = include_str!("../../../docs/aws.md");
+const GUIDE: &str = include_str!("../../../docs/secrets/aws.md");
 
 #[test]
 fn aws_guide_works() {

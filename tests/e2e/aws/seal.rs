@@ -8,7 +8,7 @@ use crate::backup::seals::static_seal;
 use crate::seal_migration::{approve, disabled, migrate, restart_with};
 use crate::{auto_unseal, run, text};
 
-const PAGE: &str = include_str!("../../../docs/aws.md");
+const PAGE: &str = include_str!("../../../docs/secrets/aws.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 fn kms_options(moto: &Moto, nodes: usize) -> Outcome<ServerOptions> {

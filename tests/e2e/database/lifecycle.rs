@@ -235,7 +235,7 @@ fn database_outage_does_not_block_other_databases() {
     );
 }
 
-const GUIDE: &str = include_str!("../../../docs/database.md");
+const GUIDE: &str = include_str!("../../../docs/secrets/database.md");
 
 #[test]
 fn database_guide_works() {

@@ -41,7 +41,6 @@ fn row_count(cluster: &TestCluster) -> usize {
     cluster.rows::<BackendRows>().len()
 }
 
-/// Covers "approle" in `docs/semantics.md`.
 #[test]
 fn role_id_and_secret_id_log_in() {
     let role = json!({"token_policies": "p", "token_ttl": "20m"});
@@ -138,7 +137,6 @@ fn failed_logins_lock_role() {
     assert_eq!(reason(log_in(&mut cluster, &valid_id)), "PERMISSION_DENIED");
 }
 
-/// Covers "secret ids" in `docs/semantics.md`.
 #[test]
 fn secret_id_uses_and_ttl_are_enforced() {
     let mut cluster = new_cluster(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
@@ -227,7 +225,6 @@ fn custom_secret_id_is_registered_and_destroyed() {
     assert_eq!(reason(log_in(&mut cluster, "own")), "OK");
 }
 
-/// Covers "secret ids" in `docs/semantics.md`.
 #[test]
 fn deleting_role_deletes_secret_ids() {
     let mut cluster = new_cluster(6, json!({}));
@@ -319,7 +316,6 @@ fn role_can_allow_login_without_secret_id() {
     assert_eq!(reason(unbound), "INVALID_ARGUMENT");
 }
 
-/// Covers "approle renewal" in `docs/semantics.md`.
 #[test]
 fn token_is_renewable_while_role_exists() {
     let mut cluster = new_cluster(9, json!({"token_policies": "maker", "token_ttl": "1h"}));

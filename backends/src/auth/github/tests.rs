@@ -95,7 +95,7 @@ fn log_in_with(cluster: &mut TestCluster, token: &str) -> Result<TokenId, Reques
     Ok(cluster.log_in(LOGIN, json!({ "token": token }))?.id)
 }
 
-/// Covers "github" in `docs/semantics.md`. The organization and one team are on second pages. A
+/// The organization and one team are on second pages. A
 /// team of another organization grants nothing.
 #[test]
 fn members_get_team_and_user_policies() {
@@ -192,7 +192,6 @@ fn github_outage_is_not_reported_as_denial() {
     );
 }
 
-/// Covers "github renewal" in `docs/semantics.md`.
 #[test]
 fn renewal_checks_with_github_again() {
     let (mut cluster, github) = new_cluster(4);

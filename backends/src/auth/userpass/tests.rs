@@ -214,7 +214,6 @@ fn users_are_managed() {
     assert_eq!(reason(cluster.read("auth/up/none")), "NO_ROUTE");
 }
 
-/// Covers "userpass renewal" in `docs/semantics.md`.
 #[test]
 fn token_is_renewable_while_user_is_unchanged() {
     let mut cluster = new_cluster(4);
@@ -238,7 +237,6 @@ fn token_is_renewable_while_user_is_unchanged() {
     assert_eq!(reason(cluster.renew(&ann)), "NOT_RENEWABLE");
 }
 
-/// Covers "lockout" in `docs/semantics.md`.
 #[test]
 fn name_is_locked_after_too_many_failures() {
     let mut cluster = new_cluster(5);

@@ -79,7 +79,6 @@ fn codes_match_rfc_6238_vectors() {
     }
 }
 
-/// Covers "totp" in `docs/semantics.md`.
 #[test]
 fn code_is_accepted_only_once() {
     let mut cluster = totp_cluster(1);

@@ -151,7 +151,6 @@ fn second_mount(cluster: &mut TestCluster, first: &MountRecord) -> MountRecord {
     second
 }
 
-/// Covers "groups" in `docs/semantics.md`.
 #[test]
 fn group_changes_apply_to_existing_tokens() {
     let (mut cluster, _, mount) = TestCluster::with_auth_method(1);
@@ -305,7 +304,6 @@ fn nesting_has_no_cycles_and_a_bounded_depth() {
     assert!(conflict(&reads, txn));
 }
 
-/// Covers "external groups" in `docs/semantics.md`.
 #[test]
 fn external_groups_follow_logins_and_renewals_of_their_own_mount() {
     let (mut cluster, _, mount) = TestCluster::with_auth_method(6);
@@ -383,7 +381,6 @@ fn a_group_loses_its_members_with_its_alias() {
     assert_eq!(cluster.membership_rows(), [0; 3]);
 }
 
-/// Covers "entity merge" in `docs/semantics.md`.
 #[test]
 fn merging_moves_aliases_groups_and_tokens() {
     let (mut cluster, _, mount) = TestCluster::with_auth_method(9);

@@ -1,5 +1,4 @@
-//! Tests of batch tokens, roles, bound CIDRs, source paths and token leases. "Covers" names a topic
-//! in `docs/semantics.md`, which maps Vault's behaviour to tests.
+//! Tests of batch tokens, roles, bound CIDRs, source paths and token leases.
 
 use std::num::NonZeroU32;
 

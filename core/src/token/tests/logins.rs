@@ -349,7 +349,6 @@ fn policy_templates_are_rendered_per_entity() {
     );
 }
 
-/// Covers "identity policies" in `docs/semantics.md`.
 #[test]
 fn entity_policies_are_evaluated_on_each_use() {
     let (mut cluster, root, mount) = TestCluster::with_auth_method(57);

@@ -1,5 +1,5 @@
 //! Fields and query parameters under `sys/` and `auth/token/` that Vault or OpenBao accept and that
-//! are not implemented. `docs/compatibility.md` summarizes them.
+//! are not implemented. `docs/reference/compatibility.md` summarizes them.
 
 use tenure_backends::unsupported::Unsupported;
 

@@ -9,7 +9,7 @@ use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, no_default
 pub const AUDIT: KeyTable = KeyTable {
     stanza: "audit \"file\" \"name\"",
     about: "An audit device on this node. Every request is recorded, or else rejected \
-         (`docs/audit.md`). `audit \"stdout\" \"name\"` writes to standard output. Configure \
+         (`docs/operations/audit.md`). `audit \"stdout\" \"name\"` writes to standard output. Configure \
          the same devices on all nodes, because a device's name determines its HMAC key. \
          SIGHUP reloads the devices and reopens their files.",
     keys: &[

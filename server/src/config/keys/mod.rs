@@ -1,5 +1,5 @@
-//! Declares every server configuration key, in one table per stanza. `docs/configuration.md` is
-//! generated from these tables.
+//! Declares every server configuration key, in one table per stanza.
+//! `docs/reference/server-configuration.md` is generated from these tables.
 
 mod audit;
 mod listener;

@@ -16,7 +16,7 @@ const DISABLED: ConfigKey = key(
     "disabled",
     ValueType::Flag,
     default_false,
-    "Marks the old seal during a [seal migration](operations/seal-migration.md).",
+    "Marks the old seal during a [seal migration](../operations/seal-migration.md).",
 );
 
 /// `seal "static"`.

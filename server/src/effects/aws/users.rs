@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn documented_policy_allows_every_cleanup_action() {
-        let guide = include_str!("../../../../docs/aws.md");
+        let guide = include_str!("../../../../docs/secrets/aws.md");
         for (list, _, remove, _) in COMMON_ATTACHMENTS.iter().chain(&SELF_SERVICE_ATTACHMENTS) {
             for action in [list, remove] {
                 assert!(guide.contains(&format!("\"iam:{action}\"")), "{action}");

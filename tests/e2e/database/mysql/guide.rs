@@ -1,10 +1,10 @@
-//! Runs the SQL and shell blocks of docs/mysql.md.
+//! Runs the SQL and shell blocks of docs/secrets/mysql.md.
 
 use tenure_tests::server_cluster::tenure_binary;
 
 use super::*;
 
-const GUIDE: &str = include_str!("../../../../docs/mysql.md");
+const GUIDE: &str = include_str!("../../../../docs/secrets/mysql.md");
 
 fn blocks(page: &str, language: &str) -> String {
     let start = format!("```{language}\n");

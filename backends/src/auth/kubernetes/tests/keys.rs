@@ -38,7 +38,7 @@ fn signed(key: &EcdsaKeyPair, claims: Value) -> String {
     })
 }
 
-/// Covers "kubernetes without its API" in `docs/semantics.md`. The API server is unreachable
+/// The API server is unreachable
 /// throughout.
 #[test]
 fn public_keys_verify_tokens() {

@@ -90,7 +90,6 @@ fn header(request: &HttpsRequest, name: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Covers "kubernetes" in `docs/semantics.md`.
 #[test]
 fn authenticated_service_account_logs_in() {
     let mut cluster = new_cluster(
@@ -371,7 +370,7 @@ fn roles_and_configurations_are_managed() {
     assert_eq!(reason(cluster.read(ROLE_PATH)), "SECRET_NOT_FOUND");
 }
 
-/// Covers "kubernetes renewal" in `docs/semantics.md`. Renewal does not need the service account
+/// Renewal does not need the service account
 /// token to be valid.
 #[test]
 fn token_is_renewable_while_role_allows_account() {
