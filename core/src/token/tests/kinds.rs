@@ -132,7 +132,7 @@ impl TestCluster {
     }
 }
 
-/// Covers "batch tokens": the settings and operations that batch tokens do not support.
+/// Covers the settings and operations that batch tokens do not support.
 #[test]
 fn batch_token_is_not_stored_renewable_or_revocable() {
     let (mut cluster, root) = TestCluster::with_root(1);
@@ -288,7 +288,7 @@ fn a_batch_token_fits_into_a_header() {
     );
 }
 
-/// Covers "batch tokens": a batch token becomes invalid with its parent or any ancestor, even under
+/// A batch token becomes invalid with its parent or any ancestor, even under
 /// revoke-orphan. An orphan batch token does not.
 #[test]
 fn batch_token_terminates_with_its_parent() {
@@ -333,7 +333,7 @@ fn batch_token_terminates_with_its_parent() {
     }
 }
 
-/// Covers "batch tokens": a batch token's lease terminates with the token, and with the token's
+/// A batch token's lease terminates with the token, and with the token's
 /// parent.
 #[test]
 fn leases_terminate_with_their_batch_token() {
@@ -436,7 +436,7 @@ fn path_revocation_cleans_up_batch_token_leases() {
     assert_eq!(cluster.rows::<BatchLeases>().len(), 0);
 }
 
-/// Covers "no_parent": `create-orphan` is authorized separately from `create`.
+/// `create-orphan` is authorized separately from `create`.
 #[test]
 fn create_orphan_requires_only_its_own_path() {
     let (mut cluster, root) = TestCluster::with_root(7);
@@ -485,7 +485,6 @@ fn create_orphan_requires_only_its_own_path() {
     assert!(cluster.is_valid(&created.id));
 }
 
-/// Covers "token roles".
 #[test]
 fn role_settings_apply_to_its_tokens() {
     let (mut cluster, root) = TestCluster::with_root(8);
@@ -705,7 +704,7 @@ fn leases_are_counted_by_role() {
     assert_eq!(counts_by_role("auth"), expected_counts(2, 1));
 }
 
-/// Covers "role changes": changes to a role affect its existing tokens.
+/// Changes to a role affect its existing tokens.
 #[test]
 fn a_role_is_read_again_at_each_renewal() {
     let (mut cluster, root) = TestCluster::with_root(9);
@@ -805,7 +804,7 @@ fn role_determines_the_token_type() {
     );
 }
 
-/// Covers "CIDR": a bound token is invalid from other addresses, and its children inherit the
+/// A bound token is invalid from other addresses, and its children inherit the
 /// binding.
 #[test]
 fn bound_token_is_valid_only_from_its_cidrs() {
@@ -860,7 +859,7 @@ fn bound_token_is_valid_only_from_its_cidrs() {
     assert_eq!(reason(cluster.lookup(&root, TokenTarget::Id(token))), "OK");
 }
 
-/// Covers "revocation by source path": revocation takes one commit, matches whole segments, spares
+/// Revocation takes one commit, matches whole segments, spares
 /// later tokens and requires `sudo`.
 #[test]
 fn path_revocation_revokes_tokens_issued_under_it() {
@@ -1008,7 +1007,6 @@ fn request_conflicts_with_revocation_of_its_source_path() {
     assert!(touched);
 }
 
-/// Covers "token leases".
 #[test]
 fn a_token_has_a_lease_under_its_path() {
     let (mut cluster, root) = TestCluster::with_root(14);
@@ -1070,7 +1068,7 @@ fn a_token_has_a_lease_under_its_path() {
     assert!(cluster.lookup_lease_as(&root, &owned.id).is_err());
 }
 
-/// Covers "max TTL" for the token mount's tuned TTL limits.
+/// Covers the token mount's tuned TTL limits.
 #[test]
 fn tuning_changes_token_ttl_limits() {
     let (mut cluster, root) = TestCluster::with_root(15);
