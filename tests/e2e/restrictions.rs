@@ -7,11 +7,8 @@ use serde_json::{Value, json};
 use tenure_client::proto::{Texts, WriteTokenRoleRequest};
 use tenure_tests::server_cluster::Outcome;
 
-use crate::{
-    ensure,
-    request_fields::{DevServer, ROOT},
-    run, text,
-};
+use crate::api::request_fields::{DevServer, ROOT};
+use crate::{ensure, run, text};
 
 /// The restricting fields that all auth methods share.
 const TOKEN_FIELDS: &str = "token_bound_cidrs bound_cidrs token_num_uses token_max_ttl max_ttl \

@@ -7,9 +7,9 @@ use tenure_tests::moto::{AwsKey, Moto};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use super::{Agent, wait_for_new_content};
-use crate::github::{self, FakeGitHub};
+use crate::auth::github::{self, FakeGitHub};
+use crate::auth::kubernetes::{FakeKubernetes, pod_token};
 use crate::http_client::Http;
-use crate::kubernetes::{FakeKubernetes, pod_token};
 use crate::{ensure, run, single_node, start, text, three_nodes};
 
 /// Creates an AppRole role, and writes its role ID and a secret ID to files.

@@ -15,9 +15,9 @@ use tenure_tests::server_cluster::{
 use tenure_tests::{Process, Scenario, ports};
 
 use super::wait_for_new_content;
+use crate::auth::kubernetes::{FakeKubernetes, pod_token};
+use crate::cluster::partition::report_skipped;
 use crate::http_client::Http;
-use crate::kubernetes::{FakeKubernetes, pod_token};
-use crate::partition::report_skipped;
 use crate::{ensure, run, text};
 
 /// An AdmissionReview for a pod, as the API server sends it.

@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_un
 use tenure_tests::{Process, Scenario, ports};
 
 use super::wait_for_new_content;
-use crate::partition::report_skipped;
+use crate::cluster::partition::report_skipped;
 use crate::{ensure, run, text};
 
 const PAGE: &str = include_str!("../../../docs/agent/quick-start.md");

@@ -11,9 +11,9 @@ use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::auth::{APPROLE, setup_approle};
 use super::{Agent, wait_for_new_content};
-use crate::backup::{restore, save};
+use crate::cluster::partition::report_skipped;
 use crate::http_client::Http;
-use crate::partition::report_skipped;
+use crate::operations::backup::{restore, save};
 use crate::{ensure, run, single_node, text, three_nodes};
 
 const NO_POLLING: &str = "template_config { static_secret_render_interval = \"24h\" }\n";

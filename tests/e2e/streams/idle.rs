@@ -10,8 +10,9 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::{open_watch, wait_for_close};
-use crate::crowds::open_idle_stream;
-use crate::{create_token, ensure, raw, run, seconds, single_node, text, token_request};
+use crate::load::exhaustion::open_idle_stream;
+use crate::support::raw_grpc;
+use crate::{create_token, ensure, run, seconds, single_node, text, token_request};
 
 /// The lifetime of the tokens and policy rules that expire, in seconds.
 const SHORT_TTL: u64 = 2;
@@ -23,7 +24,7 @@ fn idle_streams_close_when_their_authorization_ends() {
     let name = "streams::idle::idle_streams_close_when_their_authorization_ends";
     run(name, async |scenario| {
         let cluster = single_node(scenario).await?;
-        let (root, channel) = (cluster.client()?, raw::channel(&cluster, 0)?);
+        let (root, channel) = (cluster.client()?, raw_grpc::channel(&cluster, 0)?);
         // A slow machine may miss the short lifetimes, or the deadline for confirming that a token
         // is invalid, so each check is repeated until it passes.
         let revocation = async || check_revocations(&root, &channel).await;
@@ -44,7 +45,9 @@ async fn expect_end(stream: &mut Streaming<KeepAliveResponse>, reason: &str) -> 
     let ended = timeout(WAIT_TIMEOUT, stream.message()).await;
     let ended = ended.map_err(|_| format!("the stream is still open, expected {reason}"))?;
     let status = ended.err().ok_or("the stream ended without an error")?;
-    ensure(raw::details(&status)?.0 == reason, || status.to_string())
+    ensure(raw_grpc::details(&status)?.0 == reason, || {
+        status.to_string()
+    })
 }
 
 /// Opens both streams with a token, and a watch that names it. Checks that all three notice its end

@@ -12,8 +12,9 @@ use tenure_tests::{is_slow_run, time_bound};
 use tokio::time::{Instant, timeout};
 
 use super::{grant_lease, open_watch, summaries};
-use crate::secrecy::{Canaries, ensure_not_leaked};
-use crate::{audit, create_token, ensure, run, stable_cluster, start, text, token_request};
+use crate::operations::audit;
+use crate::security::secrecy::{Canaries, ensure_not_leaked};
+use crate::{create_token, ensure, run, stable_cluster, start, text, token_request};
 
 /// A revocation is reported within this time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,7 +12,8 @@ use tonic::{Request, Status};
 use tonic_types::StatusExt;
 
 use super::grant_lease;
-use crate::{ensure, raw, run, stable_cluster, text};
+use crate::support::raw_grpc;
+use crate::{ensure, run, stable_cluster, text};
 
 const LEASES: usize = 200;
 /// Produces far more events than the buffers between the node and the client can hold.
@@ -60,7 +61,7 @@ fn slow_consumer_is_disconnected_and_can_resume() {
                 ids.push(grant_lease(&root, &format!("slow/{number}"), 3600).await?);
             }
             let token = root_token(&cluster);
-            let mut service = LeaseServiceClient::new(raw::channel(&cluster, 1)?);
+            let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 1)?);
             let mut unread_stream = service
                 .watch(watch_request(&token, None)?)
                 .await
@@ -98,7 +99,7 @@ fn slow_consumer_is_disconnected_and_can_resume() {
                 seen.len()
             ));
             // Resume through another node.
-            let mut service = LeaseServiceClient::new(raw::channel(&cluster, 2)?);
+            let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 2)?);
             let resumed = service
                 .watch(watch_request(&token, Some(last_revision + 1))?)
                 .await;

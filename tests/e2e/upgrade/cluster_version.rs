@@ -10,9 +10,9 @@ use tenure_proto::internal::Identity;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::fixture::Fixture;
-use crate::backup::seals::static_seal;
 use crate::http_client::Http;
-use crate::seal_migration::{migrate, restart_with, submit_shares};
+use crate::operations::backup::seals::static_seal;
+use crate::seal::migration::{migrate, restart_with, submit_shares};
 use crate::{create_token, ensure, run, text, token_request};
 
 const CURRENT: u32 = ClusterVersion::CURRENT.get();

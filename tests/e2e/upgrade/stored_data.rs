@@ -5,7 +5,7 @@ use tenure_core::cluster_version::ClusterVersion;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use super::fixture::Fixture;
-use crate::monitoring::wait_for_exact_counts;
+use crate::operations::monitoring::wait_for_exact_counts;
 use crate::{ensure, run, text};
 
 #[test]

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::fixture::Fixture;
 use crate::agent::{Agent, wait_for_new_content};
-use crate::kv_watch::{describe, expect_events, expect_failure, open, request, write};
+use crate::engines::kv_watch::{describe, expect_events, expect_failure, open, request, write};
 use crate::{ensure, run, text};
 
 /// Renders the secret's version, and polls too rarely to notice a change.

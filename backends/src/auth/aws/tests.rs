@@ -1,4 +1,4 @@
-//! Tests of the request forwarded to STS, and of role bindings. `tests/e2e/aws` verifies real
+//! Tests of the request forwarded to STS, and of role bindings. `tests/e2e/engines/aws` verifies real
 //! signatures with moto.
 
 use std::{cell::RefCell, rc::Rc};

@@ -1,4 +1,4 @@
-//! Tests of AWS engine roles, planned actions and root key rotation. `tests/e2e/aws` tests against
+//! Tests of AWS engine roles, planned actions and root key rotation. `tests/e2e/engines/aws` tests against
 //! moto, which verifies signatures and policies.
 
 use std::{cell::RefCell, rc::Rc};

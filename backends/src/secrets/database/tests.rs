@@ -1,4 +1,4 @@
-//! Tests of database roles, connections and the calls that they plan. `tests/e2e/database` tests
+//! Tests of database roles, connections and the calls that they plan. `tests/e2e/engines/database` tests
 //! against a real PostgreSQL server.
 
 use tenure_core::{

@@ -46,7 +46,7 @@ fn job_names_are_unique() {
 }
 
 /// While expiration is held (suspended) after a restore, only the jobs that delete by expiry time
-/// stop. `tests/e2e/backup` checks that the manager really runs the others.
+/// stop. `tests/e2e/operations/backup` checks that the manager really runs the others.
 #[test]
 fn hold_stops_only_time_based_jobs() {
     let (scheduler, queue) = (Scheduler::default(), RetryQueue::default());

@@ -1,0 +1,11 @@
+//! The gRPC API as a whole: input validation, request IDs, typed services and transports.
+
+mod compression;
+mod extreme_values;
+mod health;
+mod invalid_input;
+mod reflection;
+pub mod request_fields;
+mod request_ids;
+mod typed;
+mod unix_socket;

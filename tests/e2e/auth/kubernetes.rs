@@ -1,0 +1,205 @@
+//! The Kubernetes auth method on real nodes, against a fake TokenReview API.
+
+use std::fs;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Value, json};
+use tenure_tests::Scenario;
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, can_create_networks};
+
+use crate::cli::generic_commands::Shell;
+use crate::cluster::partition::report_skipped;
+use crate::http_client::Http;
+use crate::support::guides;
+use crate::support::https_stub::{HttpsStub, header};
+use crate::{ensure, run, single_node, start, text};
+
+const LOGIN: &str = "auth/kubernetes/login";
+const CONFIG: &str = "auth/kubernetes/config";
+
+/// A fake Kubernetes API. It recognizes pod tokens by their signature, and requires the `reviewer`
+/// token for reviews.
+pub struct FakeKubernetes {
+    stub: HttpsStub,
+    reviewer: Arc<Mutex<String>>,
+}
+
+impl FakeKubernetes {
+    pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> Outcome<Self> {
+        let reviewer = Arc::new(Mutex::new("reviewer-1".to_owned()));
+        let current_reviewer = Arc::clone(&reviewer);
+        let handler = move |head: &str, body: &str| {
+            let current_reviewer = current_reviewer
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            api_response(head, body, &current_reviewer)
+        };
+        let dir = scenario.dir().join("kubernetes");
+        let stub = HttpsStub::start(&cluster.ca, &dir, handler).await?;
+        Ok(Self { stub, reviewer })
+    }
+
+    pub fn url(&self) -> String {
+        format!("https://{}", self.stub.address)
+    }
+
+    fn replace_reviewer(&self, token: &str) {
+        let mut reviewer = self.reviewer.lock().unwrap_or_else(PoisonError::into_inner);
+        token.clone_into(&mut reviewer);
+    }
+}
+
+/// Responds like the Kubernetes API.
+fn api_response(head: &str, body: &str, reviewer: &str) -> (&'static str, Value) {
+    let status = |code: u32, reason: &str| json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code });
+    if !head.starts_with("POST /apis/authentication.k8s.io/v1/tokenreviews ") {
+        return ("404 Not Found", status(404, "NotFound"));
+    }
+    if header(head, "authorization") != format!("Bearer {reviewer}") {
+        return ("401 Unauthorized", status(401, "Unauthorized"));
+    }
+    let mut review: Value = serde_json::from_str(body).unwrap_or_default();
+    let token = review["spec"]["token"].as_str().unwrap_or_default();
+    let claims = token
+        .strip_suffix(".c2lnbmVk")
+        .and_then(|rest| rest.split('.').nth(1));
+    let claims = claims.and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+    let claims: Option<Value> = claims.and_then(|claims| serde_json::from_slice(&claims).ok());
+    review["status"] = match claims {
+        None => json!({ "user": {}, "error": "[invalid bearer token, token lookup failed]" }),
+        Some(claims) => json!({
+            "authenticated": true,
+            "user": {
+                "username": claims["sub"],
+                "uid": claims["kubernetes.io"]["serviceaccount"]["uid"],
+                "groups": ["system:serviceaccounts", "system:authenticated"],
+                "extra": { "authentication.kubernetes.io/pod-name": ["a-0"] },
+            },
+            "audiences": review["spec"]["audiences"],
+        }),
+    };
+    ("201 Created", review)
+}
+
+/// Returns a pod's service account token. The fake API accepts it unless its signature is changed.
+pub fn pod_token(namespace: &str, name: &str) -> String {
+    let claims = json!({
+        "aud": ["https://kubernetes.default.svc.cluster.local"],
+        "iss": "https://kubernetes.default.svc.cluster.local",
+        "sub": format!("system:serviceaccount:{namespace}:{name}"),
+        "kubernetes.io": {
+            "namespace": namespace,
+            "pod": { "name": format!("{name}-0"), "uid": "0b0c7b1a" },
+            "serviceaccount": { "name": name, "uid": format!("uid-of-{namespace}-{name}") },
+        },
+    });
+    let encode = |text: String| URL_SAFE_NO_PAD.encode(text);
+    let header = json!({ "alg": "RS256", "kid": "1" });
+    format!(
+        "{}.{}.c2lnbmVk",
+        encode(header.to_string()),
+        encode(claims.to_string())
+    )
+}
+
+/// A script that links `{dir}` to the service account path of a pod, in the process's own mount
+/// namespace.
+pub const POD_MOUNT_SCRIPT: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
+    && ln -s {dir} /var/run/secrets/kubernetes.io/serviceaccount && exec \"$0\" \"$@\"";
+
+/// See "kubernetes" in docs/semantics.md.
+#[test]
+fn nodes_in_pods_need_no_credentials() {
+    let name = "kubernetes::nodes_in_pods";
+    if !can_create_networks() {
+        return report_skipped(name, "private mount namespaces need root");
+    }
+    run(name, async |scenario| {
+        let pod = scenario.dir().join("serviceaccount");
+        fs::create_dir_all(&pod).map_err(text)?;
+        let script = POD_MOUNT_SCRIPT.replace("{dir}", &pod.display().to_string());
+        let options = ServerOptions {
+            launcher: ["unshare", "-m", "sh", "-c", &script]
+                .map(str::to_owned)
+                .to_vec(),
+            ..ServerOptions::new(3)?
+        };
+        let mut cluster = start(scenario, options).await?;
+        let api = FakeKubernetes::start(&cluster, scenario).await?;
+        fs::write(pod.join("ca.crt"), cluster.ca.pem()).map_err(text)?;
+        fs::write(pod.join("token"), "reviewer-1").map_err(text)?;
+
+        let (standby, root) = (cluster.standby().await?, cluster.root());
+        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
+        let role = r#"{"bound_service_account_names":"orders","bound_service_account_namespaces":"shop","policies":"service"}"#;
+        for (path, body) in [
+            ("sys/auth/kubernetes", r#"{"type":"kubernetes"}"#.to_owned()),
+            (CONFIG, json!({ "kubernetes_host": api.url() }).to_string()),
+            ("auth/kubernetes/role/shop", role.to_owned()),
+        ] {
+            admin.request("POST", path, &body).await?.must_be(204)?;
+        }
+        let mut http = Http::connect(&cluster, standby, "").await?;
+        let mut log_in = async |jwt: &str| {
+            let credentials = json!({ "role": "shop", "jwt": jwt }).to_string();
+            http.request("POST", LOGIN, &credentials).await
+        };
+        let orders = pod_token("shop", "orders");
+        log_in(&orders).await?.must_be(200)?;
+        let unknown = log_in(&format!("{orders}x")).await?.must_be(403)?;
+        let other = log_in(&pod_token("default", "orders"))
+            .await?
+            .must_be(403)?;
+        ensure(unknown.body == other.body, || {
+            format!("{unknown:?} {other:?}")
+        })?;
+
+        // Kubernetes rotates the reviewer token. Logins with the old one fail with 503, because the
+        // client is not at fault.
+        api.replace_reviewer("reviewer-2");
+        log_in(&orders).await?.must_be(503)?;
+        fs::write(pod.join("token"), "reviewer-2\n").map_err(text)?;
+        log_in(&orders).await?.must_be(200)?;
+        // A brief outage is retried.
+        api.stub.fail_next(2);
+        log_in(&orders).await?.must_be(200)?;
+        api.stub.set_unavailable(true);
+        log_in(&orders).await?.must_be(503).map(drop)
+    });
+}
+
+const GUIDE: &str = include_str!("../../../docs/auth/kubernetes.md");
+
+#[test]
+fn kubernetes_guide_works() {
+    run("kubernetes::kubernetes_guide_works", async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let api = FakeKubernetes::start(&cluster, scenario).await?;
+        // These nodes do not run in a pod, so configure what a pod would provide.
+        let (api_url, ca) = (json!(api.url()), json!(cluster.ca.pem()));
+        let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
+        let local_config = format!(
+            r#""kubernetes_host": {api_url}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
+        );
+        let (orders, other) = (pod_token("shop", "orders"), pod_token("default", "orders"));
+        let variables = [
+            ("token of the pod", orders.as_str()),
+            ("token of another pod", &other),
+        ];
+        let page = tenure_tests::redirect(GUIDE, &[(config, &local_config)])?;
+        let variables = guides::send_requests_with(&cluster, &page, &variables).await?;
+        let password = variables.get("password").map(String::as_str);
+        ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
+
+        // Check the guide's CLI command.
+        let mut pod = Shell::new(&cluster, 0, scenario.dir())?;
+        pod.token.clear();
+        let args = ["login", "-method=kubernetes", "role=shop"];
+        ensure(GUIDE.contains(&args.join(" ")), || "no such command".into())?;
+        let login = [&args[..], &["jwt=-", "-token-only"]].concat();
+        let token = pod.run_ok_with_input(&login, &orders)?;
+        ensure(token.starts_with("hvs."), || token)
+    });
+}

@@ -1,0 +1,20 @@
+//! Replication, elections, membership, and recovery from faults.
+
+mod addresses;
+mod clock_skew;
+mod commits_in_flight;
+mod contention;
+mod cpu_starvation;
+mod disk_failure;
+mod failover;
+mod liveness;
+mod membership;
+mod no_active_node;
+mod operator_errors;
+pub mod partition;
+mod quorum;
+pub mod readiness;
+mod recover;
+mod restart;
+mod snapshot;
+mod stale_reads;

@@ -1,0 +1,200 @@
+//! Runs the tests of interruptions against MariaDB.
+
+use super::*;
+use crate::engines::database::{interrupted, rotation, server::TestDatabase};
+
+/// A single session cannot be paused from outside, so the stored procedure `pause` keeps waiting
+/// while this condition holds. The tests use the global variable for nothing else.
+const STALLED: &str = "max_error_count = 1";
+
+/// Stored procedures for the slow statements. `create_slowly` and `rotate_slowly` change an account
+/// after their pause, when the Tenure node that called them may be dead.
+const PROCEDURES: &str = "USE shop;
+DELIMITER //
+CREATE PROCEDURE pause(seconds INT) SQL SECURITY INVOKER BEGIN
+  DO SLEEP(seconds);
+  WHILE @@global.STALLED DO DO SLEEP(0.05); END WHILE;
+END//
+CREATE PROCEDURE run_sql(statement TEXT) SQL SECURITY INVOKER BEGIN
+  SET @statement = statement; PREPARE prepared FROM @statement; EXECUTE prepared;
+END//
+CREATE PROCEDURE create_slowly(name TEXT, secret TEXT) SQL SECURITY INVOKER BEGIN
+  CALL run_sql(CONCAT('CREATE USER ', QUOTE(name), ' IDENTIFIED BY ', QUOTE(secret)));
+  CALL pause(4);
+  CALL run_sql(CONCAT('CREATE USER ', QUOTE(name), '@`10.%` IDENTIFIED BY ', QUOTE(secret)));
+END//
+CREATE PROCEDURE rotate_slowly(name TEXT, secret TEXT) SQL SECURITY INVOKER BEGIN
+  CALL pause(2);
+  CALL run_sql(CONCAT('ALTER USER ', QUOTE(name), ' IDENTIFIED BY ', QUOTE(secret)));
+  INSERT INTO rotations (secret) VALUES (secret);
+END//";
+
+impl TestDatabase for Mysql {
+    const CREATION: &str = CREATE_USER;
+    const SLOW_CREATION: &str = "CALL shop.create_slowly('{{name}}', '{{password}}')";
+    const SLOW_RENEWAL: &str = "CALL shop.pause(4); ALTER USER '{{name}}' ACCOUNT UNLOCK";
+    const SLOW_REVOCATION: &str = "CALL shop.pause(4); DROP USER '{{name}}'";
+    const SLOW_ROTATION: &str = "CALL shop.rotate_slowly('{{name}}', '{{password}}')";
+
+    fn launch(scenario: &Scenario) -> Outcome<Self> {
+        let database = Mysql::start(&scenario.logs())?;
+        database.sql(SETUP_SQL)?;
+        database.sql(&PROCEDURES.replace("STALLED", STALLED))?;
+        Ok(database)
+    }
+
+    fn connection(&self) -> Value {
+        json!({"plugin_name": "mysql-database-plugin", "connection_url": url(self, "tls=false")})
+    }
+
+    fn prepare_rotations(&self) -> Outcome<Value> {
+        self.sql(
+            "CREATE USER report IDENTIFIED BY 'first';
+            CREATE TABLE shop.rotations (id SERIAL, secret TEXT)",
+        )?;
+        Ok(json!({}))
+    }
+
+    fn last_rotated_password(&self) -> Outcome<String> {
+        self.sql("SELECT secret FROM shop.rotations ORDER BY id DESC LIMIT 1")
+    }
+
+    fn slow_sessions(&self) -> Outcome<Vec<String>> {
+        let query = "SELECT ID FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'";
+        Ok(self.sql(query)?.lines().map(str::to_owned).collect())
+    }
+
+    fn set_stalled(&self, _session: &str, is_stalled: bool) -> Outcome<()> {
+        let assignment = match is_stalled {
+            true => STALLED,
+            false => "max_error_count = DEFAULT",
+        };
+        self.sql(&format!("SET GLOBAL {assignment}")).map(drop)
+    }
+
+    fn terminate(&self, session: &str) -> Outcome<()> {
+        match self.sql(&format!("KILL {session}")) {
+            // Tenure itself kills a session that holds a user's lock for too long.
+            Err(error) if error.contains("Unknown thread") => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    fn can_log_in(&self, user: &str, password: &str) -> bool {
+        Mysql::can_log_in(self, user, password)
+    }
+
+    fn users(&self) -> Outcome<Vec<String>> {
+        Mysql::users(self)
+    }
+}
+
+#[test]
+fn abandoned_request_leaves_no_user() {
+    run(
+        "database::mysql::interrupted::abandoned_request_leaves",
+        interrupted::check_abandoned_request_leaves_no_user::<Mysql>,
+    );
+}
+
+#[test]
+fn late_creation_never_takes_effect() {
+    run(
+        "database::mysql::interrupted::late_creation_never_takes",
+        interrupted::check_late_creation_never_takes_effect::<Mysql>,
+    );
+}
+
+#[test]
+fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
+    run(
+        "database::mysql::interrupted::a_request_that_is",
+        interrupted::check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Mysql>,
+    );
+}
+
+#[test]
+fn unmount_revokes_a_user_that_is_being_created() {
+    run(
+        "database::mysql::interrupted::unmount_revokes_a_user_that",
+        interrupted::check_unmount_revokes_a_user_that_is_being_created::<Mysql>,
+    );
+}
+
+#[test]
+fn interrupted_renewal_leaves_no_user() {
+    run(
+        "database::mysql::interrupted::interrupted_renewal_leaves",
+        interrupted::check_interrupted_renewal_leaves_no_user::<Mysql>,
+    );
+}
+
+#[test]
+fn interrupted_revocation_is_finished_after_failover() {
+    run(
+        "database::mysql::interrupted::interrupted_revocation_is",
+        interrupted::check_interrupted_revocation_is_finished_after_failover::<Mysql>,
+    );
+}
+
+#[test]
+fn no_admin_password_is_lost() {
+    run(
+        "database::mysql::interrupted::no_admin_password",
+        rotation::check_no_admin_password_is_lost::<Mysql>,
+    );
+}
+
+#[test]
+fn static_role_password_rotates_periodically() {
+    run(
+        "database::mysql::interrupted::static_role_password_rotates",
+        rotation::check_static_role_password_rotates_periodically::<Mysql>,
+    );
+}
+
+/// A session that never finishes must not delay the revocation forever, nor create an account
+/// later.
+#[test]
+fn a_stalled_creation_is_killed() {
+    run(
+        "database::mysql::interrupted::a_stalled",
+        async |scenario| {
+            let (_cluster, database, mut http) =
+                with_stable_server::<Mysql>(scenario, ("1h", "1h")).await?;
+            database.set_stalled("", true)?;
+            http.request("GET", "db/creds/slow", "")
+                .await?
+                .must_be(503)?;
+            wait_for_no_leases(&mut http).await?;
+            let running = "SELECT COUNT(*) FROM information_schema.PROCESSLIST \
+            WHERE USER = 'admin' AND COMMAND = 'Query' AND INFO LIKE '%SLEEP%'";
+            ensure(database.sql(running)? == "0", || {
+                "the statement is still running".into()
+            })?;
+            ensure(database.users()?.is_empty(), || {
+                "the user has outlived its lease".into()
+            })
+        },
+    );
+}
+
+#[test]
+fn users_are_revoked_after_a_database_outage() {
+    run(
+        "database::mysql::interrupted::users_are",
+        async |scenario| {
+            let mut db = Fixture::start(scenario).await?;
+            let user = db.issue("app").await?;
+            db.database.stop()?;
+            db.http
+                .request("GET", "db/creds/app", "")
+                .await?
+                .must_be(503)?;
+            expect_error(db.revoke(&user).await?, "have not been removed")?;
+            db.database.resume()?;
+            wait_for_no_leases(&mut db.http).await?;
+            db.expect_hosts(&user.name, "")
+        },
+    );
+}

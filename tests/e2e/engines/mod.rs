@@ -1,0 +1,10 @@
+//! Secrets engines and their mounts.
+
+pub mod aws;
+pub mod database;
+pub mod kv_watch;
+mod mounts;
+mod pki;
+mod pki_revocation;
+mod totp;
+mod transit;

@@ -1,0 +1,5 @@
+//! ACL policies.
+
+mod denials;
+mod enforcement;
+mod openbao_extensions;

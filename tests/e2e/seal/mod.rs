@@ -1,0 +1,9 @@
+//! Sealing, unsealing, auto-unseal and key management.
+
+pub mod auto_unseal;
+mod join_after_rekey;
+pub mod keys;
+pub mod migration;
+mod pgp;
+mod shamir;
+pub mod transit;
