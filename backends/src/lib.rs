@@ -39,7 +39,7 @@ pub use framework::{
     backend::{
         Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, RawBody, Reply, Verb,
     },
-    database, document, external_call,
+    database, declare, document, external_call,
     failed_logins::{FailedLogins, LoginAttempt},
     fields, follow_up, help, hooks,
     hooks::{CredentialRevocation, DuePasswords},
@@ -48,7 +48,7 @@ pub use framework::{
     postgres_url,
     records::Record,
     request::{Page, Request, Scope},
-    unsupported,
+    setting, unsupported,
 };
 use framework::{
     aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, values, watch,

@@ -49,7 +49,7 @@ impl AuditedFields {
     /// Returns how the field `name` appears in the audit log.
     pub fn visibility(&self, name: &str) -> AuditVisibility {
         let all_fields = || self.endpoint_fields.iter().chain(self.write_fields);
-        let named = all_fields().find(|field| field.name == name);
+        let named = all_fields().find(|field| field.has_name(name));
         match named.or_else(|| all_fields().find(|field| field.kind == FieldKind::Others)) {
             None => AuditVisibility::StringsHashed,
             Some(field) if field.public => AuditVisibility::InClear,

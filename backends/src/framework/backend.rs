@@ -2,7 +2,7 @@
 //! validation, audit visibility, help, reference docs and the gRPC and HTTP APIs are all derived
 //! from the table.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 pub use tenure_core::mount::MountKind;
 use tenure_core::{
@@ -15,7 +15,7 @@ use tenure_core::{
 use zeroize::Zeroizing;
 
 use super::{
-    errors::UNSUPPORTED,
+    errors::{NO_SUCH_PATH, UNSUPPORTED},
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
     pattern::{Capture, match_pattern},
@@ -62,6 +62,72 @@ pub struct Backend {
 }
 
 impl Backend {
+    /// Creates a backend that any cluster can mount, and that has only endpoints. The other
+    /// builders add to it.
+    pub const fn new(
+        name: &'static str,
+        kind: MountKind,
+        help: &'static str,
+        endpoints: &'static [Endpoint],
+    ) -> Self {
+        Self {
+            name,
+            kind,
+            version: None,
+            built_in: false,
+            help,
+            endpoints,
+            no_such_path: NO_SUCH_PATH,
+            logins: None,
+            periodic: None,
+            credentials: None,
+            min_cluster_version: ClusterVersion::V1,
+        }
+    }
+
+    /// Sets the value of the mount option `version` that selects this backend.
+    pub const fn with_version(mut self, version: u32) -> Self {
+        self.version = Some(version);
+        self
+    }
+
+    /// Marks the backend as always mounted at a fixed path.
+    pub const fn built_in(mut self) -> Self {
+        self.built_in = true;
+        self
+    }
+
+    /// Sets the error for a path that matches no endpoint.
+    pub const fn with_no_such_path(mut self, error: RequestError) -> Self {
+        // A constant function cannot drop the previous value, which owns no memory.
+        mem::forget(mem::replace(&mut self.no_such_path, error));
+        self
+    }
+
+    /// Sets the login behaviour of an auth method.
+    pub const fn with_logins(mut self, logins: LoginSupport) -> Self {
+        mem::forget(self.logins.replace(logins));
+        self
+    }
+
+    /// Sets the periodic task.
+    pub const fn with_periodic(mut self, task: EndpointHandler) -> Self {
+        self.periodic = Some(task);
+        self
+    }
+
+    /// Sets the hooks that renew, revoke and rotate credentials.
+    pub const fn with_credentials(mut self, hooks: CredentialHooks) -> Self {
+        self.credentials = Some(hooks);
+        self
+    }
+
+    /// Sets the cluster version from which the backend can be mounted.
+    pub const fn since(mut self, version: ClusterVersion) -> Self {
+        self.min_cluster_version = version;
+        self
+    }
+
     /// Returns the endpoint for a path relative to the mount, and the captured variables.
     pub(crate) fn endpoint<'p>(
         &'static self,
@@ -188,7 +254,7 @@ impl Endpoint {
     ) -> Result<Vec<&'a str>, RequestError> {
         let is_declared = |name: &str| {
             let mut declared = self.fields.iter();
-            declared.any(|field| field.kind == FieldKind::Others || field.name == name)
+            declared.any(|field| field.kind == FieldKind::Others || field.has_name(name))
         };
         let unused: Vec<_> = fields
             .into_iter()

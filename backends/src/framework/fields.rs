@@ -99,6 +99,23 @@ impl Field {
         Self::new("*", FieldKind::Others, help)
     }
 
+    /// Sets the field's name, for a row of `record!` whose Rust name differs.
+    pub const fn named(self, name: &'static str) -> Self {
+        Self { name, ..self }
+    }
+
+    /// Returns whether `name` is the field's name or one of its legacy names.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.name == name || self.legacy_names.contains(&name)
+    }
+
+    /// Returns the field under each of its names, in order of precedence.
+    pub fn spellings(&self) -> impl Iterator<Item = Self> + use<> {
+        let field = self.legacy(&[]);
+        let legacy = self.legacy_names.iter().map(move |name| field.named(name));
+        std::iter::once(field).chain(legacy)
+    }
+
     /// Marks the field as required.
     pub const fn required(self) -> Self {
         Self {
@@ -139,7 +156,9 @@ impl Field {
         }
     }
 
-    /// Sets the cluster version from which the field can be set.
+    /// Sets the cluster version from which the field can be set. `record!` enforces it for a
+    /// setting, whose default must be stored as the zero value. For any other field, the handler
+    /// calls [`Request::require_version`](crate::Request::require_version).
     pub const fn since(self, version: ClusterVersion) -> Self {
         Self {
             min_cluster_version: version,

@@ -1,10 +1,9 @@
 //! The input of an endpoint handler: the resolved path, the request fields, and the transaction for
 //! its writes.
 
-use std::{collections::BTreeMap, ops::Deref};
+use std::ops::Deref;
 
 use tenure_core::{
-    cluster_version,
     lease::{
         GrantedLease, LeaseInfo,
         credential::{self, LocalCredential, NewCredential},
@@ -13,7 +12,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{MountRecord, Txn},
     token::{CallerToken, Context, ErrorKind, TokenError},
-    types::{AsWritten, Cidrs, Path, Secret, Ttl, UnixMillis},
+    types::{Path, Secret, Ttl, UnixMillis},
 };
 use zeroize::Zeroizing;
 
@@ -25,10 +24,9 @@ use super::{
         Computation, Download, DownloadError, ExternalCall, ExternalCalls, ExternalResult,
         HttpsRequest, ServiceAccount,
     },
-    fields::Field,
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
-    values::{Body, is_negative},
+    values::Body,
 };
 
 /// A computation rejected its input. This is an internal error, because this crate built the input.
@@ -346,149 +344,5 @@ impl<'a> Request<'a> {
     /// Writes a warning to the server's log if this plan succeeds. It must not contain a secret.
     pub fn log_warning(&self, message: String) {
         self.calls.log_warnings.borrow_mut().push(message);
-    }
-
-    /// Returns the raw request body, a JSON object.
-    pub fn body(&self) -> &'a [u8] {
-        self.body.text().as_bytes()
-    }
-
-    /// Returns whether a field is present, even as `null`.
-    pub fn is_given(&self, field: &Field) -> bool {
-        self.body.value(field).is_some()
-    }
-
-    /// Returns whether a field is `null`.
-    pub fn is_null(&self, field: &Field) -> bool {
-        self.body.value(field) == Some("null")
-    }
-
-    /// Returns whether a field is a negative duration.
-    pub fn is_negative(&self, field: &Field) -> bool {
-        self.body.value(field).is_some_and(is_negative)
-    }
-
-    /// Parses a field with `read`, treating `null` as absent.
-    fn field<T>(
-        &self,
-        field: &Field,
-        read: impl FnOnce(&Field, &'a str) -> Result<T, RequestError>,
-    ) -> Result<Option<T>, RequestError> {
-        let value = self.body.value(field).filter(|value| *value != "null");
-        value.map(|value| read(field, value)).transpose()
-    }
-
-    /// Returns a string field.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn text(&self, field: &Field) -> Result<Option<String>, RequestError> {
-        self.field(field, Field::text)
-    }
-
-    /// Returns a secret string field.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn secret(&self, field: &Field) -> Result<Option<Secret<String>>, RequestError> {
-        Ok(self.text(field)?.map(Secret::new))
-    }
-
-    /// Returns an integer field. `null` and an empty string are 0.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn number(&self, field: &Field) -> Result<Option<u64>, RequestError> {
-        let value = self.body.value(field);
-        value.map(|value| field.number(value)).transpose()
-    }
-
-    /// Returns an integer field that can be negative. `null` and an empty string are 0.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn signed_number(&self, field: &Field) -> Result<Option<i64>, RequestError> {
-        let value = self.body.value(field);
-        value.map(|value| field.signed_number(value)).transpose()
-    }
-
-    /// Returns a list of integers.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, RequestError> {
-        self.field(field, Field::numbers)
-    }
-
-    /// Returns a boolean field. `null` and an empty string are false.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn boolean(&self, field: &Field) -> Result<Option<bool>, RequestError> {
-        let value = self.body.value(field);
-        value.map(|value| field.boolean(value)).transpose()
-    }
-
-    /// Returns a duration field. An empty string is zero.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, RequestError> {
-        self.field(field, Field::duration)
-    }
-
-    /// Returns a list of strings, omitting empty ones.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn string_list(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
-        self.field(field, Field::string_list)
-    }
-
-    /// Returns a list of strings that may contain commas, omitting empty ones.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
-        self.field(field, Field::statements)
-    }
-
-    /// Returns a list of IP addresses and CIDR blocks.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type, or is too long for the cluster version.
-    pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
-        let networks = self.field(field, Field::networks)?;
-        if let Some(networks) = &networks {
-            cluster_version::require_for_cidrs(self.context.view, networks.items().len())?;
-        }
-        Ok(networks)
-    }
-
-    /// Returns a map of strings. `None` represents `null`, which removes the entry in a patch.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn map(
-        &self,
-        field: &Field,
-    ) -> Result<Option<BTreeMap<String, Option<String>>>, RequestError> {
-        self.field(field, Field::entries)
-    }
-
-    /// Returns the raw JSON of an object field.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn object(&self, field: &Field) -> Result<Option<&'a str>, RequestError> {
-        self.field(field, Field::object)
-    }
-
-    /// Returns the raw JSON of each object in a list.
-    ///
-    /// # Errors
-    /// Fails if the value has the wrong type.
-    pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, RequestError> {
-        self.field(field, Field::objects)
     }
 }

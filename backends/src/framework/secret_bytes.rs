@@ -1,5 +1,6 @@
 //! A wrapper for secret bytes in records.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use zeroize::Zeroize;
 
 /// Secret bytes in a record. They are zeroized on drop and never printed.
@@ -28,6 +29,12 @@ impl SecretBytes {
     /// Shortens the value to `length` bytes.
     pub fn truncate(&mut self, length: usize) {
         self.bytes.truncate(length);
+    }
+}
+
+impl PartialEq for SecretBytes {
+    fn eq(&self, other: &Self) -> bool {
+        verify_slices_are_equal(&self.bytes, &other.bytes).is_ok()
     }
 }
 

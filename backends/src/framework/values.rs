@@ -277,7 +277,7 @@ impl<'a> Body<'a> {
 
     /// Returns a copy with only the given fields.
     pub fn only(&self, fields: &[Field]) -> Self {
-        let is_wanted = |name: &str| fields.iter().any(|field| field.name == name);
+        let is_wanted = |name: &str| fields.iter().any(|field| field.has_name(name));
         let mut selected = self.fields.clone();
         selected.retain(|name, _| is_wanted(name));
         Self {
@@ -289,19 +289,22 @@ impl<'a> Body<'a> {
     /// Rejects values of the wrong type and missing required fields.
     pub fn check(&self, declared: &[Field]) -> Result<(), RequestError> {
         for field in declared {
-            match self.value(field).filter(|value| *value != "null") {
-                Some(value) => field.check(value)?,
-                None if !field.required => {}
-                None if field.kind != FieldKind::Others => {
-                    return Err(field.invalid("this field is required"));
+            let mut is_set = false;
+            for spelling in field.spellings() {
+                if let Some(value) = self.value(&spelling).filter(|value| *value != "null") {
+                    spelling.check(value)?;
+                    is_set = true;
                 }
-                None if self.fields.is_empty() => {
-                    return Err(RequestError::argument(
-                        "data",
-                        "a secret must have at least one field",
-                    ));
-                }
-                None => {}
+            }
+            if is_set || !field.required {
+                continue;
+            }
+            if field.kind != FieldKind::Others {
+                return Err(field.invalid("this field is required"));
+            }
+            if self.fields.is_empty() {
+                let problem = "a secret must have at least one field";
+                return Err(RequestError::argument("data", problem));
             }
         }
         Ok(())
@@ -320,7 +323,7 @@ pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'
     let read = Reader::read(text, DATA_BOUNDS, |reader| {
         reader.object(|reader, name| {
             let value = reader.value()?;
-            match declared.iter().find(|field| field.name == name) {
+            match declared.iter().find(|field| field.has_name(name)) {
                 Some(field) => parameters.push_normalized(
                     name,
                     expand_list(field, value),

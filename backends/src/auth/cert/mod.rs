@@ -22,6 +22,7 @@ use tenure_core::cluster_version::ClusterVersion;
 use crate::{
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    declare::Declared,
     errors::{LOGIN_DENIED, NO_SUCH_PATH},
     limits::CERT_CRL_UPLOAD_BYTES_MAX,
 };
@@ -42,7 +43,7 @@ pub static BACKEND: Backend = Backend {
             "Read the auth method's settings.",
         ),
         Endpoint {
-            fields: config::FIELDS,
+            fields: config::Config::FIELDS,
             ..Endpoint::new(
                 Verb::Write,
                 "config",

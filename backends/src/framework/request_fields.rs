@@ -1,0 +1,197 @@
+//! Reads the declared fields of a request.
+
+use std::collections::BTreeMap;
+
+use tenure_core::{
+    cluster_version,
+    request_error::RequestError,
+    types::{AsWritten, Cidrs, ClusterVersion, Secret, Ttl},
+};
+
+use super::{
+    fields::{Field, FieldKind},
+    request::Request,
+    values::is_negative,
+};
+
+impl<'a> Request<'a> {
+    /// Returns the raw request body, a JSON object.
+    pub fn body(&self) -> &'a [u8] {
+        self.body.text().as_bytes()
+    }
+
+    /// Returns the field under the name that supplies its value: the current name, or else a legacy
+    /// name. `null` supplies a value only for a boolean or an integer.
+    pub fn as_sent(&self, field: &Field) -> Field {
+        let null_is_a_value = matches!(
+            field.kind,
+            FieldKind::Bool | FieldKind::Number | FieldKind::SignedNumber
+        );
+        let sent = || {
+            let spellings = field.spellings();
+            spellings.filter_map(|field| Some((field, self.body.value(&field)?)))
+        };
+        let found = sent().find(|(_, value)| null_is_a_value || *value != "null");
+        let found = found.or_else(|| sent().next());
+        found.map_or(*field, |(field, _)| field)
+    }
+
+    /// Returns the raw JSON of a field, under any of its names.
+    fn raw(&self, field: &Field) -> Option<&'a str> {
+        self.body.value(&self.as_sent(field))
+    }
+
+    /// Checks that the cluster version allows the field to be set.
+    ///
+    /// # Errors
+    /// Fails if the cluster version is too low.
+    pub fn require_version(&self, field: &Field) -> Result<(), RequestError> {
+        if field.min_cluster_version > ClusterVersion::V1 {
+            cluster_version::require(self.context.view, field.min_cluster_version, field.name)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a field is present, even as `null`.
+    pub fn is_given(&self, field: &Field) -> bool {
+        self.raw(field).is_some()
+    }
+
+    /// Returns whether a field is `null`.
+    pub fn is_null(&self, field: &Field) -> bool {
+        self.raw(field) == Some("null")
+    }
+
+    /// Returns whether a field is a negative duration.
+    pub fn is_negative(&self, field: &Field) -> bool {
+        self.raw(field).is_some_and(is_negative)
+    }
+
+    /// Parses a field with `read`, treating `null` as absent.
+    fn field<T>(
+        &self,
+        field: &Field,
+        read: impl FnOnce(&Field, &'a str) -> Result<T, RequestError>,
+    ) -> Result<Option<T>, RequestError> {
+        let field = &self.as_sent(field);
+        let value = self.body.value(field).filter(|value| *value != "null");
+        value.map(|value| read(field, value)).transpose()
+    }
+
+    /// Returns a string field.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn text(&self, field: &Field) -> Result<Option<String>, RequestError> {
+        self.field(field, Field::text)
+    }
+
+    /// Returns a secret string field.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn secret(&self, field: &Field) -> Result<Option<Secret<String>>, RequestError> {
+        Ok(self.text(field)?.map(Secret::new))
+    }
+
+    /// Returns an integer field. `null` and an empty string are 0.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn number(&self, field: &Field) -> Result<Option<u64>, RequestError> {
+        let field = &self.as_sent(field);
+        let value = self.body.value(field);
+        value.map(|value| field.number(value)).transpose()
+    }
+
+    /// Returns an integer field that can be negative. `null` and an empty string are 0.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn signed_number(&self, field: &Field) -> Result<Option<i64>, RequestError> {
+        let field = &self.as_sent(field);
+        let value = self.body.value(field);
+        value.map(|value| field.signed_number(value)).transpose()
+    }
+
+    /// Returns a list of integers.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, RequestError> {
+        self.field(field, Field::numbers)
+    }
+
+    /// Returns a boolean field. `null` and an empty string are false.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn boolean(&self, field: &Field) -> Result<Option<bool>, RequestError> {
+        let field = &self.as_sent(field);
+        let value = self.body.value(field);
+        value.map(|value| field.boolean(value)).transpose()
+    }
+
+    /// Returns a duration field. An empty string is zero.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, RequestError> {
+        self.field(field, Field::duration)
+    }
+
+    /// Returns a list of strings, omitting empty ones.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn string_list(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
+        self.field(field, Field::string_list)
+    }
+
+    /// Returns a list of strings that may contain commas, omitting empty ones.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
+        self.field(field, Field::statements)
+    }
+
+    /// Returns a list of IP addresses and CIDR blocks.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type, or is too long for the cluster version.
+    pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
+        let networks = self.field(field, Field::networks)?;
+        if let Some(networks) = &networks {
+            cluster_version::require_for_cidrs(self.context.view, networks.items().len())?;
+        }
+        Ok(networks)
+    }
+
+    /// Returns a map of strings. `None` represents `null`, which removes the entry in a patch.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn map(
+        &self,
+        field: &Field,
+    ) -> Result<Option<BTreeMap<String, Option<String>>>, RequestError> {
+        self.field(field, Field::entries)
+    }
+
+    /// Returns the raw JSON of an object field.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn object(&self, field: &Field) -> Result<Option<&'a str>, RequestError> {
+        self.field(field, Field::object)
+    }
+
+    /// Returns the raw JSON of each object in a list.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, RequestError> {
+        self.field(field, Field::objects)
+    }
+}
