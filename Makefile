@@ -50,7 +50,7 @@ test: ## the main suite: the demos, units, properties, crash tests, clusters of 
 test-scripts:
 	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
-	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/run "$$0"' $(TENURE)
+	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
 
 # A workspace build enables the features of every crate and test, which hides a missing one.
@@ -139,6 +139,7 @@ docs: ## regenerate the reference pages and the tables of tests in docs/
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent inject
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-cli --lib reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs
+	TENURE_WRITE_DOCS=1 tests/guides/versions
 
 lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
