@@ -1,0 +1,289 @@
+"""A three-node cluster with TLS and a PostgreSQL server, on loopback."""
+
+import contextlib
+import glob
+import json
+import os
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+# The limit of every call and wait, which a busy machine must not exceed.
+TIMEOUT_S = 60.0
+NOBODY = 65534
+
+
+def wait_until(what: str, attempt: Callable[[], T | None], timeout: float = TIMEOUT_S) -> T:
+    """Returns the first true result of `attempt`."""
+    deadline = time.monotonic() + timeout
+    while not (result := attempt()):
+        if time.monotonic() > deadline:
+            raise AssertionError(f"timed out after {timeout:g} s waiting until {what}")
+        time.sleep(0.1)
+    return result
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        sockets = [
+            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
+        ]
+        return [listener.getsockname()[1] for listener in sockets]
+
+
+def create_certificate(directory: Path, name: str, *options: str) -> Path:
+    """Writes NAME.crt and NAME.key, and returns the first. Without options, it is a root CA."""
+    command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+    command += ["-nodes", "-days", "365", "-subj", f"/CN={name}", *options]
+    command += ["-keyout", f"{name}.key", "-out", f"{name}.crt"]
+    subprocess.run(command, cwd=directory, check=True, capture_output=True)
+    return directory / f"{name}.crt"
+
+
+class Cluster:
+    """Sends requests with the root token, and injects faults."""
+
+    def __init__(self, binary: str, home: Path) -> None:
+        self.binary, self.home = binary, home
+        self.ca_file = create_certificate(home, "ca")
+        leaf = ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:FALSE"]
+        create_certificate(home, "node", *leaf, "-addext", "subjectAltName=IP:127.0.0.1")
+        self._tls = ssl.create_default_context(cafile=self.ca_file)
+        ports = free_ports(6)
+        self.addresses = [f"https://127.0.0.1:{port}" for port in ports[:3]]
+        self._peer_ports = dict(zip(self.addresses, ports[3:], strict=True))
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.root_token = self._unseal_key = ""
+
+    def start(self) -> None:
+        for address in self.addresses:
+            self._spawn(address)
+        first = self.addresses[0]
+        wait_until("the first node listens", lambda: self._status(first, "sys/seal-status"))
+        shares = {"secret_shares": 1, "secret_threshold": 1}
+        keys = json.loads(self.request(first, "PUT", "sys/init", json.dumps(shares).encode())[1])
+        self.root_token, self._unseal_key = keys["root_token"], keys["keys"][0]
+        self.heal()
+
+        def all_vote() -> bool:
+            servers = self.call("GET", "sys/storage/raft/configuration")["config"]["servers"]
+            return len([s for s in servers if s["voter"]]) == len(self.addresses)
+
+        wait_until("all nodes are voters", all_vote)
+
+    def stop(self) -> None:
+        for process in self._processes.values():
+            process.kill()
+            process.wait()
+
+    def _spawn(self, address: str) -> None:
+        name = f"node{self.addresses.index(address) + 1}"
+        joins = [
+            {"leader_api_addr": other, "leader_peer_addr": f"127.0.0.1:{port}"}
+            for other, port in self._peer_ports.items()
+            if other != address
+        ]
+        peer_address = f"127.0.0.1:{self._peer_ports[address]}"
+        listener = {
+            "address": address.removeprefix("https://"),
+            "cluster_address": peer_address,
+            "tls_cert_file": "node.crt",
+            "tls_key_file": "node.key",
+        }
+        config = {
+            "listener": {"tcp": listener},
+            "storage": {"raft": {"path": name, "node_id": name, "retry_join": joins}},
+            "api_addr": address,
+            "cluster_addr": f"https://{peer_address}",
+        }
+        (self.home / f"{name}.json").write_text(json.dumps(config))
+        with (self.home / f"{name}.log").open("a") as log:
+            command = [self.binary, "server", f"-config={name}.json"]
+            self._processes[address] = subprocess.Popen(
+                command, cwd=self.home, stdout=log, stderr=log
+            )
+
+    def request(self, address: str, method: str, path: str, body: bytes = b"") -> tuple[int, bytes]:
+        """Returns the status and the body of one node's response."""
+        headers = {"X-Vault-Token": self.root_token}
+        request = urllib.request.Request(
+            f"{address}/v1/{path}", body or None, headers, method=method
+        )
+        try:
+            response = urllib.request.urlopen(request, timeout=TIMEOUT_S, context=self._tls)
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            return response.status, response.read()
+
+    def _status(self, address: str, path: str, method: str = "GET", body: bytes = b"") -> int:
+        try:
+            return self.request(address, method, path, body)[0]
+        except OSError:
+            return 0
+
+    def call_raw(self, method: str, path: str, body: bytes = b"") -> bytes:
+        """Returns the body of a request that must succeed. Waits for an election."""
+        deadline = time.monotonic() + TIMEOUT_S
+        while True:
+            status, response = self.request(self.active(), method, path, body)
+            if status < 300:
+                return response
+            if status != 503 or time.monotonic() > deadline:
+                raise AssertionError(f"{method} {path}: {status} {response!r}")
+            time.sleep(0.1)
+
+    def call(self, method: str, path: str, /, **fields: Any) -> Any:
+        """Returns the `auth` or else the `data` of a request that must succeed."""
+        body = json.dumps(fields).encode() if fields else b""
+        response = json.loads(self.call_raw(method, path, body) or "{}")
+        return response.get("auth") or response.get("data")
+
+    def active(self) -> str:
+        """Waits for an active node, and returns its address."""
+
+        def find() -> str | None:
+            return next((a for a in self.addresses if self._status(a, "sys/health") == 200), None)
+
+        return wait_until("a node is active", find)
+
+    def active_first(self) -> list[str]:
+        """Returns all addresses in the order that makes a client start at the active node."""
+        active = self.active()
+        return sorted(self.addresses, key=lambda address: address != active)
+
+    def kill_active(self) -> None:
+        process = self._processes[self.active()]
+        process.kill()
+        process.wait()
+
+    def seal_active(self) -> None:
+        self.call("PUT", "sys/seal")
+
+    def heal(self) -> None:
+        """Restarts and unseals nodes until all of them serve."""
+        key = json.dumps({"key": self._unseal_key}).encode()
+
+        def serves(address: str) -> bool:
+            if self._status(address, "sys/health?standbyok=true") == 200:
+                return True
+            self._status(address, "sys/unseal", "PUT", key)
+            return False
+
+        for address in self.addresses:
+            if self._processes[address].poll() is not None:
+                self._spawn(address)
+        wait_until("all nodes serve", lambda: all([serves(a) for a in self.addresses]))
+
+
+class Postgres:
+    """A server with the table `orders`, which every user can read."""
+
+    def __init__(self, home: Path) -> None:
+        self.port = free_ports(1)[0]
+        self.environment = {
+            "PGHOST": "127.0.0.1",
+            "PGPORT": str(self.port),
+            "PGDATABASE": "postgres",
+            "PGSSLMODE": "disable",
+        }
+        self._bin = _find_postgres()
+        # PostgreSQL does not run as root.
+        user = NOBODY if os.geteuid() == 0 else None
+        (home / "password").write_text("admin")
+        if user is not None:
+            shutil.chown(home, user)
+        options: dict[str, Any] = {"cwd": home, "user": user, "group": user}
+        init = ["-N", "--no-locale", "-A", "password", "-U", "admin", "--pwfile=password", "data"]
+        subprocess.run([self._bin / "initdb", *init], check=True, capture_output=True, **options)
+        settings = ["-D", "data", "-F", "-h", "127.0.0.1", "-p", str(self.port), "-k", ""]
+        with (home / "log").open("w") as log:
+            self._process = subprocess.Popen(
+                [self._bin / "postgres", *settings], stderr=log, **options
+            )
+
+    def prepare(self) -> None:
+        wait_until("PostgreSQL accepts logins", lambda: self.accepts("admin", "admin"))
+        self._query("admin", "admin", "CREATE TABLE orders (); GRANT SELECT ON orders TO PUBLIC")
+
+    def stop(self) -> None:
+        self._process.send_signal(signal.SIGINT)
+        self._process.wait()
+
+    def _query(self, username: str, password: str, sql: str) -> str:
+        environment = self.environment | {"PGUSER": username, "PGPASSWORD": password}
+        command: list[str | Path] = [self._bin / "psql", "-XAtc", sql]
+        return subprocess.check_output(command, env=environment, text=True, stderr=subprocess.PIPE)
+
+    def accepts(self, username: str, password: str) -> bool:
+        try:
+            return self._query(username, password, "SELECT current_user").strip() == username
+        except subprocess.CalledProcessError:
+            return False
+
+    def users(self) -> set[str]:
+        return set(self._query("admin", "admin", "SELECT rolname FROM pg_roles").split())
+
+
+def _find_postgres() -> Path:
+    if directory := os.environ.get("TENURE_TEST_POSTGRES_BIN"):
+        return Path(directory)
+    if programs := sorted(glob.glob("/usr/lib/postgresql/*/bin/postgres")):
+        return Path(programs[-1]).parent
+    return Path(subprocess.check_output(["pg_config", "--bindir"], text=True).strip())
+
+
+@contextlib.contextmanager
+def servers(binary: str) -> Iterator[tuple[Cluster, Postgres]]:
+    """Runs both, with kv at `secret` and the database engine at `db`."""
+    with contextlib.ExitStack() as stack:
+        homes = [Path(stack.enter_context(tempfile.TemporaryDirectory())) for _ in range(2)]
+        postgres = Postgres(homes[0])
+        stack.callback(postgres.stop)
+        cluster = Cluster(binary, homes[1])
+        stack.callback(cluster.stop)
+        try:
+            cluster.start()
+            postgres.prepare()
+            cluster.call("POST", "sys/mounts/secret", type="kv", options={"version": "2"})
+            cluster.call("POST", "sys/mounts/db", type="database")
+            yield cluster, postgres
+        except Exception:
+            for log in sorted(cluster.home.glob("node*.log")):
+                print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n")
+            raise
+
+
+def write_database_role(
+    cluster: Cluster, postgres: Postgres, mount: str, name: str, ttl: int, max_ttl: int
+) -> None:
+    """Writes a role with a connection of its own, so that roles do not wait for each other."""
+    url = "postgresql://{{username}}:{{password}}@127.0.0.1:%d/postgres?sslmode=disable"
+    cluster.call(
+        "POST",
+        f"{mount}/config/{name}",
+        plugin_name="postgresql-database-plugin",
+        connection_url=url % postgres.port,
+        username="admin",
+        password="admin",
+        allowed_roles=name,
+    )
+    cluster.call(
+        "POST",
+        f"{mount}/roles/{name}",
+        db_name=name,
+        creation_statements="""CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'""",
+        default_ttl=ttl,
+        max_ttl=max_ttl,
+    )

@@ -1,0 +1,115 @@
+"""The fixture of one scenario for one SDK."""
+
+import contextlib
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+from cluster import TIMEOUT_S, Cluster, Postgres, wait_until, write_database_role
+from driver import Driver
+
+HOUR_S = 3600
+
+# A scenario that disturbs the cluster yields each fault. The runner waits until the scenario has
+# reached that point for every SDK, and then injects the fault once.
+Faults = Iterator[Callable[[Cluster], None]]
+
+
+@dataclass
+class Scenario:
+    """`name` is unique. It names the scenario's secret, policy, roles and AppRole mount."""
+
+    name: str
+    cluster: Cluster
+    postgres: Postgres
+    driver: Driver
+
+    def connect(self, **settings: Any) -> None:
+        """Creates the driver's client, which starts at the active node."""
+        defaults = {
+            "addresses": self.cluster.active_first(),
+            "ca_file": str(self.cluster.ca_file),
+            "timeout": TIMEOUT_S,
+        }
+        self.driver.call("connect", **(defaults | settings))
+
+    def create_approle(self, **settings: Any) -> None:
+        """Creates an AppRole that may use the scenario's secret and database role."""
+        rules = f"""
+            path "secret/data/{self.name}" {{ capabilities = ["create", "update", "read"] }}
+            path "db/creds/{self.name}" {{ capabilities = ["read"] }}
+        """
+        self.cluster.call("PUT", f"sys/policies/acl/{self.name}", policy=rules)
+        self.cluster.call("POST", f"sys/auth/{self.name}", type="approle")
+        defaults = {"role_id": "app", "token_policies": self.name, "token_ttl": HOUR_S}
+        self.cluster.call("POST", f"auth/{self.name}/role/app", **(defaults | settings))
+
+    def new_secret_id(self) -> str:
+        return str(self.cluster.call("POST", f"auth/{self.name}/role/app/secret-id")["secret_id"])
+
+    def log_in(self, **options: Any) -> None:
+        """Connects and starts a session, by default with a new secret ID."""
+        if "secret_id_file" not in options:
+            options.setdefault("secret_id", self.new_secret_id())
+        self.connect()
+        self.driver.call("login", mount=self.name, role_id="app", **options)
+
+    def revoke_tokens(self) -> None:
+        self.cluster.call("PUT", f"sys/leases/revoke-prefix/auth/{self.name}/login")
+
+    def put(self, value: str) -> None:
+        """Writes the scenario's secret without the SDK."""
+        self.cluster.call("POST", f"secret/data/{self.name}", data={"value": value})
+
+    def get(self, **options: Any) -> str:
+        """Reads the scenario's secret with the SDK."""
+        return str(self.driver.call("kv_get", path=self.name, **options)["data"]["value"])
+
+    def wait_for_value(self, value: str) -> None:
+        """Waits until the `secret` handle holds this value."""
+        wait_until(
+            f"the handle holds {value!r}",
+            lambda: self.driver.attempt("secret").get("data") == {"value": value},
+        )
+
+    def maintain_user(self, ttl: int = HOUR_S, max_ttl: int = HOUR_S) -> dict[str, str]:
+        """Creates the `user` handle, and returns its first user."""
+        write_database_role(self.cluster, self.postgres, "db", self.name, ttl, max_ttl)
+        self.driver.call("maintain", mount="db", role=self.name)
+        user: dict[str, str] = self.driver.call("user")
+        assert self.postgres.accepts(**user), "the first user cannot log in"
+        return user
+
+    def wait_for_new_user(self, previous: dict[str, str]) -> None:
+        wait_until(
+            "the user is replaced", lambda: self.driver.attempt("user") not in ({}, previous)
+        )
+        assert self.postgres.accepts(**self.driver.call("user")), "the new user cannot log in"
+
+    def next_events(self) -> list[dict[str, Any]]:
+        """Returns the next events of the driver's watch, skipping batches without any."""
+        return wait_until("the watch has events", lambda: self.driver.call("next")["events"])
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[list[int]]:
+        """Writes the secret in a loop, until ten writes after the block. None may fail."""
+        versions: list[int] = []
+        is_done = threading.Event()
+
+        def write() -> None:
+            remaining = 10
+            while remaining:
+                remaining -= is_done.wait(0.01)
+                data = {"value": str(len(versions))}
+                versions.append(self.driver.call("kv_put", path=self.name, data=data)["version"])
+
+        with ThreadPoolExecutor(1) as pool:
+            writer = pool.submit(write)
+            try:
+                wait_until("a write succeeds", lambda: versions or writer.done())
+                yield versions
+            finally:
+                is_done.set()
+            writer.result()
