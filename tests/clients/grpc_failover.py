@@ -10,7 +10,6 @@ import os
 import re
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -18,6 +17,9 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import dev_cluster  # noqa: E402
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 TIMEOUT_SECONDS = 120
@@ -38,20 +40,6 @@ def spawn(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
             yield process
         finally:
             process.terminate()
-
-
-@contextlib.contextmanager
-def dev_cluster(binary: str, home: Path) -> Iterator[tuple[dict[str, int], str]]:
-    """Yields the process ID of each node by URL, and the unseal key."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-    banner = home / "banner"
-    command = [binary, "server", "-dev-cluster", f"-dev-listen-address=127.0.0.1:{port}"]
-    with spawn(command, banner):
-        wait_until("the cluster is up", lambda: "Ctrl-C" in banner.read_text())
-        text = banner.read_text()
-        nodes = {url: int(pid) for url, pid in re.findall(r"(\S+)  pid (\d+)", text)}
-        yield nodes, re.findall(r"Unseal key: (\S+)", text)[0]
 
 
 def role(url: str) -> str | None:

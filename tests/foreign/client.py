@@ -11,7 +11,9 @@ from pathlib import Path
 import grpc
 import grpc_tools
 from grpc_tools import protoc
-from server import WAIT_S, Server, check
+from launcher import ROOT_TOKEN, DevServer, check, dev_server
+
+WAIT_S = 20
 
 
 def stubs(protos: Path, out: Path) -> None:
@@ -32,12 +34,12 @@ def refused(call) -> grpc.StatusCode:
     raise AssertionError("it was carried out")
 
 
-def run(server: Server) -> None:
+def run(server: DevServer) -> None:
     from google.protobuf import duration_pb2
     from tenure.v1 import lease_pb2, lease_pb2_grpc, policy_pb2, policy_pb2_grpc
     from tenure.v1 import token_pb2, token_pb2_grpc
 
-    channel = grpc.insecure_channel(server.address)
+    channel = grpc.insecure_channel(f"127.0.0.1:{server.port}")
     tokens = token_pb2_grpc.TokenServiceStub(channel)
     leases = lease_pb2_grpc.LeaseServiceStub(channel)
     policies = policy_pb2_grpc.PolicyServiceStub(channel)
@@ -46,7 +48,7 @@ def run(server: Server) -> None:
     def by(token: str) -> dict:
         return {"metadata": [("authorization", f"Bearer {token}")], "timeout": WAIT_S}
 
-    root = by(server.root)
+    root = by(ROOT_TOKEN)
     text = 'path "sys/leases/*" { capabilities = ["read", "update", "list"] }'
     policies.WritePolicy(policy_pb2.WritePolicyRequest(name="foreign", policy=text), **root)
     made = tokens.CreateToken(
@@ -110,11 +112,8 @@ def main() -> None:
         out.mkdir()
         home.mkdir()
         stubs(protos, out)
-        server = Server(binary, str(home))
-        try:
+        with dev_server(binary, home) as server:
             run(server)
-        finally:
-            server.stop()
     print("a foreign client: created, looked up, renewed, kept alive, watched, resumed, revoked")
 
 

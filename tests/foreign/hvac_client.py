@@ -16,8 +16,8 @@ from pathlib import Path
 import hvac
 from cryptography.hazmat.primitives.asymmetric import ec
 from hvac.exceptions import Forbidden, InternalServerError, InvalidPath, InvalidRequest, VaultError
+from launcher import ROOT_TOKEN, DevServer, check, dev_server
 from others import GitHub, Postgres, certificate, github, moto, service_account
-from server import Server, check
 
 POLICY = 'path "secret/data/team/*" { capabilities = ["create", "read", "update"] }'
 
@@ -263,7 +263,7 @@ def system(client: hvac.Client, folder: Path) -> None:
     check(sys.take_raft_snapshot().content[:2] == b"\x1f\x8b", "no archive")
 
 
-def playbook(server: Server, postgres: Postgres, home: Path) -> None:
+def playbook(server: DevServer, postgres: Postgres, home: Path) -> None:
     programs = Path(sys.executable).parent
     env = {
         "PATH": f"{programs}:{os.environ['PATH']}",
@@ -274,8 +274,8 @@ def playbook(server: Server, postgres: Postgres, home: Path) -> None:
     book = Path(__file__).with_name("playbook.yml")
     known = {
         "ansible_python_interpreter": sys.executable,
-        "ansible_hashi_vault_url": f"http://{server.address}",
-        "ansible_hashi_vault_token": server.root,
+        "ansible_hashi_vault_url": server.address,
+        "ansible_hashi_vault_token": ROOT_TOKEN,
         "database_port": postgres.port,
     }
     command = [programs / "ansible-playbook", "-i", "localhost,", "-e", json.dumps(known), book]
@@ -290,9 +290,9 @@ def main() -> None:
         github_address = github(folder, done)
         postgres, aws_address = Postgres(done), moto(moto_server, done)
         trusted = {"SSL_CERT_FILE": str(folder / "ca.pem")}
-        server = Server(binary, str(folder), "unsafe_allow_api_audit_creation = true\n", **trusted)
-        done.callback(server.stop)
-        client = hvac.Client(url=f"http://{server.address}", token=server.root)
+        (folder / "dev.hcl").write_text("unsafe_allow_api_audit_creation = true\n")
+        server = done.enter_context(dev_server(binary, folder, f"-config={folder}/dev.hcl", **trusted))
+        client = hvac.Client(url=server.address, token=ROOT_TOKEN)
         client.sys.create_or_update_policy("team", POLICY)
         kv(client)
         transit(client)

@@ -16,7 +16,7 @@ from command import Migrate, Report
 from content import MARKER, READ_ONLY
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
-from dev_server import DevServer, dev_server
+from launcher import DevServer, dev_server
 from main import data, same, stage
 
 KEY = ed25519.Ed25519PrivateKey.generate()

@@ -13,7 +13,7 @@ from typing import Any
 
 from application import ROLE_ID
 from content import MARKER
-from dev_server import ROOT_TOKEN, DevServer
+from launcher import ROOT_TOKEN, DevServer
 
 TIMEOUT_SECONDS = 3600
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import others
 from application import CARD, ROLE_ID
-from dev_server import DevServer
+from launcher import DevServer
 
 MARKER = "s3cr3t"
 UNUSED_URL = "https://127.0.0.1:1"

@@ -16,7 +16,7 @@ import application
 import content
 import others
 from command import Migrate, Report
-from dev_server import DevServer, dev_server
+from launcher import DevServer, dev_server
 
 
 @contextlib.contextmanager

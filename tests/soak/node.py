@@ -3,11 +3,14 @@
 import http.client
 import json
 import os
-import socket
 import struct
 import subprocess
+import sys
 import time
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import free_ports, spawn_node, wait_until_up  # noqa: E402
 
 WAIT_SECONDS = 60
 
@@ -15,20 +18,6 @@ WAIT_SECONDS = 60
 FREQUENT_SNAPSHOTS = """
   snapshot_threshold_bytes = 1048576
   trailing_logs            = 100
-"""
-CONFIG = """
-listener "tcp" {{
-  address         = "127.0.0.1:{api}"
-  cluster_address = "127.0.0.1:{peer}"
-  tls_disable     = true
-}}
-storage "raft" {{
-  path    = "{data}"
-  node_id = "soak"
-  {storage}
-}}
-api_addr     = "http://127.0.0.1:{api}"
-cluster_addr = "127.0.0.1:{peer}"
 """
 
 
@@ -40,22 +29,14 @@ def wait_for(what, condition):
         time.sleep(0.003)
 
 
-def free_ports():
-    with socket.socket() as api, socket.socket() as peer:
-        for listener in api, peer:
-            listener.bind(("127.0.0.1", 0))
-        return api.getsockname()[1], peer.getsockname()[1]
-
-
 class Node:
     def __init__(self, binary, directory, storage):
         self.binary, self.directory = binary, directory
-        self.port, peer = free_ports()
+        self.port, self.peer_port = free_ports(2)
+        self.storage = 'node_id = "soak"\n' + storage
         self.process = self.key = self.root = None
         self.skipped = self.requests = 0
         self.stopped_cpu_seconds = 0.0
-        config = CONFIG.format(api=self.port, peer=peer, data=directory / "data", storage=storage)
-        (directory / "server.hcl").write_text(config)
         (directory / "skipped").write_bytes(bytes(8))
         source = Path(__file__).with_name("skip.c")
         subprocess.run(["cc", "-shared", "-fPIC", "-o", directory / "skip.so", source], check=True)
@@ -66,10 +47,9 @@ class Node:
             "SKIP_FILE": str(self.directory / "skipped"),
             "AWS_EC2_METADATA_DISABLED": "true",
         }
-        command = [self.binary, "server", f"-config={self.directory}/server.hcl"]
-        with open(self.directory / "server.log", "ab") as log:
-            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-        wait_for("the listener", lambda: self.status("sys/seal-status") == 200)
+        ports = self.port, self.peer_port
+        self.process = spawn_node(self.binary, self.directory, ports, environment, self.storage)
+        wait_until_up(self.process, self.directory / "server.log", lambda: self.status("sys/seal-status") == 200)
         if self.key is None:
             keys = self.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
             self.key, self.root = keys["keys"][0], keys["root_token"]

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import http.client
 import json
-import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import free_ports, spawn_node  # noqa: E402
 
 T = TypeVar("T")
 
@@ -70,11 +73,7 @@ class Node:
         self.directory.mkdir(parents=True)
         self.data = self.directory / "data"
         self.log = self.directory / "server.log"
-        with socket.socket() as api, socket.socket() as peer:
-            api.bind(("127.0.0.1", 0))
-            peer.bind(("127.0.0.1", 0))
-            self.api_port: int = api.getsockname()[1]
-            self.peer_port: int = peer.getsockname()[1]
+        self.api_port, self.peer_port = free_ports(2)
         self.token = ""
         self.join: list[Node] = []
         self.storage_config = ""
@@ -89,32 +88,10 @@ class Node:
             f'retry_join {{ leader_peer_addr = "127.0.0.1:{other.peer_port}" }}\n'
             for other in self.join
         )
-        # The data path is relative, so that no file records where the directory was.
-        (self.directory / "server.hcl").write_text(f"""
-            listener "tcp" {{
-              address = "127.0.0.1:{self.api_port}"
-              cluster_address = "127.0.0.1:{self.peer_port}"
-              tls_disable = true
-            }}
-            storage "raft" {{
-              path = "data"
-              node_id = "{self.name}"
-              {joins}{self.storage_config}
-            }}
-            api_addr = "http://127.0.0.1:{self.api_port}"
-            cluster_addr = "127.0.0.1:{self.peer_port}"
-            {self.extra_config}
-        """)
+        storage = f'node_id = "{self.name}"\n{joins}{self.storage_config}'
+        ports = self.api_port, self.peer_port
         self.binary = binary
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                [binary, "server", "-config=server.hcl"],
-                cwd=self.directory,
-                env=self.environment,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
+        self.process = spawn_node(binary, self.directory, ports, self.environment, storage, self.extra_config)
         return self.process
 
     def start(self, binary: Path) -> None:

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from dev_server import ROOT_TOKEN, DevServer, dev_server
+from launcher import ROOT_TOKEN, DevServer, dev_server
 
 GUIDE = Path(__file__).resolve().parents[3] / "docs/auth/oidc.md"
 CLIENT_SECRET = "a secret: with+symbols&%"

@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from dev_server import DevServer, dev_server
+from launcher import DevServer, dev_server
 from openapi_spec_validator import OpenAPIV30SpecValidator
 
 DOCUMENT = "sys/internal/specs/openapi"

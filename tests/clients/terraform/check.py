@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import services
-from dev_server import ROOT_TOKEN, DevServer, dev_server
+from launcher import ROOT_TOKEN, DevServer, dev_server
 
 # The pki resources that perform an action once.
 PKI_ACTIONS = {

@@ -1,0 +1,160 @@
+"""Starts servers on loopback for the Python test scripts. The binary may be Tenure's of any
+release, and for a development server also Vault's or OpenBao's."""
+
+import contextlib
+import json
+import os
+import re
+import socket
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+ROOT_TOKEN = "root"
+# Upper bound for every wait. Debug builds on a busy machine are slow.
+TIMEOUT_SECONDS = 120
+
+Command = Sequence[str | Path]
+Process = subprocess.Popen[bytes]
+
+
+def check(condition: object, message: object) -> None:
+    """Fails with `message` unless `condition` is true."""
+    if not condition:
+        raise AssertionError(message)
+
+
+def free_ports(count: int) -> list[int]:
+    """Returns distinct loopback ports that are unused now."""
+    with contextlib.ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [listener.getsockname()[1] for listener in listeners]
+
+
+def spawn(command: Command, log: Path, environment: Mapping[str, str] | None, cwd: Path | None = None) -> Process:
+    """Starts a process that appends its output to `log`. The caller must stop it."""
+    with log.open("ab") as output:
+        return subprocess.Popen(
+            command, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+        )
+
+
+def wait_until_up(process: Process, log: Path, is_up: Callable[[], bool]) -> None:
+    """Waits for `is_up`. Fails with the end of the log if the process exits or time runs out."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not is_up():
+        if process.poll() is not None or time.monotonic() > deadline:
+            raise AssertionError(f"the server did not start:\n{log.read_text(errors='replace')[-4000:]}")
+        time.sleep(0.02)
+
+
+@contextlib.contextmanager
+def running(
+    command: Command, log: Path, environment: Mapping[str, str] | None, is_up: Callable[[], bool]
+) -> Iterator[None]:
+    """Runs a server for the duration of the block, which starts when `is_up` is true."""
+    process = spawn(command, log, environment)
+    try:
+        wait_until_up(process, log, is_up)
+        yield
+    finally:
+        process.terminate()
+        try:
+            process.wait(TIMEOUT_SECONDS)
+        finally:
+            process.kill()
+
+
+def spawn_node(
+    binary: str | Path,
+    directory: Path,
+    ports: tuple[int, int],
+    environment: Mapping[str, str],
+    storage: str,
+    extra: str = "",
+) -> Process:
+    """Starts a Raft node without TLS on its API and peer ports, with `server.hcl`, `server.log` and
+    `data` in `directory`. `storage` and `extra` are lines for the storage stanza and the top level."""
+    api, peer = ports
+    # The data path is relative, so that no file records where the directory was.
+    (directory / "server.hcl").write_text(f"""
+        listener "tcp" {{
+          address = "127.0.0.1:{api}"
+          cluster_address = "127.0.0.1:{peer}"
+          tls_disable = true
+        }}
+        storage "raft" {{
+          path = "data"
+          {storage}
+        }}
+        api_addr = "http://127.0.0.1:{api}"
+        cluster_addr = "127.0.0.1:{peer}"
+        {extra}
+    """)
+    command = [os.path.abspath(binary), "server", "-config=server.hcl"]
+    return spawn(command, directory / "server.log", environment, cwd=directory)
+
+
+class DevServer:
+    """Sends requests with the root token."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+        self.address = f"http://127.0.0.1:{port}"
+
+    def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+        """Returns the status and the JSON body, or None if the body is not JSON."""
+        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        request = urllib.request.Request(
+            f"{self.address}/v1/{path}",
+            data=None if body is None else json.dumps(body).encode(),
+            headers={"X-Vault-Token": ROOT_TOKEN, "Content-Type": content_type},
+            method=method,
+        )
+        try:
+            response = urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS)
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            text = response.read()
+            return response.status, json.loads(text) if text.startswith(b"{") else None
+
+    def call(self, method: str, path: str, body: Any = None) -> Any:
+        """Returns the body of a request that must succeed."""
+        status, response = self.request(method, path, body)
+        if status >= 300:
+            raise AssertionError(f"{method} {path}: {status} {response}")
+        return response
+
+    def is_ready(self) -> bool:
+        try:
+            return self.request("GET", "sys/mounts/secret")[0] == 200
+        except OSError:
+            return False
+
+
+@contextlib.contextmanager
+def dev_server(binary: str, home: Path, *arguments: str, **variables: str) -> Iterator[DevServer]:
+    """Runs a development server with these extra arguments and environment variables."""
+    server = DevServer(*free_ports(1))
+    command = [binary, "server", "-dev", "-dev-no-store-token", f"-dev-root-token-id={ROOT_TOKEN}"]
+    command += [f"-dev-listen-address=127.0.0.1:{server.port}", *arguments]
+    environment = dict(os.environ, HOME=str(home), TMPDIR=str(home), **variables)
+    with running(command, home / "server.log", environment, server.is_ready):
+        yield server
+
+
+@contextlib.contextmanager
+def dev_cluster(binary: str, home: Path) -> Iterator[tuple[dict[str, int], str]]:
+    """Runs `tenure server -dev-cluster`. Yields the process ID of each node by URL, and the unseal key."""
+    log = home / "cluster.log"
+    command = [binary, "server", "-dev-cluster", f"-dev-listen-address=127.0.0.1:{free_ports(1)[0]}"]
+    environment = dict(os.environ, HOME=str(home), TMPDIR=str(home))
+    with running(command, log, environment, lambda: "Ctrl-C" in log.read_text()):
+        banner = log.read_text()
+        nodes = {url: int(pid) for url, pid in re.findall(r"(\S+)  pid (\d+)", banner)}
+        yield nodes, re.findall(r"Unseal key: (\S+)", banner)[0]
