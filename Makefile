@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -74,7 +74,14 @@ endif
 test-unit: ## the unit tests only; needs neither Python nor a database
 	.ci/nextest --lib
 
-test-slow: test-setup ## the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
+# A target with the comment `#: S=NAME` is a suite, and one with `#: B=NAME` is a benchmark.
+suite: ## a suite that `make test` leaves out: `make suite S=upgrade`; without S, lists them
+	@target=$$(.ci/find-target suite S '$(S)') && $(MAKE) --no-print-directory "$$target"
+
+benchmark: ## a benchmark, on a release build: `make benchmark B=compare`; without B, lists them
+	@target=$$(.ci/find-target benchmark B '$(B)') && $(MAKE) --no-print-directory "$$target"
+
+test-slow: test-setup #: S=slow the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
 	$(CARGO) build --locked --workspace --all-targets
 	TENURE_TEST_SLOW=1 .ci/nextest --profile slow
 
@@ -82,39 +89,39 @@ test-setup:
 	.ci/setup --tests >/dev/null
 	.ci/test-tools
 
-test-upgrade: build ## rolling upgrades from earlier releases, which it builds, and their clients afterwards
+test-upgrade: build #: S=upgrade rolling upgrades from earlier releases, which it builds, and their clients afterwards
 	tests/upgrade/run $(TENURE) $(RELEASES)
 
-test-dist: dist ## the quick start from the tarball, the Debian package and `cargo install`
+test-dist: dist #: S=dist the quick start from the tarball, the Debian package and `cargo install`
 	tests/dist/run $(DIST)
 
-test-clients: build ## third-party clients, such as OpenTofu with the Vault provider; needs micromamba
+test-clients: build #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)
 
-test-migrate: build test-setup ## `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
+test-migrate: build test-setup #: S=migrate `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
 	tests/migrate/run $(TENURE)
 
-test-helm: build ## lint the Helm chart, and check what it renders; needs Helm 3 or micromamba
+test-helm: build #: S=helm lint the Helm chart, and check what it renders; needs Helm 3 or micromamba
 	tests/helm/run $(TENURE)
 
-test-kubernetes: ## the chart on a real Kubernetes under load: restarts, upgrades, faults, restore; needs root
+test-kubernetes: #: S=kubernetes the chart on a real Kubernetes under load: restarts, upgrades, faults, restore; needs root
 	$(CARGO) build --locked -p tenure-cli -p tenure-tests --bin tenure --bin kubernetes_load
 	tests/kubernetes/run $(STEPS)
 
-test-monitoring: build ## the alert rules with promtool, and the dashboard against a real Prometheus
+test-monitoring: build #: S=monitoring the alert rules with promtool, and the dashboard against a real Prometheus
 	tests/monitoring/run $(TENURE)
 
-test-postgres-18: ## the database tests on PostgreSQL 18; needs micromamba
+test-postgres-18: #: S=postgres-18 the database tests on PostgreSQL 18; needs micromamba
 	tests/postgres-18
 
-test-mysql-8: test-setup ## the MySQL tests on MySQL 8.4 instead of MariaDB; needs micromamba
+test-mysql-8: test-setup #: S=mysql-8 the MySQL tests on MySQL 8.4 instead of MariaDB; needs micromamba
 	tests/mysql-8
 
-test-liveness: ## 20 seeds of slow, hung and paused nodes, with safety and liveness checks
+test-liveness: #: S=liveness 20 seeds of slow, hung and paused nodes, with safety and liveness checks
 	$(CARGO) build --locked --workspace --all-targets
 	TENURE_TEST_SLOW=1 .ci/nextest --test e2e --run-ignored only liveness::
 
-test-soak: build ## 90 simulated days, idle and busy: memory, disk and CPU must not grow
+test-soak: build #: S=soak 90 simulated days, idle and busy: memory, disk and CPU must not grow
 	.ci/isolated tests/soak/run $(TENURE)
 
 conformance: build ## the HTTP API against the conformance suite, with totals
@@ -132,7 +139,7 @@ test-deploy: ## the manifests of deploy/ against the Kubernetes schemas
 test-proto: ## lint the proto files, and check for breaking changes
 	.ci/buf
 
-docs: ## regenerate the reference pages and the tables of tests in docs/
+docs: ## regenerate the generated pages in docs/
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-proto --test reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-backends --test docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test template_docs
@@ -160,65 +167,65 @@ check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
 	.ci/deny
 
-bench-compare: bench-build ## common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (about 15 minutes)
+bench-compare: bench-build #: B=compare common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (about 15 minutes)
 	$(BENCH) compare --page docs/benchmarks.md --openbao "$$(.ci/bao)" \
 	  $(addprefix --vault=,$(shell command -v vault)) $(addprefix --etcd=,$(shell command -v etcd))
 
-bench-growth: bench-build ## a million tokens: throughput, memory, disk, recovery; rewrites docs/operations/sizing.md (about 5 minutes)
+bench-growth: bench-build #: B=growth a million tokens: throughput, memory, disk, recovery; rewrites docs/operations/sizing.md (about 5 minutes)
 	$(BENCH) growth --page docs/operations/sizing.md
 
-bench: bench-build ## operations a second: Tenure, the bare stack under it, OpenBao (about 40 minutes)
+bench: bench-build #: B=operations operations a second: Tenure, the bare stack under it, OpenBao (about 40 minutes)
 	$(BENCH) operations --openbao "$$(.ci/bao)"
 
-bench-quick: bench-build ## the same for three nodes and 64 clients only (about 5 minutes)
+bench-quick: bench-build #: B=quick operations a second, for three nodes and 64 clients only (about 5 minutes)
 	$(BENCH) operations --nodes 3 --clients 64 --rounds 2 --seconds 2 --openbao "$$(.ci/bao)"
 
-bench-failover: bench-build ## the gap in writes when the active node is killed with SIGKILL
+bench-failover: bench-build #: B=failover the gap in writes when the active node is killed with SIGKILL
 	$(BENCH) failover
 
-bench-fleet: bench-build ## 10,000 clients with streams: memory, idle CPU, and resuming after a leader kill (about 3 minutes)
+bench-fleet: bench-build #: B=fleet 10,000 clients with streams: memory, idle CPU, and resuming after a leader kill (about 3 minutes)
 	$(BENCH) fleet
 
-bench-ready: bench-build ## time to ready with 1,000 and with 200,000 live leases: fails when it grows
+bench-ready: bench-build #: B=ready time to ready with 1,000 and with 200,000 live leases: fails when it grows
 	$(BENCH) ready
 
-bench-tree: bench-build ## trees and prefixes of 10,000 and 100,000 revoked at once, and their clean-up (about 5 minutes)
+bench-tree: bench-build #: B=tree trees and prefixes of 10,000 and 100,000 revoked at once, and their clean-up (about 5 minutes)
 	$(BENCH) tree --openbao "$$(.ci/bao)"
 
-bench-expiry: bench-build ## 10,000 and 50,000 tokens and leases that are due at once (about 5 minutes)
+bench-expiry: bench-build #: B=expiry 10,000 and 50,000 tokens and leases that are due at once (about 5 minutes)
 	$(BENCH) expiry --openbao "$$(.ci/bao)"
 
-bench-database: bench-build ## 10,000 database users due at once, and 100,000 while the database is down for a day (about 20 minutes)
+bench-database: bench-build #: B=database 10,000 database users due at once, and 100,000 while the database is down for a day (about 20 minutes)
 	$(BENCH) database
 
-bench-agent: bench-build ## `tenure agent` beside `bao agent`: latency, rates, memory, how long it serves revoked secrets (about 2 minutes)
+bench-agent: bench-build #: B=agent `tenure agent` beside `bao agent`: latency, rates, memory, how long it serves revoked secrets (about 2 minutes)
 	$(BENCH) agent --openbao "$$(.ci/bao)"
 
-bench-transit: bench-build ## encryptions by one node and by three: fails if a request is forwarded
+bench-transit: bench-build #: B=transit encryptions by one node and by three: fails if a request is forwarded
 	$(BENCH) transit
 
-bench-pki: bench-build ## P-256 certificates issued beside OpenBao, and a CRL of 100,000 entries (about 3 minutes)
+bench-pki: bench-build #: B=pki P-256 certificates issued beside OpenBao, and a CRL of 100,000 entries (about 3 minutes)
 	$(BENCH) pki --openbao "$$(.ci/bao)"
 
-bench-steady: bench-build ## ten minutes of full load: fails on a spurious election
+bench-steady: bench-build #: B=steady ten minutes of full load: fails on a spurious election
 	$(BENCH) steady
 
 # Neither has failpoints: the harness, as the bench uses it, is without its default features.
 bench-build:
 	$(CARGO) build --locked --release -p tenure-cli -p tenure-bench
 
-agent-full: build ## an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
+agent-full: build #: S=agent-full an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored --nocapture \
 	  renewal::leases_survive_failover ten_thousand_tokens_survive_failover
 
-core-full: ## the tests of the core that make test leaves out: a tree of 100,000 tokens, a million ciphertexts
+core-full: #: S=core-full the tests of the core that make test leaves out: a tree of 100,000 tokens, a million ciphertexts
 	$(CARGO) test --locked --release -p tenure-core -- --ignored
 
-policies-full: ## policies against their naive model, 10,000,000 triples
+policies-full: #: S=policies-full policies against their naive model, 10,000,000 triples
 	TENURE_POLICY_TRIPLES=10000000 $(CARGO) test --locked -p tenure-core policy
 
-faults-full: test-setup ## the crash tests at full scale (hours)
+faults-full: test-setup #: S=faults-full the crash tests at full scale (hours)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests
 
-snapshot-memory-full: ## memory of snapshots at 5 GiB of state
+snapshot-memory-full: #: S=snapshot-memory-full memory of snapshots at 5 GiB of state
 	TENURE_SNAPSHOT_MIB=5120 $(CARGO) test --locked -p tenure-raft --test snapshot_memory -- --nocapture
