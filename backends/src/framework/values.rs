@@ -323,7 +323,7 @@ pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'
     let read = Reader::read(text, DATA_BOUNDS, |reader| {
         reader.object(|reader, name| {
             let value = reader.value()?;
-            match declared.iter().find(|field| field.has_name(name)) {
+            match declared.iter().find(|field| field.has_name(&name)) {
                 Some(field) => parameters.push_normalized(
                     name,
                     expand_list(field, value),
