@@ -1,4 +1,5 @@
-//! Collects results as Markdown tables and missed targets, and writes the tables into a page.
+//! Collects results as Markdown tables, and writes them into a page. A missed target fails the run,
+//! and never appears in a table.
 
 pub mod chart;
 
@@ -39,14 +40,12 @@ impl Report {
         }
     }
 
-    /// Records whether the row `name` met a target, and returns the target's cell.
-    pub fn target(&mut self, name: &str, target: &str, is_met: bool) -> String {
-        if is_met {
-            return target.to_owned();
+    /// Records whether the row `name` met a target.
+    pub fn check_target(&mut self, name: &str, target: &str, is_met: bool) {
+        if !is_met {
+            let table = self.tables.last().map_or("", |(table, _)| table);
+            self.missed.push(format!("{table}, {name}: {target}"));
         }
-        let table = self.tables.last().map_or("", |(table, _)| table);
-        self.missed.push(format!("{table}, {name}: {target}"));
-        format!("{target}, **missed**")
     }
 
     /// Replaces the tables in `page`, if one is given, and checks the targets.
@@ -120,6 +119,21 @@ mod tests {
             Ok(page("\n\nnew\n\n"))
         );
         assert!(replace_table(&page(""), "c", "").is_err());
+    }
+
+    #[test]
+    fn a_missed_target_fails_the_run_and_stays_out_of_the_table() {
+        let mut report = Report::default();
+        report.start_table("plain", &["Workload", "Ratio"]);
+        report.check_target("read", "8×", true);
+        report.check_target("write", "6×", false);
+        report.add_row(&["write", "5.0×"]);
+        assert_eq!(
+            report.tables[0].1,
+            "| Workload | Ratio |\n| --- | --: |\n| write | 5.0× |\n"
+        );
+        let error = report.finish(None).unwrap_err();
+        assert_eq!(error, "missed targets:\nplain, write: 6×");
     }
 
     #[test]

@@ -79,13 +79,10 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 
     let mut report = Report::default();
     let tokens = format!("{} tokens", format_count(arguments.tokens.into()));
-    report.start_table(
-        "growth",
-        &["Measurement", "Nearly empty", &tokens, "Target"],
-    );
+    report.start_table("growth", &["Measurement", "Nearly empty", &tokens]);
     let mut row = |name: &str, [empty, full]: [String; 2], target: &str, is_met: bool| {
-        let target = report.target(name, target, is_met);
-        report.add_row(&[name, &empty, &full, &target]);
+        report.check_target(name, target, is_met);
+        report.add_row(&[name, &empty, &full]);
     };
     let fifth = rates.len().div_ceil(5);
     let mean = |rates: &[f64]| rates.iter().sum::<f64>() / fifth as f64;
@@ -140,12 +137,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     row("Failed requests", cells, "0", failures == [0, 0]);
     // This step is last, so that the other rows are printed even if it fails.
     let catch_up = format!("{:.0} s", add_node(&mut tenure).await?.as_secs_f64());
-    row(
-        "A new node becomes a voter",
-        ["–".to_owned(), catch_up],
-        "–",
-        true,
-    );
+    report.add_row(&["A new node becomes a voter", "–", &catch_up]);
     report.finish(arguments.page.as_deref())
 }
 

@@ -132,12 +132,7 @@ pub async fn run(
     report: &mut Report,
 ) -> Outcome<()> {
     let mut servers = Servers::start(arguments, setup, dir).await?;
-    let columns = [
-        &["Workload"],
-        &servers.names[..],
-        &["HTTP ÷ faster other", "Target"],
-    ]
-    .concat();
+    let columns = [&["Workload"], &servers.names[..], &["HTTP ÷ faster other"]].concat();
     let table = match setup {
         Setup::Plain => "plain",
         Setup::Secure => "secure",
@@ -153,7 +148,7 @@ pub async fn run(
         };
         let mut cells = vec![name.clone()];
         cells.extend(samples.iter().map(|sample| format_sample(sample.as_ref())));
-        cells.extend(compare(&name, &samples, target, report));
+        cells.push(compare(&name, &samples, target, report));
         report.add_row(&cells);
         let rate = |sample: &Option<Sample>| sample.as_ref().map_or(0.0, |sample| sample.rate);
         bars.push((name, samples.iter().map(rate).collect()));
@@ -170,23 +165,16 @@ pub async fn run(
     Ok(())
 }
 
-/// Returns the cells that compare Tenure over HTTP with the faster other server.
-fn compare(
-    name: &str,
-    samples: &[Option<Sample>],
-    target: f64,
-    report: &mut Report,
-) -> [String; 2] {
+/// Returns the ratio of Tenure's rate over HTTP to the faster other server's, and checks the targets.
+fn compare(name: &str, samples: &[Option<Sample>], target: f64, report: &mut Report) -> String {
     let others = samples.iter().skip(2).flatten();
     let best = others.max_by(|a, b| a.rate.total_cmp(&b.rate));
     let (Some(Some(tenure)), Some(best)) = (samples.first(), best) else {
-        return ["–", "–"].map(str::to_owned);
+        return "–".to_owned();
     };
     let ratio = tenure.rate / best.rate;
     let is_met = ratio >= target && tenure.failures == 0;
-    let mut cell = report.target(name, &format!("{target}×"), is_met);
-    if tenure.p99_ms * P99_TARGET > best.p99_ms {
-        cell = format!("{cell}; {}", report.target(name, "p99", false));
-    }
-    [format!("{ratio:.1}×"), cell]
+    report.check_target(name, &format!("{target}×"), is_met);
+    report.check_target(name, "p99", tenure.p99_ms * P99_TARGET <= best.p99_ms);
+    format!("{ratio:.1}×")
 }

@@ -44,7 +44,7 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
         None => None,
     };
     let (clients, window) = (arguments.clients, arguments.window());
-    let columns = ["Call", "Tenure", "Bare stack", "etcd", "Ratio", "Target"];
+    let columns = ["Call", "Tenure", "Bare stack", "etcd", "Tenure ÷ etcd"];
     report.start_table("stores", &columns);
     for (operation, node, target) in ROWS {
         // Tenure goes first, and the bare stack writes as many keys and bytes as Tenure did.
@@ -92,15 +92,17 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
 fn add_row(report: &mut Report, name: &str, samples: &[Option<Sample>], target: Target) {
     let mut cells = vec![name.to_owned()];
     cells.extend(samples.iter().map(|sample| format_sample(sample.as_ref())));
-    let (other, other_name, least) = match target {
-        Target::BareStack(least) => (samples.get(1), "bare stack", least),
-        Target::Etcd(least) => (samples.get(2), "etcd", least),
-    };
-    if let (Some(Some(tenure)), Some(Some(other))) = (samples.first(), other) {
-        let ratio = tenure.rate / other.rate;
-        let is_met = ratio >= least && tenure.failures == 0;
-        cells.push(format!("{ratio:.2}×"));
-        cells.push(report.target(name, &format!("{least}× {other_name}"), is_met));
-    }
+    let sample = |system: usize| samples.get(system).and_then(Option::as_ref);
+    let ratio_to = |system: usize| Some(sample(0)?.rate / sample(system)?.rate);
+    cells.push(ratio_to(2).map_or("–".to_owned(), |ratio| format!("{ratio:.2}×")));
     report.add_row(&cells);
+
+    let (other, other_name, least) = match target {
+        Target::BareStack(least) => (1, "bare stack", least),
+        Target::Etcd(least) => (2, "etcd", least),
+    };
+    if let (Some(tenure), Some(ratio)) = (sample(0), ratio_to(other)) {
+        let is_met = ratio >= least && tenure.failures == 0;
+        report.check_target(name, &format!("{least}× {other_name}"), is_met);
+    }
 }
