@@ -146,7 +146,7 @@ impl Checker<'_> {
         (method, body): EncodedCall,
         metadata: MetadataMap,
     ) -> Result<Response<Bytes>, String> {
-        let response = raw::call_with(
+        let response = raw_grpc::call_with(
             &self.app.channel,
             method,
             body,
@@ -155,7 +155,7 @@ impl Checker<'_> {
         )
         .await;
         response.map_err(|status| {
-            let reason = raw::details(&status).unwrap_or_default().0;
+            let reason = raw_grpc::details(&status).unwrap_or_default().0;
             format!("{reason}: {}", status.message())
         })
     }
