@@ -10,13 +10,12 @@ use aws_lc_rs::{
     signature::{self, ParsedPublicKey, UnparsedPublicKey, VerificationAlgorithm},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use der::{Encode, asn1::UintRef};
 use serde_json::Value;
 use tenure_core::request_error::RequestError;
 
 use crate::{
     limits::JWT_KEYS_MAX,
-    x509::{certificate::Certificate, pem},
+    x509::{asn1, certificate::Certificate, pem},
 };
 
 /// The supported signature algorithms. All are asymmetric, and each accepts only its own type of
@@ -70,8 +69,7 @@ impl PublicKey {
         let key = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
             ("RSA", _) => {
                 let (modulus, exponent) = (bytes("n")?, bytes("e")?);
-                let integers = vec![UintRef::new(&modulus).ok()?, UintRef::new(&exponent).ok()?];
-                integers.to_der().ok()?
+                asn1::sequence(&[&asn1::integer(&modulus), &asn1::integer(&exponent)])
             }
             // An uncompressed curve point.
             ("EC", Some("P-256" | "P-384" | "P-521")) => {

@@ -117,6 +117,26 @@ pub(crate) fn parse_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
     Element::parse(der)?.children(SEQUENCE)
 }
 
+/// Returns the big-endian bytes of each number in a sequence of non-negative integers.
+pub(crate) fn parse_integers(der: &[u8]) -> Option<Vec<&[u8]>> {
+    let numbers = parse_sequence(der)?.into_iter().map(|number| {
+        let content = number.content_of(INTEGER)?;
+        matches!(content, [..0x80, ..]).then(|| without_leading_zeros(content))
+    });
+    numbers.collect()
+}
+
+/// Returns the algorithm-specific private key inside a PKCS #8 structure.
+pub(crate) fn inner_private_key(pkcs8: &[u8]) -> Option<&[u8]> {
+    // The key follows the version and the algorithm.
+    parse_sequence(pkcs8)?.get(2)?.content_of(OCTET_STRING)
+}
+
+/// Returns the algorithm-specific public key inside a SubjectPublicKeyInfo.
+pub(crate) fn inner_public_key(info: &[u8]) -> Option<&[u8]> {
+    parse_sequence(info)?.get(1)?.bits()
+}
+
 /// Encodes an element whose content is the concatenation of `parts`.
 pub(crate) fn element(tag: u8, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.as_ref().len()).sum();
@@ -168,14 +188,25 @@ pub(crate) fn oid(oid: &ObjectIdentifier) -> Vec<u8> {
 /// Encodes Unix seconds as RFC 5280 requires: UTCTime before 2050, and GeneralizedTime from then
 /// on. Returns `None` after the year 9999.
 pub(crate) fn time(seconds: u64) -> Option<Vec<u8>> {
-    let time = DateTime::from_unix_duration(Duration::from_secs(seconds)).ok()?;
-    let (year, month, day) = (time.year(), time.month(), time.day());
-    let (hour, minutes, seconds) = (time.hour(), time.minutes(), time.seconds());
-    let text = format!("{year}{month:02}{day:02}{hour:02}{minutes:02}{seconds:02}Z");
-    Some(match year < 2050 {
+    let text = time_text(seconds)?;
+    Some(match text.as_str() < "2050" {
         true => element(UTC_TIME, &[text.get(2..)?]),
         false => element(GENERALIZED_TIME, &[text]),
     })
+}
+
+/// Encodes Unix seconds as a GeneralizedTime. Returns `None` after the year 9999.
+pub(crate) fn generalized_time(seconds: u64) -> Option<Vec<u8>> {
+    Some(element(GENERALIZED_TIME, &[time_text(seconds)?]))
+}
+
+fn time_text(seconds: u64) -> Option<String> {
+    let time = DateTime::from_unix_duration(Duration::from_secs(seconds)).ok()?;
+    let (year, month, day) = (time.year(), time.month(), time.day());
+    let (hour, minutes, seconds) = (time.hour(), time.minutes(), time.seconds());
+    Some(format!(
+        "{year}{month:02}{day:02}{hour:02}{minutes:02}{seconds:02}Z"
+    ))
 }
 
 /// Encodes an X.509 extension with the given encoded value.

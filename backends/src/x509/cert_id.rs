@@ -51,7 +51,7 @@ impl<'a> CertId<'a> {
         Some(sequence(&[
             &sequence(&[&asn1::oid(&rfc5912::ID_SHA_1), NULL]),
             &hash(certificate.issuer),
-            &hash(key_bits(issuer)?),
+            &hash(asn1::inner_public_key(issuer.public_key)?),
             certificate.encoded_serial.der,
         ]))
     }
@@ -60,10 +60,7 @@ impl<'a> CertId<'a> {
     pub fn names(&self, issuer: &Certificate<'_>) -> bool {
         let hash = |bytes| digest::digest(self.hash, bytes);
         hash(issuer.subject).as_ref() == self.name_hash
-            && key_bits(issuer).is_some_and(|key| hash(key).as_ref() == self.key_hash)
+            && asn1::inner_public_key(issuer.public_key)
+                .is_some_and(|key| hash(key).as_ref() == self.key_hash)
     }
-}
-
-fn key_bits<'a>(certificate: &Certificate<'a>) -> Option<&'a [u8]> {
-    asn1::parse_sequence(certificate.public_key)?.get(1)?.bits()
 }

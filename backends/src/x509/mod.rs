@@ -1,10 +1,12 @@
-//! The X.509 formats that the pki engine and the cert auth method share.
+//! DER, PEM and the X.509 formats, for every backend that handles certificates or keys.
 //!
 //! **Invariant:** a restriction that cannot be parsed is never reported as absent.
 
 pub(crate) mod asn1;
 pub(crate) mod cert_id;
 pub(crate) mod certificate;
+pub(crate) mod crl;
+pub(crate) mod decimal;
 pub(crate) mod name;
 pub(crate) mod name_constraints;
 pub(crate) mod pem;

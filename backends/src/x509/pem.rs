@@ -53,6 +53,11 @@ pub(crate) fn encode(label: &str, der: &[u8]) -> String {
     text
 }
 
+/// Like [`encode`], with the final newline that OpenSSL writes.
+pub(crate) fn encode_file(label: &str, der: &[u8]) -> String {
+    encode(label, der) + "\n"
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -183,6 +183,7 @@ pub(super) fn extension_text(value: &[u8]) -> Option<String> {
     Element::parse(value).and_then(name::decode_string)
 }
 
+/// Returns a serial number in its stored form, in which zero has no bytes.
 pub(super) fn without_leading_zeros(number: &[u8]) -> &[u8] {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     &number[zeros..]
@@ -190,21 +191,5 @@ pub(super) fn without_leading_zeros(number: &[u8]) -> &[u8] {
 
 /// Formats a big-endian serial number in decimal, as Vault does.
 pub(super) fn decimal(serial: &[u8]) -> String {
-    // The least significant digit comes first.
-    let mut digits = vec![0_u32];
-    for byte in serial {
-        let mut carry = u32::from(*byte);
-        for digit in &mut digits {
-            carry += *digit * 256;
-            (*digit, carry) = (carry % 10, carry / 10);
-        }
-        while carry > 0 {
-            digits.push(carry % 10);
-            carry /= 10;
-        }
-    }
-    let digits = digits.into_iter().rev();
-    digits
-        .filter_map(|digit| char::from_digit(digit, 10))
-        .collect()
+    crate::x509::decimal::format(serial).to_string()
 }

@@ -1,5 +1,4 @@
-//! Extracts the serial numbers and dates from a CRL, and checks its signature. `x509-cert` cannot
-//! read version 1 CRLs, which `openssl ca -gencrl` writes by default.
+//! Extracts the serial numbers and dates from a CRL, and checks its signature.
 
 use prost::Message;
 use zeroize::Zeroizing;
@@ -8,11 +7,7 @@ use super::certificate::{Bundle, Certificate, without_leading_zeros};
 use crate::{
     external_call::Computation,
     limits::CERT_SERIAL_BYTES_MAX,
-    x509::{
-        asn1::{self, Element, GENERALIZED_TIME, INTEGER, SEQUENCE, UTC_TIME, constructed},
-        certificate::{Extensions, Signed},
-        pem,
-    },
+    x509::{asn1::Element, crl::Crl, pem},
 };
 
 /// Parses an encoded [`CrlFile`] into an encoded [`ParsedCrl`], or into nothing if it is malformed.
@@ -98,35 +93,20 @@ fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
     (!crls.is_empty()).then_some(all)
 }
 
-/// Adds a `CertificateList`, as defined in section 5.1 of RFC 5280.
 fn add_crl(der: &[u8], trusted: &[Certificate<'_>], all: &mut ParsedCrl) -> Option<()> {
-    let signed = Signed::parse(der)?;
-    let mut fields = asn1::parse_sequence(signed.body)?.into_iter().peekable();
-    let _version = fields.next_if(|field| field.tag == INTEGER);
-    let (_algorithm, issuer) = (fields.next()?, fields.next()?);
-    all.this_update = all.this_update.max(fields.next()?.time()?);
-    if let Some(time) = fields.next_if(|field| matches!(field.tag, UTC_TIME | GENERALIZED_TIME)) {
-        all.next_update = all.next_update.into_iter().chain([time.time()?]).min();
-    }
-    let entries = match fields.next_if(|field| field.tag == SEQUENCE) {
-        Some(list) => list.children(SEQUENCE)?,
-        None => Vec::new(),
-    };
-    let extensions = match fields.collect::<Vec<_>>()[..] {
-        [] => Extensions::default(),
-        [list] => Extensions::parse(list.content_of(constructed(0))?)?,
-        _ => return None,
-    };
-    all.scope.extend(issuer.der);
-    let critical = extensions.0.iter().filter(|one| one.is_critical);
+    let crl = Crl::parse(der)?;
+    all.this_update = all.this_update.max(crl.this_update);
+    all.next_update = all.next_update.into_iter().chain(crl.next_update).min();
+    all.scope.extend(crl.issuer);
+    let critical = crl.extensions.0.iter().filter(|one| one.is_critical);
     all.scope.extend(critical.flat_map(|one| one.der));
     let signer = (trusted.iter())
-        .find(|ca| ca.is_ca() && ca.fields.subject == issuer.der && ca.has_signed(&signed));
+        .find(|ca| ca.is_ca() && ca.fields.subject == crl.issuer && ca.has_signed(&crl.signed));
     all.is_verified &= signer.is_some();
-    let key = (extensions.authority_key_id()).or(signer.map(|ca| ca.fields.public_key));
+    let key = (crl.extensions.authority_key_id()).or(signer.map(|ca| ca.fields.public_key));
     all.signer.extend(key.unwrap_or_default());
-    for entry in entries {
-        let serial = entry.children(SEQUENCE)?.first()?.content_of(INTEGER)?;
+    for entry in crl.entries {
+        let serial = entry.serial.content;
         if serial.len() > CERT_SERIAL_BYTES_MAX {
             return None;
         }

@@ -247,11 +247,6 @@ fn stored(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> 
     Ok(Reply::json(data.to_string()))
 }
 
-/// Encodes PEM with a final newline, as the paths under `issuer/` return it.
-fn pem_file(label: &str, der: &[u8]) -> String {
-    pem::encode(label, der) + "\n"
-}
-
 /// Returns the issuer in the path. Terraform recognizes a deleted one by [`NO_SUCH_ISSUER`].
 fn issuer_in_path(request: &Request<'_>, config: &Config) -> Result<Issuer, RequestError> {
     match request.segment("issuer_ref") {
@@ -263,13 +258,16 @@ fn issuer_in_path(request: &Request<'_>, config: &Config) -> Result<Issuer, Requ
 fn issuer(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let issuer = issuer_in_path(request, &config)?;
-    let text = pem_file(CERTIFICATE, &issuer.certificate);
+    let text = pem::encode_file(CERTIFICATE, &issuer.certificate);
     Ok(match format {
         Der => Reply::raw(CERTIFICATE_DER, issuer.certificate),
         Pem => Reply::raw(CERTIFICATE_PEM, text.into_bytes()),
         Json => {
             let chain = issuer.ca_chain(request)?;
-            let chain: Vec<_> = chain.iter().map(|der| pem_file(CERTIFICATE, der)).collect();
+            let chain: Vec<_> = chain
+                .iter()
+                .map(|der| pem::encode_file(CERTIFICATE, der))
+                .collect();
             let data = json!({
                 "certificate": text,
                 "ca_chain": chain,
@@ -308,7 +306,7 @@ fn issuer_crl(
     let der = crl::fetch(request, &config, &issuer, kind)?;
     Ok(match format {
         Der => Reply::raw(CRL_DER, der),
-        Pem => Reply::raw(CRL_PEM, pem_file(crl::PEM_LABEL, &der).into_bytes()),
-        Json => Reply::json(json!({ "crl": pem_file(crl::PEM_LABEL, &der) }).to_string()),
+        Pem => Reply::raw(CRL_PEM, pem::encode_file(crl::PEM_LABEL, &der).into_bytes()),
+        Json => Reply::json(json!({ "crl": pem::encode_file(crl::PEM_LABEL, &der) }).to_string()),
     })
 }

@@ -213,7 +213,7 @@ pub(super) fn describe(
     config: &Config,
     issuer: &Issuer,
 ) -> Result<Value, RequestError> {
-    let encode = |der: &Vec<u8>| pem::encode(pem::CERTIFICATE, der) + "\n";
+    let encode = |der: &Vec<u8>| pem::encode_file(pem::CERTIFICATE, der);
     let has_usage = [
         issuer.signs_crls,
         issuer.issues_certificates,

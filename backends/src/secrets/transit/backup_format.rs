@@ -13,8 +13,6 @@ use tenure_core::types::UnixMillis;
 use zeroize::Zeroizing;
 
 use super::{
-    decimal,
-    der::{inner_key, integers, pem},
     key::{Key, Version},
     key_type::{Curve, KeyType},
     material::{Material, SecretBytes},
@@ -22,6 +20,7 @@ use super::{
 use crate::{
     json::{self, DATA_BOUNDS, Object, Reader, base64, inner_object, items},
     limits::{HMAC_KEY_BYTES, TRANSIT_VERSION_COUNT_MAX, TRANSIT_VERSION_NUMBER_MAX},
+    x509::{asn1, decimal, pem},
 };
 
 /// A lower bound on the size of one version in a backup.
@@ -114,14 +113,14 @@ fn format_version(
             let point = pair.public_key().as_ref().get(1..)?;
             let (x, y) = point.split_at_checked(curve.bytes)?;
             let [d, x, y] = [number.as_ref(), x, y].map(decimal::format);
-            let public = Value::from(pem("PUBLIC KEY", &material.public));
+            let public = Value::from(pem::encode_file("PUBLIC KEY", &material.public));
             format!(
                 "\"ec_x\":{},\"ec_y\":{},\"ec_d\":{},\"public_key\":{public}",
                 *x, *y, *d
             )
         }
         (_, Some(_)) => {
-            let numbers = integers(inner_key(private)?)?;
+            let numbers = asn1::parse_integers(asn1::inner_private_key(private)?)?;
             let numbers: Vec<_> = numbers.into_iter().map(decimal::format).collect();
             let [_, n, e, d, p, q, dp, dq, qinv] = numbers.as_slice() else {
                 return None;
@@ -274,7 +273,7 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
 
 /// Converts an ECDSA or RSA key from the format of the `export` endpoint.
 fn parse_pem_key(key_type: KeyType, text: &str) -> Option<SecretBytes> {
-    let der = Zeroizing::new(::pem::parse(text).ok()?.into_contents());
+    let der = pem::decode(text)?.into_iter().next()?.der;
     let pkcs8 = match key_type.curve() {
         Some(curve) => {
             let pair = EcdsaKeyPair::from_private_key_der(curve.sign_asn1, &der).ok()?;

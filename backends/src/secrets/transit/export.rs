@@ -12,14 +12,17 @@ use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
 use super::{
-    der::{inner_key, pem},
     key::{LoadedKey, key_not_found},
     key_type::KeyType,
     material::Material,
 };
 use crate::{
-    backend::Reply, errors::NOT_FOUND, external_call::Computation,
-    limits::KEY_VERSIONS_EXPORTED_MAX, request::Request,
+    backend::Reply,
+    errors::NOT_FOUND,
+    external_call::Computation,
+    limits::KEY_VERSIONS_EXPORTED_MAX,
+    request::Request,
+    x509::{asn1, pem},
 };
 
 /// The kind of key material to export.
@@ -138,16 +141,14 @@ fn format_key(key_type: KeyType, part: ExportType, material: &Material) -> Optio
     Some(match (part, key_type.curve(), key_type.rsa()) {
         (ExportType::Hmac, ..) => STANDARD.encode(material.hmac.expose()),
         (ExportType::Public, None, None) => STANDARD.encode(&material.public),
-        (ExportType::Public, Some(_), _) => {
-            pem("PUBLIC KEY", &material.public).trim_end().to_owned()
-        }
-        (ExportType::Public, ..) => pem("PUBLIC KEY", &material.public),
+        (ExportType::Public, Some(_), _) => pem::encode("PUBLIC KEY", &material.public),
+        (ExportType::Public, ..) => pem::encode_file("PUBLIC KEY", &material.public),
         (_, Some(curve), _) => {
             let pair = EcdsaKeyPair::from_pkcs8(curve.sign_asn1, private).ok()?;
             let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;
-            pem("EC PRIVATE KEY", der.as_ref()).trim_end().to_owned()
+            pem::encode("EC PRIVATE KEY", der.as_ref())
         }
-        (_, _, Some(_)) => pem("RSA PRIVATE KEY", inner_key(private)?),
+        (_, _, Some(_)) => pem::encode_file("RSA PRIVATE KEY", asn1::inner_private_key(private)?),
         _ => STANDARD.encode(private),
     })
 }

@@ -6,7 +6,6 @@ use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::{
     batch::{CONTEXT, Item},
-    der::pem,
     key::{AutoRotated, Key, LoadedKey, key_not_found},
     key_type::{KeyType, TYPES},
     signature::derived_public_key,
@@ -19,6 +18,7 @@ use crate::{
     limits::{HMAC_KEY_BYTES, KEY_VERSIONS_SHOWN_MAX},
     records::Record,
     request::{Request, Scope},
+    x509::pem,
 };
 
 pub(super) const TYPE: Field = Field::new(
@@ -348,7 +348,7 @@ fn key_reply_with_context(
                 }
             },
             (None, None) => STANDARD.encode(public),
-            _ => pem("PUBLIC KEY", public),
+            _ => pem::encode_file("PUBLIC KEY", public),
         };
         let entry = match key_type.signs() {
             true => json!({

@@ -7,8 +7,6 @@ mod backup_format;
 mod batch;
 mod cache_config;
 mod cipher;
-mod decimal;
-mod der;
 mod encrypt;
 mod execute;
 mod export;

@@ -4,11 +4,8 @@
 
 use num_bigint::BigUint;
 
-use super::{
-    der::{inner_public_key, integers},
-    hash::Hash,
-    job::Scheme,
-};
+use super::{hash::Hash, job::Scheme};
+use crate::x509::asn1::{self, NULL, OCTET_STRING, OID, element, sequence};
 
 /// Returns whether `signature` is a valid signature of `digest`. `key` is a SubjectPublicKeyInfo.
 pub(super) fn verify(key: &[u8], scheme: &Scheme, digest: &[u8], signature: &[u8]) -> bool {
@@ -31,7 +28,9 @@ pub(super) fn verify(key: &[u8], scheme: &Scheme, digest: &[u8], signature: &[u8
 /// Applies the public key. Returns the encoded message, as long as the modulus, and the number of
 /// bits in the modulus.
 fn recover(key: &[u8], signature: &[u8]) -> Option<(Vec<u8>, u64)> {
-    let [modulus, exponent] = <[&[u8]; 2]>::try_from(integers(inner_public_key(key)?)?).ok()?;
+    let [modulus, exponent] = asn1::parse_integers(asn1::inner_public_key(key)?)?[..] else {
+        return None;
+    };
     if signature.len() != modulus.len() {
         return None;
     }
@@ -74,18 +73,13 @@ fn pkcs1_encoding(hash: Hash, digest: &[u8], length: usize) -> Option<Vec<u8>> {
         Hash::None => digest.to_vec(),
         _ => {
             // DigestInfo ::= SEQUENCE { SEQUENCE { OID, NULL }, OCTET STRING }
-            let algorithm = der_value(0x30, &[der_value(0x06, &oid)?, vec![0x05, 0]].concat())?;
-            der_value(0x30, &[algorithm, der_value(0x04, digest)?].concat())?
+            let algorithm = sequence(&[&element(OID, &[oid]), NULL]);
+            sequence(&[&algorithm, &element(OCTET_STRING, &[digest])])
         }
     };
     let padding = length.checked_sub(content.len() + 3)?;
     (padding >= PADDING_BYTES_MIN)
         .then(|| [vec![0, 1], vec![0xff; padding], vec![0], content].concat())
-}
-
-/// Encodes a DER value of less than 128 bytes.
-fn der_value(tag: u8, content: &[u8]) -> Option<Vec<u8>> {
-    Some([&[tag, u8::try_from(content.len()).ok()?], content].concat())
 }
 
 /// Returns the salt length if `encoded` is a valid PSS encoding of the digest.

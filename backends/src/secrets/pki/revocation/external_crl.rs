@@ -15,12 +15,12 @@ use crate::{
     json::{self as text, Object},
     request::Request,
     secrets::pki::{
-        asn1::{self, Element, GENERALIZED_TIME, INTEGER, SEQUENCE, UTC_TIME, element, sequence},
-        certificate::Signed,
+        asn1::{self, SEQUENCE, element, sequence},
         pem,
         serial::Serial,
         store::{Config, Issuer},
     },
+    x509::crl::Crl,
 };
 
 const CRL_NUMBER: Field = Field::new("crl_number", FieldKind::Number, "The number of the CRL.");
@@ -126,35 +126,9 @@ fn sign(
     let der = signer.assemble(&body, &signer.sign(&body)?);
     let crl = match request.text(&FORMAT)?.as_deref() {
         Some("der") => STANDARD.encode(der),
-        _ => pem::encode(PEM_LABEL, &der) + "\n",
+        _ => pem::encode_file(PEM_LABEL, &der),
     };
     Ok(Reply::json(json!({ "crl": crl }).to_string()))
-}
-
-/// An entry's encoded serial number, which keeps its sign, its revocation time and its encoding.
-type ParsedEntry<'a> = (&'a [u8], u64, &'a [u8]);
-
-/// Returns the entries in a CRL's signed part.
-fn parse_entries(body: &[u8]) -> Option<Vec<ParsedEntry<'_>>> {
-    let is_time = |field: &Element<'_>| matches!(field.tag, UTC_TIME | GENERALIZED_TIME);
-    let fields = asn1::parse_sequence(body)?;
-    // Anything else that the issuer has signed, such as a certificate, has no time at this level.
-    let after_times = fields.get(fields.iter().rposition(is_time)? + 1);
-    let list = match after_times.filter(|field| field.tag == SEQUENCE) {
-        Some(list) => list.children(SEQUENCE)?,
-        None => Vec::new(),
-    };
-    let entries = list.into_iter().map(|entry| {
-        let [serial, time, ..] = entry.children(SEQUENCE)?[..] else {
-            return None;
-        };
-        Some((
-            serial.content_of(INTEGER).map(|_| serial.der)?,
-            time.time()?,
-            entry.der,
-        ))
-    });
-    entries.collect()
 }
 
 fn combine(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -166,13 +140,14 @@ fn combine(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let blocks = blocks.ok_or_else(malformed)?;
     let mut earliest = BTreeMap::new();
     for block in &blocks {
-        let signed = Signed::parse(&block.der).ok_or_else(malformed)?;
-        if !signed.is_signed_by(issuer.parse()?.public_key) {
+        let crl = Crl::parse(&block.der).ok_or_else(malformed)?;
+        if !crl.signed.is_signed_by(issuer.parse()?.public_key) {
             return Err(invalid("a CRL was not signed by this issuer"));
         }
-        for (serial, time, der) in parse_entries(signed.body).ok_or_else(malformed)? {
-            let known = earliest.entry(serial).or_insert((time, der));
-            *known = (time, der).min(*known);
+        for entry in crl.entries {
+            let found = (entry.revoked_at.ok_or_else(malformed)?, entry.der);
+            let known = earliest.entry(entry.serial.der).or_insert(found);
+            *known = found.min(*known);
         }
     }
     let entries: Vec<_> = earliest.into_values().map(|(_, der)| der).collect();

@@ -1,8 +1,6 @@
 //! The OCSP responder (RFC 6960). It only reads, so any node answers.
 
-use std::time::Duration;
-
-use der::{Encode, asn1::GeneralizedTime, oid::db::rfc6960};
+use der::oid::db::rfc6960;
 use tenure_core::request_error::RequestError;
 
 use super::{Authority, Revocation, config::CrlConfig};
@@ -97,8 +95,7 @@ fn failure(status: u8) -> Reply {
 }
 
 fn generalized_time(seconds: u64) -> Result<Vec<u8>, RequestError> {
-    let time = GeneralizedTime::from_unix_duration(Duration::from_secs(seconds));
-    time.and_then(|time| time.to_der()).map_err(|_| MALFORMED)
+    asn1::generalized_time(seconds).ok_or(MALFORMED)
 }
 
 fn answer(request: &mut Request<'_>) -> Result<Reply, RequestError> {

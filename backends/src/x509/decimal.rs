@@ -1,5 +1,5 @@
-//! Converts large integers between big-endian bytes and the decimal digits used in Vault and
-//! OpenBao backups.
+//! Converts large integers between big-endian bytes and decimal digits, which Vault uses in key
+//! backups and for the serial numbers of client certificates.
 
 use zeroize::Zeroizing;
 
@@ -11,7 +11,7 @@ const CHUNK: u64 = 1_000_000_000;
 
 /// Parses a decimal number into `length` big-endian bytes. Returns `None` if it is invalid or too
 /// large.
-pub(super) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
+pub(crate) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
     let is_number = digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit());
     if !is_number || digits.is_empty() {
         return None;
@@ -41,7 +41,7 @@ pub(super) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
 }
 
 /// Formats big-endian bytes as a decimal number.
-pub(super) fn format(bytes: &[u8]) -> Zeroizing<String> {
+pub(crate) fn format(bytes: &[u8]) -> Zeroizing<String> {
     let mut rest = Zeroizing::new(bytes.to_vec());
     let mut chunks = Zeroizing::new(Vec::new());
     while rest.iter().any(|byte| *byte > 0) {
