@@ -9,6 +9,8 @@
 pub mod auth;
 mod dispatch;
 mod framework;
+#[doc(hidden)]
+pub mod fuzz;
 pub mod identity;
 pub mod json;
 pub mod limits;

@@ -3,21 +3,85 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod targets;
+mod backend_parsers;
+mod core_parsers;
+mod server_parsers;
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use tenure_tests::Random;
 
-/// Number of mutations per seed.
-const MUTATIONS: usize = 2_000;
 /// Maximum input length.
 const BYTES_MAX: usize = 4_096;
 
+type Target = (&'static str, fn(&[u8]));
+
+fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
+}
+
 #[test]
-fn fuzz_targets_pass_on_seeds_and_mutations() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus");
-    for (name, target) in targets::TARGETS {
+fn core_targets_pass_on_seeds_and_mutations() {
+    run(core_parsers::TARGETS, 2_000);
+}
+
+#[test]
+fn backend_targets_pass_on_seeds_and_mutations() {
+    // Most of these verify a signature for each input.
+    run(backend_parsers::TARGETS, 500);
+}
+
+#[test]
+fn server_targets_pass_on_seeds_and_mutations() {
+    run(server_parsers::TARGETS, 2_000);
+}
+
+/// This test compiles the targets, but not the libFuzzer crate around them. Check the parts of that
+/// crate that must change with them.
+#[test]
+fn libfuzzer_crate_has_every_target_and_dependency() {
+    let read = |file: &str| fs::read_to_string(directory().join(file)).unwrap();
+    let (manifest, mut count) = (read("Cargo.toml"), 0);
+    for (file, targets, features) in [
+        ("core_parsers.rs", core_parsers::TARGETS, ""),
+        ("backend_parsers.rs", backend_parsers::TARGETS, ""),
+        (
+            "server_parsers.rs",
+            server_parsers::TARGETS,
+            "required-features = [\"server\"]\n",
+        ),
+    ] {
+        for (name, _) in targets {
+            let path = format!("fuzz_targets/{name}.rs");
+            let entry = format!("[[bin]]\nname = {name:?}\npath = {path:?}\n{features}");
+            assert!(manifest.contains(&entry), "Cargo.toml lacks:\n{entry}");
+            let expected = read("fuzz_targets/hcl.rs").replace("hcl", name);
+            assert_eq!(read(&path), expected);
+            count += 1;
+        }
+        for import in read(file)
+            .lines()
+            .filter_map(|line| line.strip_prefix("use "))
+        {
+            let name = import
+                .split("::")
+                .next()
+                .unwrap()
+                .replace("tenure_", "tenure-");
+            let is_declared = manifest.contains(&format!("\n{name} = "));
+            assert!(name == "std" || is_declared, "Cargo.toml lacks {name}");
+        }
+    }
+    assert_eq!(manifest.matches("[[bin]]").count(), count);
+}
+
+/// Runs each target on its seeds, and on this number of mutations of each seed.
+fn run(targets: &[Target], mutations: usize) {
+    let corpus = directory().join("corpus");
+    for (name, target) in targets {
         let mut seeds: Vec<_> = fs::read_dir(corpus.join(name))
             .unwrap()
             .map(|entry| entry.unwrap().path())
@@ -29,7 +93,7 @@ fn fuzz_targets_pass_on_seeds_and_mutations() {
         let mut random = Random::new(1);
         for seed in &seeds {
             target(seed);
-            for _ in 0..MUTATIONS {
+            for _ in 0..mutations {
                 target(&mutate(seed, &seeds, &mut random));
             }
         }

@@ -44,7 +44,7 @@ pub(super) fn algorithm_names() -> Vec<&'static str> {
 }
 
 /// A public key, in an encoding that aws-lc-rs reads.
-pub(super) struct PublicKey(Vec<u8>);
+pub(crate) struct PublicKey(Vec<u8>);
 
 impl PublicKey {
     /// Returns the keys in PEM-encoded public keys and certificates, or `None` if the text has no
@@ -119,7 +119,7 @@ pub(super) fn unverified_claims(token: &str) -> Option<Value> {
 
 /// A JWT whose signature has not been verified. Its claims are available only from
 /// [`Self::verify`].
-pub(super) struct UnverifiedToken<'a> {
+pub(crate) struct UnverifiedToken<'a> {
     header: Value,
     algorithm: &'static dyn VerificationAlgorithm,
     /// The header and payload, as they were signed.

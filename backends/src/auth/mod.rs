@@ -4,7 +4,7 @@ pub mod approle;
 pub mod aws;
 pub mod cert;
 pub mod github;
-mod jws;
+pub(crate) mod jws;
 pub mod jwt;
 pub mod kubernetes;
 pub mod token_fields;

@@ -8,6 +8,8 @@ pub mod credentials;
 mod documents;
 mod download;
 pub mod driver;
+#[doc(hidden)]
+pub mod fuzz;
 pub mod https;
 #[cfg(test)]
 pub(crate) mod mock_server;

@@ -1,7 +1,3 @@
 #![no_main]
 
-#[path = "../targets.rs"]
-#[allow(dead_code)]
-mod targets;
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::proxy_header(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| tenure_fuzz::run("proxy", bytes));

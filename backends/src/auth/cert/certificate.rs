@@ -38,7 +38,7 @@ impl Bundle {
 }
 
 /// A certificate whose signature has not been verified.
-pub(super) struct Certificate<'a> {
+pub(crate) struct Certificate<'a> {
     pub der: &'a [u8],
     pub fields: x509::Certificate<'a>,
     attributes: Vec<Attribute<'a>>,

@@ -25,7 +25,7 @@ const UNDERSTOOD: [ObjectIdentifier; 10] = [
 /// Returns the issuers of `leaf`, from its own to `ca`, or why the chain is invalid. Returns `None`
 /// if no chain of signatures leads to `ca`. The list is empty if `leaf` is `ca` itself. The caller
 /// checks the leaf's validity period and usage.
-pub(super) fn issuers<'a>(
+pub(crate) fn issuers<'a>(
     leaf: &Certificate<'_>,
     intermediates: &[&'a Certificate<'a>],
     ca: &'a Certificate<'a>,
@@ -74,7 +74,7 @@ fn has_unknown_critical_extension(certificate: &Certificate<'_>) -> bool {
 }
 
 /// Checks a chain whose signatures are verified. `issuers` starts with the trusted CA.
-fn validate(
+pub(crate) fn validate(
     issuers: &[&Certificate<'_>],
     leaf: &Certificate<'_>,
     now: UnixMillis,

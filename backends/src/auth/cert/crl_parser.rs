@@ -23,7 +23,7 @@ pub(super) const PARSE_CRL: Computation = Computation {
 
 /// A file to parse.
 #[derive(prost::Message)]
-pub(super) struct CrlFile {
+pub(crate) struct CrlFile {
     /// One CRL in DER, or any number in PEM.
     #[prost(bytes = "vec", tag = "1")]
     pub content: Vec<u8>,
@@ -34,7 +34,7 @@ pub(super) struct CrlFile {
 
 /// The contents of one or more CRLs. Times are in seconds since the Unix epoch.
 #[derive(prost::Message)]
-pub(super) struct ParsedCrl {
+pub(crate) struct ParsedCrl {
     /// The revoked serial numbers, sorted and without leading zeros.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub serials: Vec<Vec<u8>>,
@@ -62,7 +62,7 @@ impl ParsedCrl {
     }
 }
 
-fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
+pub(crate) fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
     let (text, blocks);
     let crls = match Element::parse(&file.content) {
         Some(crl) => vec![crl.der],

@@ -1,16 +1,16 @@
 //! The cert auth method: clients log in with the TLS client certificate of their connection. The
 //! listener has verified that the client holds its key, and everything else is verified here.
 
-mod certificate;
-mod chain;
+pub(crate) mod certificate;
+pub(crate) mod chain;
 mod client;
 mod config;
 mod constraints;
 mod crl;
-mod crl_parser;
+pub(crate) mod crl_parser;
 mod login;
 mod ocsp;
-mod ocsp_response;
+pub(crate) mod ocsp_response;
 mod policies;
 mod role;
 

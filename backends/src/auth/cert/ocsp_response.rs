@@ -27,7 +27,7 @@ const REVOKED: u8 = constructed(1);
 
 /// The status of a certificate. Of two statuses, the greater one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Status {
+pub(crate) enum Status {
     Good,
     /// The responder is unreachable or failing. `ocsp_fail_open` covers only this status.
     Outage,
@@ -37,7 +37,7 @@ pub(super) enum Status {
 }
 
 /// The question that a response must answer.
-pub(super) struct Query<'a> {
+pub(crate) struct Query<'a> {
     pub leaf: &'a Certificate<'a>,
     pub issuer: &'a Certificate<'a>,
     /// The certificates that may sign responses, besides the issuer.
@@ -76,7 +76,12 @@ impl Query<'_> {
             let problem = "the response is not signed by a trusted responder";
             return Some(Status::Unverified(problem));
         }
-        let data = asn1::parse_sequence(signed.body)?;
+        self.read_data(signed.body)
+    }
+
+    /// Returns the status in a ResponseData, whose signature the caller has verified.
+    pub fn read_data(&self, der: &[u8]) -> Option<Status> {
+        let data = asn1::parse_sequence(der)?;
         let mut statuses = Vec::new();
         for single in data.iter().find_map(|field| field.children(SEQUENCE))? {
             let fields = single.children(SEQUENCE)?;

@@ -2,7 +2,7 @@
 
 mod change;
 mod connection;
-mod plugins;
+pub(crate) mod plugins;
 mod role;
 mod rotation;
 mod settings;

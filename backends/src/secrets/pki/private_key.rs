@@ -41,7 +41,7 @@ pub(super) const GENERATED_KINDS: [KeyKind; 8] = [
 /// A private key with its public key.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
-pub(super) struct KeyPair {
+pub(crate) struct KeyPair {
     /// The private key, in PKCS #8.
     #[prost(message, required, tag = "1")]
     pub private: SecretBytes,

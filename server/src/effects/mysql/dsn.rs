@@ -39,21 +39,21 @@ const PARAMETERS_WITHOUT_EFFECT: &[&str] = &[
 
 /// Where the server listens.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Address {
+pub(crate) enum Address {
     Tcp { host: String, port: u16 },
     Unix(String),
 }
 
 /// The value of the `tls` parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TlsMode {
+pub(crate) enum TlsMode {
     Verify,
     Disable,
     SkipVerify,
 }
 
 /// A parsed URL. It has no `Debug`, because it may hold a password.
-pub(super) struct Dsn<'a> {
+pub(crate) struct Dsn<'a> {
     /// The user name, which may contain a placeholder.
     pub user: &'a str,
     /// The password, which may contain a placeholder. It is not percent-encoded.

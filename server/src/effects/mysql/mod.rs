@@ -3,7 +3,7 @@
 mod accounts;
 mod connect;
 mod creation;
-mod dsn;
+pub(super) mod dsn;
 mod marker;
 mod revocation;
 mod rotation;

@@ -82,7 +82,7 @@ const CHOICE_PARAMETERS: &[&str] = &[
 
 /// One of the servers that a connection string lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Host {
+pub(crate) enum Host {
     Tcp {
         /// The name to resolve, and to expect in the certificate.
         name: String,
@@ -105,7 +105,7 @@ impl std::fmt::Display for Host {
 
 /// How TCP connections are protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TlsMode {
+pub(crate) enum TlsMode {
     Disable,
     /// Verifies the certificate chain.
     VerifyCa,
@@ -114,7 +114,7 @@ pub(super) enum TlsMode {
 }
 
 /// Where a database is and how to log in.
-pub(super) struct Address {
+pub(crate) struct Address {
     config: Config,
     /// The `password` parameter, which may contain the placeholder.
     password: Vec<u8>,
@@ -135,7 +135,7 @@ pub(super) struct Address {
 /// The kind of PostgreSQL server that a connection string asks for. Whatever the value, Tenure
 /// opens sessions only on a writable one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Any,
     Primary,
     Standby,
@@ -152,11 +152,11 @@ struct HostLists {
 impl Address {
     /// Parses the database's connection string. Errors name the parameter but never quote a value.
     pub fn parse(server: &DatabaseServer) -> Result<Self, String> {
-        Self::from_parameters(server)
+        Self::from_url(&server.url, &server.username)
             .map_err(|problem| format!("invalid connection_url: {problem}"))
     }
 
-    fn from_parameters(server: &DatabaseServer) -> Result<Self, String> {
+    pub fn from_url(url: &str, username: &str) -> Result<Self, String> {
         let mut address = Self {
             config: Config::new(),
             hosts: Vec::new(),
@@ -168,12 +168,12 @@ impl Address {
             connect_timeout: Duration::from_millis(DATABASE_CONNECT_MS_MAX),
             target: Target::Any,
         };
-        address.config.user(&server.username);
+        address.config.user(username);
         address.config.application_name("tenure");
         let (mut lists, mut options) = (HostLists::default(), Vec::new());
         // The last value of a parameter applies, and an empty value selects the default.
         let mut parameters = BTreeMap::new();
-        for (key, value) in postgres_url::parse(&server.url)? {
+        for (key, value) in postgres_url::parse(url)? {
             match (key.as_str(), &value[..]) {
                 // Older spellings of `sslmode`.
                 ("ssl", b"true") | ("requiressl", b"0" | b"1") => {
@@ -188,11 +188,7 @@ impl Address {
             let list = text.split(',').map(str::to_owned);
             match key.as_str() {
                 "password" => address.password.clone_from(&value),
-                "user" => {
-                    _ = address
-                        .config
-                        .user(text.replace(USERNAME, &server.username))
-                }
+                "user" => _ = address.config.user(text.replace(USERNAME, username)),
                 "host" => lists.names.extend(list),
                 "hostaddr" => lists.ips.extend(list),
                 "port" => lists.ports.extend(list),

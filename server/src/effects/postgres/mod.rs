@@ -1,6 +1,6 @@
 //! Executes calls to PostgreSQL, on the active node only.
 
-mod address;
+pub(super) mod address;
 mod connect;
 mod defaults;
 mod lockout;

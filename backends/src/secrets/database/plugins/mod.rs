@@ -35,7 +35,7 @@ const UNKNOWN: &Plugin = &Plugin {
 };
 
 /// A type of database.
-pub(super) struct Plugin {
+pub(crate) struct Plugin {
     /// The `plugin_name`.
     pub name: &'static str,
     /// The name of the driver. Several plugins can share one.

@@ -9,7 +9,7 @@ pub(super) mod config;
 pub(super) mod crl;
 mod entries;
 pub(super) mod external_crl;
-pub(super) mod ocsp;
+pub(crate) mod ocsp;
 pub(super) mod revoke;
 #[cfg(test)]
 mod tests;

@@ -54,15 +54,15 @@ pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
     endpoint(Verb::Read, "ocsp/{request...}", &[]),
 ];
 
-struct OcspRequest<'a> {
-    certificates: Vec<CertId<'a>>,
+pub(crate) struct OcspRequest<'a> {
+    pub certificates: Vec<CertId<'a>>,
     /// The value of the nonce extension.
     nonce: Option<&'a [u8]>,
 }
 
 impl<'a> OcspRequest<'a> {
     /// Parses a request for at least one certificate. A signature on it is ignored.
-    fn parse(der: &'a [u8]) -> Option<Self> {
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
         let fields = asn1::parse_sequence(der)?.first()?.children(SEQUENCE)?;
         let field = |tag: u8| fields.iter().find(|field| field.tag == tag);
         let requests = field(SEQUENCE)?.children(SEQUENCE)?.into_iter();

@@ -1,7 +1,5 @@
-//! The fuzz targets. Each accepts arbitrary bytes, must not panic, and asserts further properties.
-//! `cargo fuzz` runs them through `fuzz_targets/`, and `cargo test` through `corpus.rs`.
+//! Targets for the parsers in `core`.
 
-use bytes::Bytes;
 use tenure_core::{
     barrier::shamir,
     hcl, policy,
@@ -10,28 +8,19 @@ use tenure_core::{
         limits::{PATH_BYTES_MAX, TTL_SECONDS_MAX},
     },
 };
-use tenure_edge::listen::proxy;
-use tenure_raft::codec;
-use tenure_server::backup::{FormatError, Unpacker};
 
-/// A fuzz target.
-pub type Target = fn(&[u8]);
-
-/// All targets by name.
-pub const TARGETS: &[(&str, Target)] = &[
+/// The targets by name.
+pub const TARGETS: &[super::Target] = &[
     ("policy", policy_text),
     ("hcl", hcl_text),
     ("path", path),
     ("duration", duration),
     ("token", token),
     ("share", shares),
-    ("command", command),
-    ("archive", archive),
-    ("proxy", proxy_header),
 ];
 
 /// Formatting a policy preserves its meaning and is idempotent.
-pub fn policy_text(bytes: &[u8]) {
+fn policy_text(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
@@ -51,7 +40,7 @@ pub fn policy_text(bytes: &[u8]) {
 }
 
 /// A formatted HCL document parses again, and formatting is idempotent.
-pub fn hcl_text(bytes: &[u8]) {
+fn hcl_text(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
@@ -68,7 +57,7 @@ pub fn hcl_text(bytes: &[u8]) {
 
 /// A parsed path equals its input and has no empty or dot segments. Only spellings of `root`
 /// normalize to the root policy's name.
-pub fn path(bytes: &[u8]) {
+fn path(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
@@ -90,7 +79,7 @@ pub fn path(bytes: &[u8]) {
 }
 
 /// No input parses to more than the maximum TTL, and a formatted TTL parses back to itself.
-pub fn duration(bytes: &[u8]) {
+fn duration(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
@@ -111,7 +100,7 @@ pub fn duration(bytes: &[u8]) {
 
 /// A parsed ID equals its input. A custom ID has no dot, because the dot marks a token's type
 /// prefix.
-pub fn token(bytes: &[u8]) {
+fn token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
@@ -127,7 +116,7 @@ pub fn token(bytes: &[u8]) {
 }
 
 /// Combines arbitrary shares. The first byte is the number of shares to split the rest into.
-pub fn shares(bytes: &[u8]) {
+fn shares(bytes: &[u8]) {
     let Some((&count, rest)) = bytes.split_first() else {
         return;
     };
@@ -142,45 +131,5 @@ pub fn shares(bytes: &[u8]) {
         .collect();
     if let Ok(secret) = shamir::combine(&shares) {
         assert!(!secret.expose().is_empty());
-    }
-}
-
-/// A decoded log entry survives re-encoding unchanged.
-pub fn command(bytes: &[u8]) {
-    if let Ok(entry) = codec::decode_entry(Bytes::copy_from_slice(bytes)) {
-        let written = codec::encode_entry(&entry);
-        let again = codec::decode_entry(written.clone().into());
-        assert!(again.is_ok_and(|again| codec::encode_entry(&again) == written));
-    }
-}
-
-/// Unpacking a snapshot gives the same result for any chunk size.
-pub fn archive(bytes: &[u8]) {
-    let unpacked = |size| {
-        let mut unpacker = Unpacker::default();
-        let mut file = Vec::new();
-        for input_chunk in bytes.chunks(size) {
-            unpacker.push(input_chunk);
-            while let Some(chunk) = unpacker.next_chunk()? {
-                file.extend_from_slice(&chunk);
-            }
-        }
-        unpacker.finish()?;
-        Ok::<_, FormatError>(file)
-    };
-    assert!(unpacked(1).ok() == unpacked(bytes.len().max(1)).ok());
-}
-
-/// A PROXY header parses the same whatever follows it, and a truncated one is never accepted.
-pub fn proxy_header(bytes: &[u8]) {
-    let parsed = proxy::parse_header(bytes);
-    if let proxy::ParsedHeader::Complete { length, .. } = parsed {
-        assert!(length > 0 && length <= bytes.len());
-        assert_eq!(proxy::parse_header(&bytes[..length]), parsed);
-        let truncated = proxy::parse_header(&bytes[..length - 1]);
-        assert!(matches!(
-            truncated,
-            proxy::ParsedHeader::Incomplete | proxy::ParsedHeader::Invalid
-        ));
     }
 }

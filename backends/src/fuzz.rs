@@ -1,0 +1,150 @@
+//! Entry points into private parsers, for the targets in `tests/fuzz`, which assert the properties.
+//! Nothing else may call them.
+
+use std::hint::black_box;
+
+use tenure_core::types::UnixMillis;
+
+use crate::{
+    auth::{
+        cert::{
+            certificate::Certificate,
+            chain,
+            crl_parser::{self, CrlFile},
+            ocsp_response::{Query, Status},
+        },
+        jws::{PublicKey, UnverifiedToken},
+    },
+    secrets::{
+        database::plugins::Plugin,
+        pki::{private_key::KeyPair, revocation::ocsp::OcspRequest},
+    },
+    x509::{
+        asn1::{self, Element},
+        certificate::{Csr, Signed},
+        name, pem,
+    },
+};
+
+/// 2030-01-01, at which the seeds are valid.
+const NOW: UnixMillis = UnixMillis::new(1_893_456_000_000);
+
+/// Decodes a DER structure down to its primitive values, and encodes it again.
+pub fn reencode_der(der: &[u8]) -> Option<Vec<u8>> {
+    fn reencode(element: Element<'_>, levels: u8) -> Option<Vec<u8>> {
+        const CONSTRUCTED: u8 = 0x20;
+        black_box((element.time(), element.oid(), name::decode_string(element)));
+        if element.tag & CONSTRUCTED == 0 {
+            return Some(asn1::element(element.tag, &[element.content]));
+        }
+        let children = element.children(element.tag)?.into_iter();
+        let children = children.map(|child| reencode(child, levels.checked_sub(1)?));
+        let children: Vec<_> = children.collect::<Option<_>>()?;
+        Some(asn1::element(element.tag, &children))
+    }
+    reencode(Element::parse(der)?, 32)
+}
+
+/// Returns the label and content of each PEM block.
+pub fn decode_pem(text: &str) -> Option<Vec<(String, Vec<u8>)>> {
+    let blocks = pem::decode(text)?.into_iter();
+    Some(blocks.map(|one| (one.label, one.der.to_vec())).collect())
+}
+
+/// Encodes one PEM block.
+pub fn encode_pem(label: &str, der: &[u8]) -> String {
+    pem::encode_file(label, der)
+}
+
+/// Returns whether a CSR is well-formed and signed by its own key.
+pub fn verifies_csr(der: &[u8]) -> bool {
+    Csr::parse(der).is_some_and(|csr| {
+        black_box((name::parse(csr.subject), csr.extensions.alt_names()));
+        csr.signed.is_signed_by(csr.public_key)
+    })
+}
+
+/// Takes concatenated certificates, starting with the leaf. Returns the leaf's signed part if it
+/// has a valid chain to `ca`, which defaults to the last certificate.
+pub fn verify_chain<'a>(mut der: &'a [u8], ca: Option<&'a [u8]>) -> Option<&'a [u8]> {
+    let mut certificates = Vec::new();
+    while let Some((element, rest)) = Element::split(der) {
+        certificates.push(Certificate::parse(element.der)?);
+        der = rest;
+    }
+    certificates.extend(ca.and_then(Certificate::parse));
+    let (leaf, issuers) = certificates.split_first()?;
+    let issuers: Vec<_> = issuers.iter().rev().collect();
+    // A fuzzer cannot sign, so it reaches these rules only without the signatures.
+    black_box((
+        leaf.common_name(),
+        chain::validate(&issuers, leaf, NOW).ok(),
+    ));
+    let (ca, intermediates) = issuers.split_first()?;
+    let path = chain::issuers(leaf, intermediates, ca, NOW)?.ok()?;
+    (!path.is_empty()).then_some(leaf.fields.signed.body)
+}
+
+/// Returns the serial numbers in a CRL file, in DER or PEM.
+pub fn revoked_serials(content: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let file = CrlFile {
+        content: content.to_vec(),
+        trusted: Vec::new(),
+    };
+    Some(crl_parser::parse_file(&file)?.serials)
+}
+
+/// Imports a private key. Returns its public key, and its PKCS #8 and traditional encodings.
+pub fn import_private_key(der: &[u8]) -> Option<(Vec<u8>, [Vec<u8>; 2])> {
+    let pair = KeyPair::parse(der)?;
+    let traditional = pair.traditional().map(|(_, der)| der.to_vec());
+    let encodings = [
+        pair.private.expose().to_vec(),
+        traditional.unwrap_or_default(),
+    ];
+    Some((pair.public, encodings))
+}
+
+/// Returns the encoded certificate IDs in an OCSP request.
+pub fn ocsp_request_ids(der: &[u8]) -> Option<Vec<&[u8]>> {
+    let ids = OcspRequest::parse(der)?.certificates.into_iter();
+    Some(ids.map(|id| id.der).collect())
+}
+
+/// Returns the signed part of an OCSP response that reports `leaf` as good.
+pub fn verify_ocsp_response<'a>(der: &'a [u8], leaf: &[u8], issuer: &[u8]) -> Option<&'a [u8]> {
+    let query = Query {
+        leaf: &Certificate::parse(leaf)?,
+        issuer: &Certificate::parse(issuer)?,
+        trusted: &[],
+        max_age_s: None,
+        now: NOW,
+    };
+    let status = query.read(der);
+    let typed = asn1::parse_sequence(asn1::parse_sequence(der)?.get(1)?.content)?;
+    let basic = asn1::parse_sequence(typed.get(1)?.content)?;
+    let data = Signed::from_fields(basic.get(..3)?)?.body;
+    // A fuzzer cannot sign, so it reaches this parser only without the signature.
+    black_box(query.read_data(data));
+    (status == Status::Good).then_some(data)
+}
+
+/// Returns the claims of a JWT that one of the JSON Web Keys signed.
+pub fn verify_jwt(token: &str, jwks: &[serde_json::Value]) -> Option<serde_json::Value> {
+    black_box(
+        jwks.iter()
+            .filter_map(PublicKey::from_jwk)
+            .all(|key| key.is_supported()),
+    );
+    let token = UnverifiedToken::parse(token, &[]).ok()?;
+    black_box(token.check_at_hash("access token").ok());
+    token.verify_with_jwks(jwks)
+}
+
+/// Returns a database plugin's `connection_url` as a read returns it.
+pub fn redact_url(plugin: &str, url: &str) -> String {
+    let plugin = Plugin::named(plugin);
+    black_box(((plugin.database_target)(url), (plugin.url_warning)(url)));
+    black_box((plugin.has_literal_credentials)(url));
+    (plugin.redact_url)(url)
+}

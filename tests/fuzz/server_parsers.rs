@@ -1,0 +1,107 @@
+//! Targets that link the server, and therefore RocksDB.
+
+use bytes::Bytes;
+use tenure_backends::{
+    database::{MYSQL_PLUGIN, POSTGRESQL_PLUGIN},
+    fuzz::redact_url,
+    postgres_url::parse as postgres_parameters,
+};
+use tenure_edge::listen::proxy;
+use tenure_raft::codec;
+use tenure_server::{
+    backup::{FormatError, Unpacker},
+    effects::fuzz::{mysql_password, postgres_uses_tls},
+};
+
+/// The targets by name.
+pub const TARGETS: &[super::Target] = &[
+    ("command", command),
+    ("archive", archive),
+    ("proxy", proxy_header),
+    ("postgres_url", postgres_url),
+    ("mysql_url", mysql_url),
+];
+
+/// A decoded log entry survives re-encoding unchanged.
+fn command(bytes: &[u8]) {
+    if let Ok(entry) = codec::decode_entry(Bytes::copy_from_slice(bytes)) {
+        let written = codec::encode_entry(&entry);
+        let again = codec::decode_entry(written.clone().into());
+        assert!(again.is_ok_and(|again| codec::encode_entry(&again) == written));
+    }
+}
+
+/// Unpacking a snapshot gives the same result for any chunk size.
+fn archive(bytes: &[u8]) {
+    let unpacked = |size| {
+        let mut unpacker = Unpacker::default();
+        let mut file = Vec::new();
+        for input_chunk in bytes.chunks(size) {
+            unpacker.push(input_chunk);
+            while let Some(chunk) = unpacker.next_chunk()? {
+                file.extend_from_slice(&chunk);
+            }
+        }
+        unpacker.finish()?;
+        Ok::<_, FormatError>(file)
+    };
+    assert!(unpacked(1).ok() == unpacked(bytes.len().max(1)).ok());
+}
+
+/// A PROXY header parses the same whatever follows it, and a truncated one is never accepted.
+fn proxy_header(bytes: &[u8]) {
+    let parsed = proxy::parse_header(bytes);
+    if let proxy::ParsedHeader::Complete { length, .. } = parsed {
+        assert!(length > 0 && length <= bytes.len());
+        assert_eq!(proxy::parse_header(&bytes[..length]), parsed);
+        let truncated = proxy::parse_header(&bytes[..length - 1]);
+        assert!(matches!(
+            truncated,
+            proxy::ParsedHeader::Incomplete | proxy::ParsedHeader::Invalid
+        ));
+    }
+}
+
+/// Only `sslmode=disable` turns TLS off, a read returns no password, and the parameters survive
+/// being written as `key='value'` pairs.
+fn postgres_url(bytes: &[u8]) {
+    let Ok(url) = std::str::from_utf8(bytes) else {
+        return;
+    };
+    let (redacted, uses_tls) = (redact_url(POSTGRESQL_PLUGIN, url), postgres_uses_tls(url));
+    let Ok(parameters) = postgres_parameters(url) else {
+        assert_eq!((redacted.as_str(), uses_tls), ("***", None));
+        return;
+    };
+    if uses_tls == Some(false) {
+        assert!(parameters.contains(&("sslmode".to_owned(), b"disable".to_vec())));
+    }
+    for (name, value) in postgres_parameters(&redacted).unwrap_or_default() {
+        let has_placeholder = String::from_utf8_lossy(&value).contains("{{password}}");
+        assert!(name != "password" || value.is_empty() || has_placeholder);
+    }
+    let pairs = parameters.iter().map(|(name, value)| {
+        let is_plain = name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        let value = std::str::from_utf8(value).ok().filter(|_| is_plain)?;
+        let escaped = value.replace('\\', "\\\\").replace('\'', "\\'");
+        Some(format!("{name}='{escaped}' "))
+    });
+    if let Some(text) = pairs.collect::<Option<String>>() {
+        assert_eq!(postgres_parameters(&text), Ok(parameters));
+    }
+}
+
+/// The driver finds no password in the URL that a read returns.
+fn mysql_url(bytes: &[u8]) {
+    let Ok(url) = std::str::from_utf8(bytes) else {
+        return;
+    };
+    let _ = mysql_password(url);
+    let redacted = redact_url(MYSQL_PLUGIN, url);
+    assert!(matches!(
+        mysql_password(&redacted),
+        None | Some("***" | "{{password}}")
+    ));
+}
