@@ -46,6 +46,26 @@ pub trait Declared: Sized {
         self.apply(request, Nulls::Clear)
     }
 
+    /// Like [`Self::update`], for an endpoint that has only some of the record's fields.
+    ///
+    /// # Errors
+    /// See [`Self::apply`].
+    fn update_only(
+        &mut self,
+        request: &mut Request<'_>,
+        fields: &[Field],
+    ) -> Result<(), RequestError> {
+        let body = request.body.only(fields);
+        self.update(&request.with_body(&body))
+    }
+
+    /// Like [`Self::to_reply`], for an endpoint that has only some of the record's fields.
+    fn to_reply_only(&self, fields: &[Field]) -> Reply {
+        let mut data = self.to_json();
+        let selected = (fields.iter()).map(|field| (field.name, data[field.name].take()));
+        Reply::json(Value::from_iter(selected).to_string())
+    }
+
     /// Returns the data of a read response.
     fn to_json(&self) -> Value {
         let mut data = Value::Object(Map::new());

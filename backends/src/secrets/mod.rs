@@ -3,7 +3,9 @@
 pub mod aws;
 pub mod cubbyhole;
 pub mod database;
+mod join;
 pub mod kv;
 pub mod pki;
+mod settings;
 pub mod totp;
 pub mod transit;

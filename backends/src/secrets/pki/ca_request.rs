@@ -8,7 +8,8 @@ use super::{
     join::joined,
     names::{self, Names, Organization},
     output,
-    signer::SIGNATURE_FIELDS,
+    role::Role,
+    signature_options::SIGNATURE_FIELDS,
     validity::{self, NOT_BEFORE_DURATION},
 };
 use crate::{
@@ -17,41 +18,13 @@ use crate::{
 };
 
 const ORGANIZATION_FIELDS: [Field; 7] = [
-    Field::new(
-        "country",
-        FieldKind::StringList,
-        "The subject's countries (C).",
-    ),
-    Field::new(
-        "province",
-        FieldKind::StringList,
-        "The subject's states or provinces (ST).",
-    ),
-    Field::new(
-        "locality",
-        FieldKind::StringList,
-        "The subject's localities (L).",
-    ),
-    Field::new(
-        "street_address",
-        FieldKind::StringList,
-        "The subject's street addresses.",
-    ),
-    Field::new(
-        "postal_code",
-        FieldKind::StringList,
-        "The subject's postal codes.",
-    ),
-    Field::new(
-        "organization",
-        FieldKind::StringList,
-        "The subject's organizations (O).",
-    ),
-    Field::new(
-        "ou",
-        FieldKind::StringList,
-        "The subject's organizational units (OU).",
-    ),
+    Role::FIELD.country,
+    Role::FIELD.province,
+    Role::FIELD.locality,
+    Role::FIELD.street_address,
+    Role::FIELD.postal_code,
+    Role::FIELD.organization,
+    Role::FIELD.ou,
 ];
 // Text, because it can be negative.
 const MAX_PATH_LENGTH: Field = Field::new(
@@ -59,7 +32,8 @@ const MAX_PATH_LENGTH: Field = Field::new(
     FieldKind::Text,
     "How many levels of CAs may follow this one, or -1 for no limit. Defaults to one less than its \
      issuer allows.",
-);
+)
+.restricts();
 
 /// The fields of a CA's certificate or CSR.
 pub(super) const CSR_FIELDS: &[Field] = joined!(

@@ -16,7 +16,8 @@ use super::{
     names::Names,
     output::{self, Output},
     private_key::KeyPair,
-    signer::{SignatureOptions, Template, new_serial},
+    signature_options::SignatureOptions,
+    signer::{Template, new_serial},
     store::{DEFAULT, NO_SUCH_KEY},
     validity::Validity,
 };

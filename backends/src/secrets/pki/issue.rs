@@ -19,12 +19,14 @@ use super::{
     public_key::{KeyKind, PublicKey},
     revocation,
     role::Role,
-    signer::{SIGNATURE_FIELDS, SignatureOptions, Signer, Template, new_serial},
+    signature_options::{SIGNATURE_FIELDS, SignatureOptions},
+    signer::{Signer, Template, new_serial},
     store::{Config, Issuer},
     validity::{self, Validity},
 };
 use crate::{
     backend::{Endpoint, EndpointHandler, Reply, Verb},
+    declare::Declared,
     fields::{Field, FieldKind},
     request::{Request, Scope},
     unsupported::Unsupported,
@@ -207,7 +209,7 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = match name.as_str() {
         "" => Role {
             issuer_ref: issuers::requested_reference(request)?,
-            ..Role::new()
+            ..Role::with_defaults()
         },
         name => Role::load(request, name)?,
     };

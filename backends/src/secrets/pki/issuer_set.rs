@@ -12,6 +12,7 @@ use super::{
     store::{Config, DEFAULT, Issuer, MALFORMED},
 };
 use crate::{
+    declare::Declared,
     limits::{PKI_ISSUERS_MAX, PKI_REFERENCE_BYTES_MAX},
     request::{Request, Scope},
 };
@@ -105,8 +106,7 @@ impl IssuerSet {
             issues_certificates: true,
             signs_crls: certificate.may_sign_crls(),
             signs_ocsp: true,
-            leaf_not_after_behavior: "err".to_owned(),
-            ..Issuer::default()
+            ..Issuer::with_defaults()
         };
         for other in self.issuers.values_mut() {
             let other_certificate = other.parse()?;

@@ -5,15 +5,15 @@ use tenure_core::request_error::RequestError;
 
 use super::{
     issuer_set::{IssuerSet, check_name},
-    join::joined,
-    names::{parse_entries, parse_list},
+    names::parse_entries,
     output, pem,
     public_key::{Algorithm, Hash, KeyKind, PublicKey},
-    store::{Config, DEFAULT, Issuer, NO_SUCH_ISSUER, Urls},
+    store::{Config, DEFAULT, Issuer, NO_SUCH_ISSUER},
     urls,
 };
 use crate::{
     backend::{Endpoint, EndpointAuth, Reply, Verb},
+    declare::Declared,
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
     request::{Request, Scope},
@@ -25,52 +25,10 @@ pub(super) const ISSUER_REF: Field = Field::new(
     FieldKind::Text,
     "The issuer's name or ID. Defaults to `default`.",
 );
-pub(super) const ISSUER_NAME: Field = Field::new(
-    "issuer_name",
-    FieldKind::Text,
-    "A name for the issuer, which can be used in place of its ID.",
-);
-const LEAF_NOT_AFTER: Field = Field::new(
-    "leaf_not_after_behavior",
-    FieldKind::Choice(&["err", "truncate", "permit", "always_enforce_err"]),
-    "What happens to a certificate that would outlive the issuer. `err` (the default) rejects a \
-     leaf and shortens an intermediate; `always_enforce_err` rejects both.",
-);
-const MANUAL_CHAIN: Field = Field::new(
-    "manual_chain",
-    FieldKind::StringList,
-    "The issuers of the CA chain, starting with `self`. By default, the chain is built from all \
-     issuers.",
-);
-const USAGE: Field = Field::new(
-    "usage",
-    FieldKind::StringList,
-    "Any of `read-only`, `issuing-certificates`, `crl-signing` and `ocsp-signing`. Defaults to all.",
-);
-const REVOCATION_ALGORITHM: Field = Field::new(
-    "revocation_signature_algorithm",
-    FieldKind::Text,
-    "The signature algorithm of CRLs and OCSP responses, such as `SHA384WithRSA`.",
-);
-const TEMPLATING: Field = Field::new(
-    "enable_aia_url_templating",
-    FieldKind::Bool,
-    urls::TEMPLATING_HELP,
-);
-const FIELDS: &[Field] = joined!(
-    Field,
-    &[
-        &[
-            ISSUER_NAME,
-            LEAF_NOT_AFTER,
-            MANUAL_CHAIN,
-            USAGE,
-            REVOCATION_ALGORITHM
-        ],
-        urls::FIELDS,
-        &[TEMPLATING],
-    ]
-);
+pub(super) const ISSUER_NAME: Field = Issuer::FIELD.issuer_name;
+const USAGE: Field = Issuer::FIELD.usage;
+const TEMPLATING: Field = Issuer::FIELD.enable_aia_url_templating;
+const FOLLOWS_LATEST: Field = Config::FIELD.default_follows_latest_issuer;
 const UNSUPPORTED: &[Unsupported] = &[Unsupported::ignored(&[
     "disable_critical_extension_checks",
     "disable_name_checks",
@@ -82,11 +40,6 @@ const NEW_DEFAULT: Field = Field::new(
     DEFAULT,
     FieldKind::Text,
     "The name or ID of the new default issuer.",
-);
-const FOLLOWS_LATEST: Field = Field::new(
-    "default_follows_latest_issuer",
-    FieldKind::Bool,
-    "Make each new issuer that has a key the default.",
 );
 const USAGES: [&str; 4] = [
     "crl-signing",
@@ -113,7 +66,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "Read an issuer by name or ID, or `default`.",
     ),
     Endpoint {
-        fields: FIELDS,
+        fields: Issuer::FIELDS,
         unsupported: UNSUPPORTED,
         ..Endpoint::new(
             Verb::Write,
@@ -123,7 +76,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         )
     },
     Endpoint {
-        fields: FIELDS,
+        fields: Issuer::FIELDS,
         unsupported: UNSUPPORTED,
         ..Endpoint::new(
             Verb::Patch,
@@ -230,13 +183,11 @@ pub(super) fn describe(
         "key_id": issuer.key_id,
         "certificate": encode(&issuer.certificate),
         "ca_chain": issuer.ca_chain(scope)?.iter().map(encode).collect::<Vec<_>>(),
-        "manual_chain": Some(&issuer.manual_chain).filter(|chain| !chain.is_empty()),
-        "leaf_not_after_behavior": issuer.leaf_not_after_behavior,
         "usage": usages.join(","),
-        "revocation_signature_algorithm": issuer.revocation_signature_algorithm,
+        TEMPLATING.name: issuer.urls.enable_templating,
         "revoked": issuer.revoked_at_ms != 0,
     });
-    issuer.urls.insert_into(&mut data, &TEMPLATING);
+    issuer.add_to(&mut data);
     if issuer.revoked_at_ms != 0 {
         let seconds = issuer.revoked_at_ms / 1_000;
         data["revocation_time"] = seconds.into();
@@ -266,12 +217,13 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
     let mut issuer = issuer_in_path(request, &set.config)?;
     let (id, mut warnings) = (issuer.id.clone(), Vec::new());
     let changes = |field: &Field| verb == Verb::Write || request.is_given(field);
-    let text = |field: &Field| request.text(field).map(Option::unwrap_or_default);
-    if changes(&MANUAL_CHAIN) {
-        issuer.manual_chain = manual_chain(request, &set.config, &id)?;
+    if verb == Verb::Write {
+        issuer.reset_settings();
     }
+    issuer.patch(request)?;
+    issuer.manual_chain = resolve_manual_chain(&issuer, &set.config)?;
     if changes(&ISSUER_NAME) {
-        let name = text(&ISSUER_NAME)?;
+        let name = request.text(&ISSUER_NAME)?.unwrap_or_default();
         check_name(&set.config.issuers, ISSUER_NAME.name, (&id, &name))?;
         let previous = set.config.issuers.insert(id.clone(), name.clone());
         if previous.is_some_and(|previous| !previous.is_empty() && previous != name) {
@@ -279,21 +231,11 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
             warnings.push(warning.to_owned());
         }
     }
-    if changes(&LEAF_NOT_AFTER) {
-        let behavior = Some(text(&LEAF_NOT_AFTER)?).filter(|text| !text.is_empty());
-        issuer.leaf_not_after_behavior = behavior.unwrap_or_else(|| "err".to_owned());
-    }
     if changes(&USAGE) {
         set_usage(request, &mut issuer)?;
     }
-    if changes(&REVOCATION_ALGORITHM) {
-        let name = revocation_algorithm(&issuer, &text(&REVOCATION_ALGORITHM)?)?;
-        name.clone_into(&mut issuer.revocation_signature_algorithm);
-    }
-    if verb == Verb::Write {
-        issuer.urls = Urls::default();
-    }
-    issuer.urls.update(request, &TEMPLATING)?;
+    issuer.revocation_signature_algorithm = revocation_algorithm(&issuer)?.to_owned();
+    issuer.urls.check(request, &TEMPLATING)?;
     warnings.extend(urls::warning(&set.config, &issuer.urls));
     set.issuers.insert(id.clone(), issuer);
     set.save(request)?;
@@ -304,19 +246,17 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
     ))
 }
 
-fn manual_chain(
-    request: &Request<'_>,
-    config: &Config,
-    id: &str,
-) -> Result<Vec<String>, RequestError> {
+/// Returns the IDs of the issuers that `manual_chain` refers to.
+fn resolve_manual_chain(issuer: &Issuer, config: &Config) -> Result<Vec<String>, RequestError> {
+    let (id, field) = (issuer.id.as_str(), Issuer::FIELD.manual_chain.name);
     let resolve = |reference: &str| match reference {
         "self" => Some(id.to_owned()),
         _ => config.issuer_id(reference).map(str::to_owned),
     };
-    let chain = parse_list(request, &MANUAL_CHAIN, "an existing issuer", resolve)?;
+    let chain = parse_entries(field, &issuer.manual_chain, "an existing issuer", resolve)?;
     if chain.first().is_some_and(|first| first != id) {
         let problem = "must start with the issuer itself, or with self";
-        return Err(RequestError::argument(MANUAL_CHAIN.name, problem));
+        return Err(RequestError::argument(field, problem));
     }
     Ok(chain)
 }
@@ -352,8 +292,9 @@ fn set_usage(request: &Request<'_>, issuer: &mut Issuer) -> Result<(), RequestEr
     Ok(())
 }
 
-/// Returns the canonical name of an algorithm, if the issuer's key can sign with it.
-fn revocation_algorithm(issuer: &Issuer, name: &str) -> Result<&'static str, RequestError> {
+/// Returns the canonical name of the issuer's algorithm, if its key can sign with it.
+fn revocation_algorithm(issuer: &Issuer) -> Result<&'static str, RequestError> {
+    let name = &issuer.revocation_signature_algorithm;
     if name.is_empty() {
         return Ok("");
     }
@@ -371,7 +312,7 @@ fn revocation_algorithm(issuer: &Issuer, name: &str) -> Result<&'static str, Req
                 .filter(|(_, algorithm)| fits(algorithm));
             let names: Vec<_> = fitting.map(|(name, _)| *name).collect();
             let problem = format!("the issuer's key supports only: {}", names.join(", "));
-            RequestError::argument(REVOCATION_ALGORITHM.name, problem)
+            RequestError::argument(Issuer::FIELD.revocation_signature_algorithm.name, problem)
         })
 }
 

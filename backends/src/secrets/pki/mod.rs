@@ -11,7 +11,6 @@ mod inventory;
 mod issue;
 mod issuer_set;
 mod issuers;
-mod join;
 mod keys;
 mod name_rules;
 mod names;
@@ -21,6 +20,7 @@ pub(crate) mod private_key;
 pub(crate) mod revocation;
 mod role;
 mod sign_ca;
+mod signature_options;
 mod signer;
 mod store;
 mod syntax;
@@ -32,9 +32,9 @@ mod tests;
 
 use tenure_core::types::ClusterVersion;
 
+use super::join;
 use crate::{
     backend::{Backend, Endpoint, MountKind},
-    errors::NO_SUCH_PATH,
     x509::{asn1, certificate, pem, public_key, serial},
 };
 
@@ -61,17 +61,13 @@ const GROUPS: &[&[Endpoint]] = &[
 ];
 
 /// The engine.
-pub static BACKEND: Backend = Backend {
-    name: "pki",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: false,
-    help: "Issues X.509 certificates from root and intermediate CAs, within the limits of roles. \
+pub static BACKEND: Backend = Backend::new(
+    "pki",
+    MountKind::Secrets,
+    "Issues X.509 certificates from root and intermediate CAs, within the limits of roles. \
          Publishes revocations as CRLs and through OCSP.",
-    endpoints: join::joined!(Endpoint, GROUPS),
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: Some(revocation::periodic),
-    credentials: Some(revocation::LEASE_HOOKS),
-    min_cluster_version: ClusterVersion::V4,
-};
+    join::joined!(Endpoint, GROUPS),
+)
+.with_periodic(revocation::periodic)
+.with_credentials(revocation::LEASE_HOOKS)
+.since(ClusterVersion::V4);

@@ -1,25 +1,25 @@
 //! Roles, which limit the names, keys, usages and lifetimes of certificates.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tenure_core::{
     cluster_version::{self, ClusterVersion},
     request_error::RequestError,
-    types::{Cidrs, Ttl},
+    types::Cidrs,
 };
 
 use super::{
-    extensions::{self, Usages},
+    extensions::Usages,
     keys::key_kind,
     names::{Organization, OtherName, parse_entries},
     policies,
-    signer::SignatureOptions,
-    store::{Config, DEFAULT, ROLE_KIND},
-    validity::{self, DEFAULT_BACKDATE_SECONDS},
+    signature_options::SignatureOptions,
+    store::{Config, ROLE_KIND},
+    validity,
 };
 use crate::{
     backend::{Endpoint, Reply, Verb},
+    declare::{Declared, record},
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
     records::Record,
     request::{Request, Scope},
     unsupported::Unsupported,
@@ -35,7 +35,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "roles", list, "List all roles."),
     Endpoint::new(Verb::Read, "roles/{role}", read, "Read a role."),
     Endpoint {
-        fields: FIELDS,
+        fields: Role::FIELDS,
         unsupported: UNSUPPORTED,
         ..Endpoint::new(
             Verb::Write,
@@ -45,7 +45,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         )
     },
     Endpoint {
-        fields: FIELDS,
+        fields: Role::FIELDS,
         unsupported: UNSUPPORTED,
         ..Endpoint::new(
             Verb::Patch,
@@ -62,157 +62,175 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
 ];
 
-/// Defines the stored role, its request fields and its JSON from one table. Each row has the
-/// record's tag, the name, the default and the help.
-macro_rules! role {
-    (
-        flags { $($flag_tag:tt $flag:ident = $flag_default:expr, $flag_help:expr;)* }
-        lists { $($list_tag:tt $list:ident: $list_kind:ident $(.$list_marker:ident())? = $list_default:expr, $list_help:expr;)* }
-        texts { $($text_tag:tt $text:ident: $text_kind:expr => $text_default:expr, $text_help:expr;)* }
-        seconds { $($time_tag:tt $time:ident = $time_default:expr, $time_help:expr;)* }
-        numbers { $($number_tag:tt $number:ident, $number_help:expr;)* }
-    ) => {
-        #[derive(Clone, PartialEq, prost::Message)]
-        pub(super) struct Role {
-            $(#[prost(bool, tag = $flag_tag)] pub $flag: bool,)*
-            $(#[prost(string, repeated, tag = $list_tag)] pub $list: Vec<String>,)*
-            $(#[prost(string, tag = $text_tag)] pub $text: String,)*
-            $(#[prost(uint64, tag = $time_tag)] pub $time: u64,)*
-            $(#[prost(uint64, tag = $number_tag)] pub $number: u64,)*
-        }
-
-        const FIELDS: &[Field] = &[
-            $(Field::new(stringify!($list), FieldKind::$list_kind, $list_help)$(.$list_marker())?,)*
-            $(Field::new(stringify!($flag), FieldKind::Bool, $flag_help),)*
-            $(Field::new(stringify!($time), FieldKind::Duration, $time_help),)*
-            $(Field::new(stringify!($text), $text_kind, $text_help),)*
-            $(Field::new(stringify!($number), FieldKind::Number, $number_help),)*
-        ];
-
-        impl Role {
-            /// Returns a role with the default of every field.
-            pub fn new() -> Self {
-                Self {
-                    $($flag: $flag_default,)*
-                    $($list: $list_default.map(|text: &str| text.to_owned()).to_vec(),)*
-                    $($text: $text_default.to_owned(),)*
-                    $($time: $time_default,)*
-                    $($number: 0,)*
-                }
-            }
-
-            /// Sets the fields that the request has. An empty string selects the default.
-            fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-                for field in FIELDS.iter().filter(|field| request.is_given(field)) {
-                    let list = || match field.kind {
-                        FieldKind::Statements => request.statements(field),
-                        _ => request.string_list(field),
-                    };
-                    let text = |default: &str| {
-                        let text = request.text(field)?.filter(|text| !text.is_empty());
-                        Ok::<_, RequestError>(text.unwrap_or_else(|| default.to_owned()))
-                    };
-                    let seconds = || request.duration(field).map(|ttl| ttl.map_or(0, Ttl::as_seconds));
-                    match field.name {
-                        $(stringify!($flag) => self.$flag = request.boolean(field)? == Some(true),)*
-                        $(stringify!($list) => self.$list = list()?.unwrap_or_default(),)*
-                        $(stringify!($text) => self.$text = text($text_default)?,)*
-                        $(stringify!($time) => self.$time = seconds()?,)*
-                        $(stringify!($number) => self.$number = request.number(field)?.unwrap_or(0),)*
-                        _ => {}
-                    }
-                }
-                Ok(())
-            }
-
-            fn to_json(&self) -> Value {
-                let mut data = json!({"allow_token_displayname": false});
-                $(data[stringify!($flag)] = json!(self.$flag);)*
-                $(data[stringify!($list)] = json!(self.$list);)*
-                $(data[stringify!($text)] = json!(self.$text);)*
-                $(data[stringify!($time)] = json!(self.$time);)*
-                $(data[stringify!($number)] = json!(self.$number);)*
-                data
-            }
-        }
-    };
-}
-
-role! {
-    flags {
-        1 allow_any_name = false, "Allow any common name, DNS name and e-mail address.";
-        2 allow_bare_domains = false, "Allow the names in `allowed_domains` themselves.";
-        3 allow_subdomains = false, "Allow subdomains of `allowed_domains`, at any depth.";
-        4 allow_glob_domains = false, "Let `*` in `allowed_domains` match any characters.";
-        5 allow_wildcard_certificates = true, "Allow wildcard names. Defaults to true.";
-        6 allow_localhost = true, "Allow `localhost` and `localdomain`. Defaults to true.";
-        7 allow_ip_sans = true, "Allow IP addresses. Defaults to true.";
-        8 allowed_domains_template = false, "Fill identity templates in `allowed_domains`.";
-        9 allowed_uri_sans_template = false, "Fill identity templates in `allowed_uri_sans`.";
-        10 allow_globs_in_identity_templates = false, "Accept identity values that contain `*`.";
-        11 enforce_hostnames = true, "Require valid host names. Defaults to true.";
-        12 require_cn = true, "Require a common name. Defaults to true.";
-        13 use_csr_common_name = true, "Prefer the CSR's common name. Defaults to true.";
-        14 use_csr_sans = true, "Use the CSR's SANs instead of the request's. Defaults to true.";
-        15 server_flag = true, "Allow use by TLS servers. Defaults to true.";
-        16 client_flag = true, "Allow use by TLS clients. Defaults to true.";
-        17 code_signing_flag = false, "Allow use for code signing.";
-        18 email_protection_flag = false, "Allow use for e-mail protection.";
-        19 basic_constraints_valid_for_non_ca = false, "Add basic constraints with `CA:FALSE`.";
-        20 use_pss = false, "Sign with PSS if the issuer has an RSA key.";
-        21 no_store = false, "Do not store certificates, so that any node can issue them.";
-        22 generate_lease = false, "Attach a lease whose revocation revokes the certificate.";
+record! {
+    /// A stored role.
+    #[derive(Clone)]
+    pub(super) struct Role {
+        /// The domains to which the `allow_` options apply.
+        #[prost(string, repeated, tag = 30)]
+        pub allowed_domains: Vec<String> = StringList.restricts();
+        /// The allowed URIs. `*` matches any characters.
+        #[prost(string, repeated, tag = 31)]
+        pub allowed_uri_sans: Vec<String> = StringList.restricts();
+        /// The allowed other SANs, as `OID;UTF8:pattern`, or `*` for all.
+        #[prost(string, repeated, tag = 32)]
+        pub allowed_other_sans: Vec<String> = StringList.restricts();
+        /// Limits IP addresses to these CIDR blocks.
+        #[prost(string, repeated, tag = 33)]
+        pub allowed_ip_sans_cidr: Vec<String> = StringList.restricts_unless_empty();
+        /// Patterns for the subject's serialNumber.
+        #[prost(string, repeated, tag = 34)]
+        pub allowed_serial_numbers: Vec<String> = StringList.restricts();
+        /// Patterns for the subject's user IDs.
+        #[prost(string, repeated, tag = 35)]
+        pub allowed_user_ids: Vec<String> = StringList.restricts();
+        /// What a common name may be: `email`, `hostname` or both (the default), or `disabled` to
+        /// allow anything.
+        #[prost(string, repeated, tag = 36)]
+        pub cn_validations: Vec<String> =
+            StringList.restricts_unless_empty().default(r#"["email","hostname"]"#);
+        /// The key usages. Defaults to `DigitalSignature`, `KeyAgreement` and `KeyEncipherment`.
+        #[prost(string, repeated, tag = 37)]
+        pub key_usage: Vec<String> =
+            StringList.default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#).restricts();
+        /// Additional extended key usages, such as `TimeStamping`.
+        #[prost(string, repeated, tag = 38)]
+        pub ext_key_usage: Vec<String> = StringList;
+        /// Additional extended key usages, as OIDs.
+        #[prost(string, repeated, tag = 39)]
+        pub ext_key_usage_oids: Vec<String> = StringList;
+        /// Certificate policies: OIDs, or a JSON list of objects with `oid`, `cps` and `notice`.
+        #[prost(string, repeated, tag = 40)]
+        pub policy_identifiers: Vec<String> = Statements;
+        /// The subject's countries (C).
+        #[prost(string, repeated, tag = 41)]
+        pub country: Vec<String> = StringList;
+        /// The subject's states or provinces (ST).
+        #[prost(string, repeated, tag = 42)]
+        pub province: Vec<String> = StringList;
+        /// The subject's localities (L).
+        #[prost(string, repeated, tag = 43)]
+        pub locality: Vec<String> = StringList;
+        /// The subject's street addresses.
+        #[prost(string, repeated, tag = 44)]
+        pub street_address: Vec<String> = StringList;
+        /// The subject's postal codes.
+        #[prost(string, repeated, tag = 45)]
+        pub postal_code: Vec<String> = StringList;
+        /// The subject's organizations (O).
+        #[prost(string, repeated, tag = 46)]
+        pub organization: Vec<String> = StringList;
+        /// The subject's organizational units (OU).
+        #[prost(string, repeated, tag = 47)]
+        pub ou: Vec<String> = StringList;
+        /// Allow any common name, DNS name and e-mail address.
+        #[prost(bool, tag = 1)]
+        pub allow_any_name: bool = Bool.restricts();
+        /// Allow the names in `allowed_domains` themselves.
+        #[prost(bool, tag = 2)]
+        pub allow_bare_domains: bool = Bool.restricts();
+        /// Allow subdomains of `allowed_domains`, at any depth.
+        #[prost(bool, tag = 3)]
+        pub allow_subdomains: bool = Bool.restricts();
+        /// Let `*` in `allowed_domains` match any characters.
+        #[prost(bool, tag = 4)]
+        pub allow_glob_domains: bool = Bool.restricts();
+        /// Allow wildcard names. Defaults to true.
+        #[prost(bool, tag = 5)]
+        pub allow_wildcard_certificates: bool = Bool.default("true").restricts();
+        /// Allow `localhost` and `localdomain`. Defaults to true.
+        #[prost(bool, tag = 6)]
+        pub allow_localhost: bool = Bool.default("true").restricts();
+        /// Allow IP addresses. Defaults to true.
+        #[prost(bool, tag = 7)]
+        pub allow_ip_sans: bool = Bool.default("true").restricts();
+        /// Fill identity templates in `allowed_domains`.
+        #[prost(bool, tag = 8)]
+        pub allowed_domains_template: bool = Bool.restricts();
+        /// Fill identity templates in `allowed_uri_sans`.
+        #[prost(bool, tag = 9)]
+        pub allowed_uri_sans_template: bool = Bool.restricts();
+        /// Accept identity values that contain `*`.
+        #[prost(bool, tag = 10)]
+        pub allow_globs_in_identity_templates: bool = Bool.restricts();
+        /// Require valid host names. Defaults to true.
+        #[prost(bool, tag = 11)]
+        pub enforce_hostnames: bool = Bool.default("true").restricts();
+        /// Require a common name. Defaults to true.
+        #[prost(bool, tag = 12)]
+        pub require_cn: bool = Bool.default("true").restricts();
+        /// Prefer the CSR's common name. Defaults to true.
+        #[prost(bool, tag = 13)]
+        pub use_csr_common_name: bool = Bool.default("true");
+        /// Use the CSR's SANs instead of the request's. Defaults to true.
+        #[prost(bool, tag = 14)]
+        pub use_csr_sans: bool = Bool.default("true");
+        /// Allow use by TLS servers. Defaults to true.
+        #[prost(bool, tag = 15)]
+        pub server_flag: bool = Bool.default("true").restricts();
+        /// Allow use by TLS clients. Defaults to true.
+        #[prost(bool, tag = 16)]
+        pub client_flag: bool = Bool.default("true").restricts();
+        /// Allow use for code signing.
+        #[prost(bool, tag = 17)]
+        pub code_signing_flag: bool = Bool.restricts();
+        /// Allow use for e-mail protection.
+        #[prost(bool, tag = 18)]
+        pub email_protection_flag: bool = Bool.restricts();
+        /// Add basic constraints with `CA:FALSE`.
+        #[prost(bool, tag = 19)]
+        pub basic_constraints_valid_for_non_ca: bool = Bool;
+        /// Sign with PSS if the issuer has an RSA key.
+        #[prost(bool, tag = 20)]
+        pub use_pss: bool = Bool;
+        /// Do not store certificates, so that any node can issue them.
+        #[prost(bool, tag = 21)]
+        pub no_store: bool = Bool;
+        /// Attach a lease whose revocation revokes the certificate.
+        #[prost(bool, tag = 22)]
+        pub generate_lease: bool = Bool;
+        /// The default lifetime. Defaults to the mount's default TTL.
+        #[prost(uint64, tag = 70)]
+        pub ttl: u64 = Duration;
+        /// The maximum lifetime. Defaults to the mount's max TTL.
+        #[prost(uint64, tag = 71)]
+        pub max_ttl: u64 = Duration.restricts();
+        /// How far to backdate certificates. Defaults to 30 seconds.
+        #[prost(uint64, tag = 72)]
+        pub not_before_duration: u64 = Duration.default("30");
+        /// The issuer's name or ID. Defaults to `default`.
+        #[prost(string, tag = 60)]
+        pub issuer_ref: String = Text.default(r#""default""#);
+        /// The type of key to generate or require. Defaults to `rsa`.
+        #[prost(string, tag = 61)]
+        pub key_type: String =
+            Choice(&["rsa", "ec", "ed25519", "any"]).default(r#""rsa""#).restricts();
+        /// A fixed expiry time in RFC 3339, instead of a TTL.
+        #[prost(string, tag = 62)]
+        pub not_after: String = Text.restricts();
+        /// Limits a request's `not_after` further: `permit` (the default), `ttl-limited`, `forbid`,
+        /// or the latest expiry time.
+        #[prost(string, tag = 63)]
+        pub not_after_bound: String = Text.default(r#""permit""#).restricts();
+        /// A fixed start time in RFC 3339.
+        #[prost(string, tag = 64)]
+        pub not_before: String = Text.restricts();
+        /// Limits a request's `not_before`. `duration` limits it to `not_before_duration` ago.
+        #[prost(string, tag = 65)]
+        pub not_before_bound: String =
+            Choice(&["permit", "duration", "forbid"]).default(r#""permit""#).restricts();
+        /// Whether the subject's serialNumber may come from the CSR. Defaults to `json-csr`.
+        #[prost(string, tag = 66)]
+        pub serial_number_source: String =
+            Choice(&["json-csr", "json"]).default(r#""json-csr""#).restricts();
+        /// The size of generated keys, and the minimum size of a CSR's key.
+        #[prost(uint64, tag = 80)]
+        pub key_bits: u64 = Number.restricts();
+        /// The hash size if the issuer has an RSA key: 256, 384 or 512.
+        #[prost(uint64, tag = 81)]
+        pub signature_bits: u64 = Number;
     }
-    lists {
-        30 allowed_domains: StringList = [], "The domains to which the `allow_` options apply.";
-        31 allowed_uri_sans: StringList = [], "The allowed URIs. `*` matches any characters.";
-        32 allowed_other_sans: StringList = [],
-            "The allowed other SANs, as `OID;UTF8:pattern`, or `*` for all.";
-        33 allowed_ip_sans_cidr: StringList.restricts_unless_empty() = [],
-            "Limits IP addresses to these CIDR blocks.";
-        34 allowed_serial_numbers: StringList = [], "Patterns for the subject's serialNumber.";
-        35 allowed_user_ids: StringList = [], "Patterns for the subject's user IDs.";
-        36 cn_validations: StringList.restricts_unless_empty() = ["email", "hostname"],
-            "What a common name may be: `email`, `hostname` or both (the default), or `disabled` \
-             to allow anything.";
-        37 key_usage: StringList = extensions::DEFAULT_KEY_USAGE,
-            "The key usages. Defaults to `DigitalSignature`, `KeyAgreement` and `KeyEncipherment`.";
-        38 ext_key_usage: StringList = [], "Additional extended key usages, such as `TimeStamping`.";
-        39 ext_key_usage_oids: StringList = [], "Additional extended key usages, as OIDs.";
-        40 policy_identifiers: Statements = [],
-            "Certificate policies: OIDs, or a JSON list of objects with `oid`, `cps` and `notice`.";
-        41 country: StringList = [], "The subject's countries (C).";
-        42 province: StringList = [], "The subject's states or provinces (ST).";
-        43 locality: StringList = [], "The subject's localities (L).";
-        44 street_address: StringList = [], "The subject's street addresses.";
-        45 postal_code: StringList = [], "The subject's postal codes.";
-        46 organization: StringList = [], "The subject's organizations (O).";
-        47 ou: StringList = [], "The subject's organizational units (OU).";
-    }
-    texts {
-        60 issuer_ref: FieldKind::Text => DEFAULT, "The issuer's name or ID. Defaults to `default`.";
-        61 key_type: FieldKind::Choice(&["rsa", "ec", "ed25519", "any"]) => "rsa",
-            "The type of key to generate or require. Defaults to `rsa`.";
-        62 not_after: FieldKind::Text => "", "A fixed expiry time in RFC 3339, instead of a TTL.";
-        63 not_after_bound: FieldKind::Text => "permit",
-            "Limits a request's `not_after` further: `permit` (the default), `ttl-limited`, \
-             `forbid`, or the latest expiry time.";
-        64 not_before: FieldKind::Text => "", "A fixed start time in RFC 3339.";
-        65 not_before_bound: FieldKind::Choice(&["permit", "duration", "forbid"]) => "permit",
-            "Limits a request's `not_before`. `duration` limits it to `not_before_duration` ago.";
-        66 serial_number_source: FieldKind::Choice(&["json-csr", "json"]) => "json-csr",
-            "Whether the subject's serialNumber may come from the CSR. Defaults to `json-csr`.";
-    }
-    seconds {
-        70 ttl = 0, "The default lifetime. Defaults to the mount's default TTL.";
-        71 max_ttl = 0, "The maximum lifetime. Defaults to the mount's max TTL.";
-        72 not_before_duration = DEFAULT_BACKDATE_SECONDS,
-            "How far to backdate certificates. Defaults to 30 seconds.";
-    }
-    numbers {
-        80 key_bits, "The size of generated keys, and the minimum size of a CSR's key.";
-        81 signature_bits, "The hash size if the issuer has an RSA key: 256, 384 or 512.";
-    }
+    respond = Self::add_unsupported;
 }
 
 impl Record for Role {
@@ -220,6 +238,10 @@ impl Record for Role {
 }
 
 impl Role {
+    fn add_unsupported(&self, data: &mut Value) {
+        data["allow_token_displayname"] = false.into();
+    }
+
     pub fn load(scope: &Scope<'_>, name: &str) -> Result<Self, RequestError> {
         let role = scope.get(name)?;
         role.ok_or_else(|| RequestError::invalid("unknown role"))
@@ -277,7 +299,7 @@ impl Role {
             parse_entries(field, &self.allowed_other_sans, expected, OtherName::parse)?;
         }
         if self.cn_validations.is_empty() {
-            self.cn_validations = Self::new().cn_validations;
+            self.cn_validations = Self::with_defaults().cn_validations;
         }
         for kind in &mut self.cn_validations {
             kind.make_ascii_lowercase();
@@ -297,11 +319,11 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role: Role = request.get(request.segment("role"))?.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(role.to_json().to_string()))
+    Ok(role.to_reply())
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    save(request, Role::new())
+    save(request, Role::with_defaults())
 }
 
 fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -311,9 +333,10 @@ fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError> {
     let key_type = role.key_type.clone();
-    role.update(request)?;
+    // `null` clears a field in a write too.
+    role.patch(request)?;
     // The size of the previous type of key does not apply to the new one.
-    if role.key_type != key_type && !request.is_given(&super::keys::KEY_BITS) {
+    if role.key_type != key_type && !request.is_given(&Role::FIELD.key_bits) {
         role.key_bits = 0;
     }
     let requested_bits = role.key_bits;
@@ -339,7 +362,7 @@ fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError
     request.put(request.segment("role"), &role)?;
     Ok(Reply {
         warnings,
-        ..Reply::json(role.to_json().to_string())
+        ..role.to_reply()
     })
 }
 

@@ -15,7 +15,8 @@ use super::{
     names::Names,
     output::{self, Output},
     public_key::PublicKey,
-    signer::{SignatureOptions, Signer, Template, new_serial},
+    signature_options::SignatureOptions,
+    signer::{Signer, Template, new_serial},
     store::{Config, MALFORMED},
     validity::Validity,
 };

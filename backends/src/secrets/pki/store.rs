@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
 use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 use super::{
@@ -11,8 +12,11 @@ use super::{
     private_key::KeyPair,
     public_key::{Algorithm, Hash},
     serial::Serial,
+    syntax,
 };
 use crate::{
+    declare::{Declared, record},
+    fields::Field,
     records::Record,
     request::{Request, Scope},
 };
@@ -38,90 +42,133 @@ pub(super) const NO_SUCH_KEY: RequestError = RequestError::new(
 );
 const CONFIG: &str = "config";
 
-/// The mount's settings, and the index of its issuers and keys.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Config {
-    /// The name of each issuer, by ID. A name may be empty.
-    #[prost(btree_map = "string, string", tag = "1")]
-    pub issuers: BTreeMap<String, String>,
-    /// The name of each key, by ID. A name may be empty.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub keys: BTreeMap<String, String>,
-    /// The ID of the default issuer, or empty.
-    #[prost(string, tag = "3")]
-    pub default_issuer: String,
-    /// The ID of the default key, or empty.
-    #[prost(string, tag = "4")]
-    pub default_key: String,
-    #[prost(bool, tag = "5")]
-    pub default_follows_latest_issuer: bool,
-    #[prost(message, required, tag = "6")]
-    pub urls: Urls,
-    /// The value of `{{cluster_path}}` in URL templates.
-    #[prost(string, tag = "7")]
-    pub cluster_path: String,
-    /// The value of `{{cluster_aia_path}}` in URL templates.
-    #[prost(string, tag = "8")]
-    pub cluster_aia_path: String,
+record! {
+    /// The mount's settings, and the index of its issuers and keys.
+    #[derive(Clone, PartialEq)]
+    pub(super) struct Config {
+        /// Make each new issuer that has a key the default.
+        #[prost(bool, tag = 5)]
+        pub default_follows_latest_issuer: bool = Bool;
+        /// The mount's URL, for `{{cluster_path}}`.
+        #[prost(string, tag = 7)]
+        pub cluster_path: String = Text.named("path"), check(url_or_empty);
+        /// The URL of a mirror of the mount's public data, for `{{cluster_aia_path}}`.
+        #[prost(string, tag = 8)]
+        pub cluster_aia_path: String = Text.named("aia_path"), check(url_or_empty);
+    }
+    internal {
+        /// The name of each issuer, by ID. A name may be empty.
+        #[prost(btree_map = "string, string", tag = 1)]
+        pub issuers: BTreeMap<String, String>;
+        /// The name of each key, by ID. A name may be empty.
+        #[prost(btree_map = "string, string", tag = 2)]
+        pub keys: BTreeMap<String, String>;
+        /// The ID of the default issuer, or empty.
+        #[prost(string, tag = 3)]
+        pub default_issuer: String;
+        /// The ID of the default key, or empty.
+        #[prost(string, tag = 4)]
+        pub default_key: String;
+        #[prost(message, required, tag = 6)]
+        pub urls: Urls;
+    }
+}
+
+fn url_or_empty(field: &Field, text: String) -> Result<String, RequestError> {
+    match text.is_empty() || syntax::is_url(&text) {
+        true => Ok(text),
+        false => Err(RequestError::argument(field.name, "must be a valid URL")),
+    }
 }
 
 impl Record for Config {
     const KIND: u8 = 1;
 }
 
-/// The URLs that certificates name.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Urls {
-    #[prost(string, repeated, tag = "1")]
-    pub issuing_certificates: Vec<String>,
-    #[prost(string, repeated, tag = "2")]
-    pub crl_distribution_points: Vec<String>,
-    #[prost(string, repeated, tag = "3")]
-    pub ocsp_servers: Vec<String>,
-    #[prost(string, repeated, tag = "4")]
-    pub delta_crl_distribution_points: Vec<String>,
-    #[prost(bool, tag = "5")]
-    pub enable_templating: bool,
+record! {
+    /// The URLs that certificates name.
+    #[derive(Clone, PartialEq)]
+    pub(super) struct Urls {
+        /// URLs of the issuer's certificate.
+        #[prost(string, repeated, tag = 1)]
+        pub issuing_certificates: Vec<String> = StringList;
+        /// URLs of the CRL.
+        #[prost(string, repeated, tag = 2)]
+        pub crl_distribution_points: Vec<String> = StringList;
+        /// URLs of the OCSP responder.
+        #[prost(string, repeated, tag = 3)]
+        pub ocsp_servers: Vec<String> = StringList;
+        /// URLs of the delta CRL.
+        #[prost(string, repeated, tag = 4)]
+        pub delta_crl_distribution_points: Vec<String> = StringList;
+    }
+    internal {
+        /// The mount and its issuers have different request fields for this.
+        #[prost(bool, tag = 5)]
+        pub enable_templating: bool;
+    }
 }
 
-/// A CA certificate and its settings, stored under its ID. Its name is in [`Config::issuers`].
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Issuer {
-    #[prost(string, tag = "1")]
-    pub id: String,
-    /// The DER encoding of the certificate.
-    #[prost(bytes = "vec", tag = "2")]
-    pub certificate: Vec<u8>,
-    /// The ID of the private key, or empty if the mount does not have it.
-    #[prost(string, tag = "3")]
-    pub key_id: String,
-    /// The IDs of the other issuers in the CA chain, nearest first.
-    #[prost(string, repeated, tag = "4")]
-    pub chain: Vec<String>,
-    /// The chain that an operator set, as IDs that start with this issuer's. Empty if the chain is
-    /// built automatically.
-    #[prost(string, repeated, tag = "5")]
-    pub manual_chain: Vec<String>,
-    #[prost(bool, tag = "6")]
-    pub issues_certificates: bool,
-    #[prost(bool, tag = "7")]
-    pub signs_crls: bool,
-    #[prost(bool, tag = "8")]
-    pub signs_ocsp: bool,
-    #[prost(string, tag = "9")]
-    pub leaf_not_after_behavior: String,
-    /// The name of an [`Algorithm`], or empty for the key's default.
-    #[prost(string, tag = "10")]
-    pub revocation_signature_algorithm: String,
-    /// URLs that replace those of the mount, unless all are empty.
-    #[prost(message, required, tag = "11")]
-    pub urls: Urls,
-    /// When the issuer was revoked, in Unix milliseconds, or 0.
-    #[prost(uint64, tag = "12")]
-    pub revoked_at_ms: u64,
-    /// The IDs of the other issuers whose key signed this certificate.
-    #[prost(string, repeated, tag = "13")]
-    pub parents: Vec<String>,
+record! {
+    /// A CA certificate and its settings, stored under its ID. Its name is in [`Config::issuers`].
+    /// `manual_chain` is stored as IDs, and `revocation_signature_algorithm` as the name of an
+    /// [`Algorithm`].
+    #[derive(Clone, PartialEq)]
+    pub(super) struct Issuer {
+        /// What happens to a certificate that would outlive the issuer. `err` (the default) rejects
+        /// a leaf and shortens an intermediate; `always_enforce_err` rejects both.
+        #[prost(string, tag = 9)]
+        pub leaf_not_after_behavior: String =
+            Choice(&["err", "truncate", "permit", "always_enforce_err"])
+                .default(r#""err""#).restricts();
+        /// The issuers of the CA chain, starting with `self`. By default, the chain is built from
+        /// all issuers.
+        #[prost(string, repeated, tag = 5)]
+        pub manual_chain: Vec<String> =
+            StringList, show(|chain, _| json!((!chain.is_empty()).then_some(chain)));
+        /// The signature algorithm of CRLs and OCSP responses, such as `SHA384WithRSA`.
+        #[prost(string, tag = 10)]
+        pub revocation_signature_algorithm: String = Text;
+    }
+    inputs {
+        /// A name for the issuer, which can be used in place of its ID.
+        issuer_name = Text;
+        /// Any of `read-only`, `issuing-certificates`, `crl-signing` and `ocsp-signing`. Defaults
+        /// to all.
+        usage = StringList.restricts();
+        /// Replace `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
+        enable_aia_url_templating = Bool;
+    }
+    groups {
+        /// URLs that replace those of the mount, unless all are empty.
+        #[prost(message, required, tag = 11)]
+        pub urls: Urls;
+    }
+    internal {
+        #[prost(string, tag = 1)]
+        pub id: String;
+        /// The DER encoding of the certificate.
+        #[prost(bytes = "vec", tag = 2)]
+        pub certificate: Vec<u8>;
+        /// The ID of the private key, or empty if the mount does not have it.
+        #[prost(string, tag = 3)]
+        pub key_id: String;
+        /// The IDs of the other issuers in the CA chain, nearest first.
+        #[prost(string, repeated, tag = 4)]
+        pub chain: Vec<String>;
+        #[prost(bool, tag = 6)]
+        pub issues_certificates: bool;
+        #[prost(bool, tag = 7)]
+        pub signs_crls: bool;
+        #[prost(bool, tag = 8)]
+        pub signs_ocsp: bool;
+        /// When the issuer was revoked, in Unix milliseconds, or 0.
+        #[prost(uint64, tag = 12)]
+        pub revoked_at_ms: u64;
+        /// The IDs of the other issuers whose key signed this certificate.
+        #[prost(string, repeated, tag = 13)]
+        pub parents: Vec<String>;
+    }
 }
 
 impl Record for Issuer {
@@ -213,6 +260,15 @@ impl Issuer {
     /// Loads an issuer that the configuration or another issuer names.
     pub fn load(scope: &Scope<'_>, id: &str) -> Result<Self, RequestError> {
         scope.get(id)?.ok_or(MALFORMED)
+    }
+
+    /// Returns the settings to their defaults.
+    pub fn reset_settings(&mut self) {
+        let defaults = Self::with_defaults();
+        self.leaf_not_after_behavior = defaults.leaf_not_after_behavior;
+        self.manual_chain = defaults.manual_chain;
+        self.revocation_signature_algorithm = defaults.revocation_signature_algorithm;
+        self.urls = defaults.urls;
     }
 
     pub fn parse(&self) -> Result<Certificate<'_>, RequestError> {

@@ -1,8 +1,10 @@
-//! The syntax of host names and e-mail addresses.
+//! The syntax of host names, e-mail addresses and URLs.
 
 use std::borrow::Cow;
 
 use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
+
+use crate::x509::uri;
 
 const HOST_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
@@ -59,4 +61,12 @@ pub(super) fn email(address: &str) -> Option<String> {
     let domain = to_ascii(domain)?;
     let is_valid = is_visible_ascii(local) && is_visible_ascii(&domain) && !domain.contains('@');
     is_valid.then(|| format!("{local}@{domain}"))
+}
+
+pub(super) fn is_url(text: &str) -> bool {
+    let has_scheme = text.split_once("://").is_some_and(|(scheme, rest)| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
+        !scheme.is_empty() && scheme.chars().all(is_allowed) && !rest.is_empty()
+    });
+    has_scheme && uri::has_valid_characters(text)
 }

@@ -1,6 +1,6 @@
 //! The URLs that certificates name: where to find their issuer, CRL and OCSP responder.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tenure_core::request_error::RequestError;
 
 use super::{
@@ -8,50 +8,19 @@ use super::{
     names::parse_entries,
     output,
     store::{Config, Issuer, Urls},
+    syntax::is_url,
 };
 use crate::{
     backend::{Endpoint, Reply, Verb},
-    fields::{Field, FieldKind},
+    declare::Declared,
+    fields::Field,
     request::Request,
-    x509::uri,
 };
 
-/// The lists, in the order of [`Urls::lists`].
-pub(super) const FIELDS: &[Field] = &[
-    Field::new(
-        "issuing_certificates",
-        FieldKind::StringList,
-        "URLs of the issuer's certificate.",
-    ),
-    Field::new(
-        "crl_distribution_points",
-        FieldKind::StringList,
-        "URLs of the CRL.",
-    ),
-    Field::new(
-        "ocsp_servers",
-        FieldKind::StringList,
-        "URLs of the OCSP responder.",
-    ),
-    Field::new(
-        "delta_crl_distribution_points",
-        FieldKind::StringList,
-        "URLs of the delta CRL.",
-    ),
-];
-pub(super) const TEMPLATING_HELP: &str =
-    "Replace `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.";
-const TEMPLATING: Field = Field::new("enable_templating", FieldKind::Bool, TEMPLATING_HELP);
-const PATH: Field = Field::new(
-    "path",
-    FieldKind::Text,
-    "The mount's URL, for `{{cluster_path}}`.",
-);
-const AIA_PATH: Field = Field::new(
-    "aia_path",
-    FieldKind::Text,
-    "The URL of a mirror of the mount's public data, for `{{cluster_aia_path}}`.",
-);
+const TEMPLATING: Field = Issuer::FIELD
+    .enable_aia_url_templating
+    .named("enable_templating");
+const CLUSTER_FIELDS: &[Field] = &[Config::FIELD.cluster_path, Config::FIELD.cluster_aia_path];
 /// Stands for any valid value of a template variable.
 const SAMPLE_URL: &str = "http://host";
 
@@ -63,7 +32,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "Read the URLs that new certificates name.",
     ),
     Endpoint {
-        fields: joined!(Field, &[FIELDS, &[TEMPLATING]]),
+        fields: joined!(Field, &[Urls::FIELDS, &[TEMPLATING]]),
         ..Endpoint::new(
             Verb::Write,
             "config/urls",
@@ -79,7 +48,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "Read the values for URL templates.",
     ),
     Endpoint {
-        fields: &[PATH, AIA_PATH],
+        fields: CLUSTER_FIELDS,
         ..Endpoint::new(
             Verb::Write,
             "config/cluster",
@@ -88,14 +57,6 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         )
     },
 ];
-
-fn is_url(text: &str) -> bool {
-    let has_scheme = text.split_once("://").is_some_and(|(scheme, rest)| {
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
-        !scheme.is_empty() && scheme.chars().all(is_allowed) && !rest.is_empty()
-    });
-    has_scheme && uri::has_valid_characters(text)
-}
 
 /// Fills a URL template. Returns `None` if a value is empty or the result is not a URL.
 fn fill(template: &str, values: [&str; 3]) -> Option<String> {
@@ -110,6 +71,7 @@ fn fill(template: &str, values: [&str; 3]) -> Option<String> {
 }
 
 impl Urls {
+    /// Returns the lists, in the order of their fields.
     fn lists(&self) -> [&Vec<String>; 4] {
         [
             &self.issuing_certificates,
@@ -128,12 +90,8 @@ impl Urls {
         ]
     }
 
-    /// Sets the fields that the request has, and validates the result.
-    pub fn update(
-        &mut self,
-        request: &Request<'_>,
-        templating: &Field,
-    ) -> Result<(), RequestError> {
+    /// Applies the field that enables templating, and validates the URLs.
+    pub fn check(&mut self, request: &Request<'_>, templating: &Field) -> Result<(), RequestError> {
         self.enable_templating = request
             .boolean(templating)?
             .unwrap_or(self.enable_templating);
@@ -141,20 +99,10 @@ impl Urls {
             true => (["id", SAMPLE_URL, SAMPLE_URL], "a valid URL template"),
             false => ([""; 3], "a valid URL, and templating is not enabled"),
         };
-        for (field, list) in FIELDS.iter().zip(self.lists_mut()) {
-            if request.is_given(field) {
-                *list = request.string_list(field)?.unwrap_or_default();
-            }
+        for (field, list) in Self::FIELDS.iter().zip(self.lists()) {
             parse_entries(field.name, list, expected, |url| fill(url, sample))?;
         }
         Ok(())
-    }
-
-    pub fn insert_into(&self, data: &mut Value, templating: &Field) {
-        for (field, list) in FIELDS.iter().zip(self.lists()) {
-            data[field.name] = json!(list);
-        }
-        data[templating.name] = self.enable_templating.into();
     }
 
     /// Returns the URLs with their templates filled, unless a value is missing.
@@ -191,8 +139,8 @@ pub(super) fn warning(config: &Config, urls: &Urls) -> Option<String> {
 }
 
 fn describe(config: &Config) -> Value {
-    let mut data = json!({});
-    config.urls.insert_into(&mut data, &TEMPLATING);
+    let mut data = config.urls.to_json();
+    data[TEMPLATING.name] = config.urls.enable_templating.into();
     data
 }
 
@@ -202,7 +150,8 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::load(request)?;
-    config.urls.update(request, &TEMPLATING)?;
+    config.urls.patch(request)?;
+    config.urls.check(request, &TEMPLATING)?;
     config.save(request)?;
     Ok(output::reply(
         describe(&config),
@@ -210,27 +159,13 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     ))
 }
 
-fn describe_cluster(config: &Config) -> Reply {
-    let data = json!({PATH.name: config.cluster_path, AIA_PATH.name: config.cluster_aia_path});
-    Reply::json(data.to_string())
-}
-
 fn read_cluster(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    Ok(describe_cluster(&Config::load(request)?))
+    Ok(Config::load(request)?.to_reply_only(CLUSTER_FIELDS))
 }
 
 fn write_cluster(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::load(request)?;
-    for (field, value) in [
-        (PATH, &mut config.cluster_path),
-        (AIA_PATH, &mut config.cluster_aia_path),
-    ] {
-        match request.text(&field)? {
-            Some(url) if url.is_empty() || is_url(&url) => *value = url,
-            Some(_) => return Err(RequestError::argument(field.name, "must be a valid URL")),
-            None => {}
-        }
-    }
+    config.update_only(request, CLUSTER_FIELDS)?;
     config.save(request)?;
-    Ok(describe_cluster(&config))
+    Ok(config.to_reply_only(CLUSTER_FIELDS))
 }

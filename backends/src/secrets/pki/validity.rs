@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How far certificates are backdated by default, to tolerate clocks that are behind.
-pub(super) const DEFAULT_BACKDATE_SECONDS: u64 = 30;
+const DEFAULT_BACKDATE_SECONDS: u64 = 30;
 /// The end of the year 9999, which is the latest time that a certificate can hold.
 const LATEST: u64 = 253_402_300_799;
 

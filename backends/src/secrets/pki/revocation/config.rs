@@ -1,65 +1,20 @@
 //! The settings of CRLs and OCSP responses.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, types::Ttl};
 
 use super::crl;
 use crate::{
     backend::{Endpoint, Reply, Verb},
-    fields::{Field, FieldKind},
+    declare::{Declared, record},
+    fields::Field,
     records::Record,
     request::{Request, Scope},
+    setting::{Parsed, Setting},
     unsupported::Unsupported,
 };
 
 const NAME: &str = "crl";
-
-const EXPIRY: Field = Field::new(
-    "expiry",
-    FieldKind::Duration,
-    "How long a CRL is valid. Default: 72h.",
-);
-const DISABLE: Field = Field::new(
-    "disable",
-    FieldKind::Bool,
-    "Serve empty CRLs. Revocations are still recorded, and OCSP reports them.",
-);
-const OCSP_DISABLE: Field = Field::new(
-    "ocsp_disable",
-    FieldKind::Bool,
-    "Answer every OCSP request with `unauthorized`.",
-);
-const OCSP_EXPIRY: Field = Field::new(
-    "ocsp_expiry",
-    FieldKind::Duration,
-    "How long an OCSP response is valid, or 0 for no stated limit. Default: 12h.",
-);
-const AUTO_REBUILD: Field = Field::new(
-    "auto_rebuild",
-    FieldKind::Bool,
-    "Keep a complete CRL until it is about to expire or is rotated, instead of listing each \
-     revocation at once.",
-);
-const GRACE_PERIOD: Field = Field::new(
-    "auto_rebuild_grace_period",
-    FieldKind::Duration,
-    "With `auto_rebuild`, how long before its expiry a CRL is replaced. Default: 12h.",
-);
-const ENABLE_DELTA: Field = Field::new(
-    "enable_delta",
-    FieldKind::Bool,
-    "List the revocations since the complete CRL in a delta CRL. Requires `auto_rebuild`.",
-);
-const DELTA_INTERVAL: Field = Field::new(
-    "delta_rebuild_interval",
-    FieldKind::Duration,
-    "The longest acceptable delay of a delta CRL. Tenure's have no delay. Default: 15m.",
-);
-const ALLOW_EXPIRED: Field = Field::new(
-    "allow_expired_cert_revocation",
-    FieldKind::Bool,
-    "Allow revoking a certificate that has expired.",
-);
 
 pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
@@ -69,17 +24,7 @@ pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
         "Read the settings of CRLs and OCSP.",
     ),
     Endpoint {
-        fields: &[
-            EXPIRY,
-            DISABLE,
-            OCSP_DISABLE,
-            OCSP_EXPIRY,
-            AUTO_REBUILD,
-            GRACE_PERIOD,
-            ENABLE_DELTA,
-            DELTA_INTERVAL,
-            ALLOW_EXPIRED,
-        ],
+        fields: CrlConfig::FIELDS,
         unsupported: &[
             Unsupported::rejected(
                 &[
@@ -110,41 +55,59 @@ pub(super) struct Period {
     text: String,
 }
 
-impl Period {
-    fn new(seconds: u64) -> Self {
-        let text = Ttl::from_seconds(seconds).unwrap_or(Ttl::ZERO).to_string();
-        Self { seconds, text }
+impl Setting for Period {
+    /// An empty string keeps the stored value.
+    fn parse(request: &Request<'_>, field: &Field) -> Parsed<Self> {
+        let text = request.text(field)?.filter(|text| !text.is_empty());
+        let seconds = request.duration(field)?.map(Ttl::as_seconds);
+        Ok(seconds
+            .zip(text)
+            .map(|(seconds, text)| Self { seconds, text }))
     }
 
-    fn update(&mut self, request: &Request<'_>, field: &Field) -> Result<(), RequestError> {
-        let text = request.text(field)?.filter(|text| !text.is_empty());
-        if let (Some(ttl), Some(text)) = (request.duration(field)?, text) {
-            (self.seconds, self.text) = (ttl.as_seconds(), text);
-        }
-        Ok(())
+    fn to_json(&self, _: &Field) -> Value {
+        json!(self.text)
+    }
+
+    fn from_default(json: &str) -> Option<Self> {
+        let text = String::from_default(json)?;
+        let seconds = text.parse::<Ttl>().ok()?.as_seconds();
+        Some(Self { seconds, text })
     }
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct CrlConfig {
-    #[prost(message, required, tag = "1")]
-    pub expiry: Period,
-    #[prost(bool, tag = "2")]
-    pub disable: bool,
-    #[prost(bool, tag = "3")]
-    pub ocsp_disable: bool,
-    #[prost(message, required, tag = "4")]
-    pub ocsp_expiry: Period,
-    #[prost(bool, tag = "5")]
-    pub auto_rebuild: bool,
-    #[prost(message, required, tag = "6")]
-    pub grace_period: Period,
-    #[prost(bool, tag = "7")]
-    pub enable_delta: bool,
-    #[prost(message, required, tag = "8")]
-    delta_interval: Period,
-    #[prost(bool, tag = "9")]
-    pub allow_expired: bool,
+record! {
+    #[derive(Clone, PartialEq)]
+    pub(super) struct CrlConfig {
+        /// How long a CRL is valid. Default: 72h.
+        #[prost(message, required, tag = 1)]
+        pub expiry: Period = Duration.default(r#""72h""#);
+        /// Serve empty CRLs. Revocations are still recorded, and OCSP reports them.
+        #[prost(bool, tag = 2)]
+        pub disable: bool = Bool;
+        /// Answer every OCSP request with `unauthorized`.
+        #[prost(bool, tag = 3)]
+        pub ocsp_disable: bool = Bool;
+        /// How long an OCSP response is valid, or 0 for no stated limit. Default: 12h.
+        #[prost(message, required, tag = 4)]
+        pub ocsp_expiry: Period = Duration.default(r#""12h""#);
+        /// Keep a complete CRL until it is about to expire or is rotated, instead of listing each
+        /// revocation at once.
+        #[prost(bool, tag = 5)]
+        pub auto_rebuild: bool = Bool;
+        /// With `auto_rebuild`, how long before its expiry a CRL is replaced. Default: 12h.
+        #[prost(message, required, tag = 6)]
+        pub grace_period: Period = Duration.named("auto_rebuild_grace_period").default(r#""12h""#);
+        /// List the revocations since the complete CRL in a delta CRL. Requires `auto_rebuild`.
+        #[prost(bool, tag = 7)]
+        pub enable_delta: bool = Bool;
+        /// The longest acceptable delay of a delta CRL. Tenure's have no delay. Default: 15m.
+        #[prost(message, required, tag = 8)]
+        delta_rebuild_interval: Period = Duration.default(r#""15m""#);
+        /// Allow revoking a certificate that has expired.
+        #[prost(bool, tag = 9)]
+        pub allow_expired: bool = Bool.named("allow_expired_cert_revocation");
+    }
 }
 
 impl Record for CrlConfig {
@@ -153,77 +116,40 @@ impl Record for CrlConfig {
 
 impl CrlConfig {
     pub fn load(scope: &Scope<'_>) -> Result<Self, RequestError> {
-        Ok(scope.get(NAME)?.unwrap_or_else(|| Self {
-            expiry: Period::new(72 * 3_600),
-            ocsp_expiry: Period::new(12 * 3_600),
-            grace_period: Period::new(12 * 3_600),
-            delta_interval: Period::new(15 * 60),
-            ..Self::default()
-        }))
+        Ok(scope.get(NAME)?.unwrap_or_else(Self::with_defaults))
     }
 
     fn check(&self) -> Result<(), RequestError> {
         const SHORTER: &str = "must be shorter than expiry";
         let expiry = self.expiry.seconds;
         let (field, problem) = if expiry == 0 {
-            (EXPIRY, "must be greater than zero")
+            (Self::FIELD.expiry, "must be greater than zero")
         } else if self.auto_rebuild && self.grace_period.seconds >= expiry {
-            (GRACE_PERIOD, SHORTER)
+            (Self::FIELD.grace_period, SHORTER)
         } else if self.enable_delta && !self.auto_rebuild {
-            (ENABLE_DELTA, "requires auto_rebuild")
-        } else if self.enable_delta && self.delta_interval.seconds >= expiry {
-            (DELTA_INTERVAL, SHORTER)
+            (Self::FIELD.enable_delta, "requires auto_rebuild")
+        } else if self.enable_delta && self.delta_rebuild_interval.seconds >= expiry {
+            (Self::FIELD.delta_rebuild_interval, SHORTER)
         } else {
             return Ok(());
         };
         Err(RequestError::argument(field.name, problem))
     }
-
-    fn reply(&self) -> Reply {
-        let data = json!({
-            EXPIRY.name: self.expiry.text,
-            DISABLE.name: self.disable,
-            OCSP_DISABLE.name: self.ocsp_disable,
-            OCSP_EXPIRY.name: self.ocsp_expiry.text,
-            AUTO_REBUILD.name: self.auto_rebuild,
-            GRACE_PERIOD.name: self.grace_period.text,
-            ENABLE_DELTA.name: self.enable_delta,
-            DELTA_INTERVAL.name: self.delta_interval.text,
-            ALLOW_EXPIRED.name: self.allow_expired,
-        });
-        Reply::json(data.to_string())
-    }
 }
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    Ok(CrlConfig::load(request)?.reply())
+    Ok(CrlConfig::load(request)?.to_reply())
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let old = CrlConfig::load(request)?;
     let mut config = old.clone();
-    for (period, field) in [
-        (&mut config.expiry, EXPIRY),
-        (&mut config.ocsp_expiry, OCSP_EXPIRY),
-        (&mut config.grace_period, GRACE_PERIOD),
-        (&mut config.delta_interval, DELTA_INTERVAL),
-    ] {
-        period.update(request, &field)?;
-    }
-    for (flag, field) in [
-        (&mut config.disable, DISABLE),
-        (&mut config.ocsp_disable, OCSP_DISABLE),
-        (&mut config.auto_rebuild, AUTO_REBUILD),
-        (&mut config.enable_delta, ENABLE_DELTA),
-        (&mut config.allow_expired, ALLOW_EXPIRED),
-    ] {
-        *flag = request.boolean(&field)?.unwrap_or(*flag);
-    }
+    config.update(request)?;
     config.check()?;
     request.put(NAME, &config)?;
     // The CRLs that are kept from now on must list every earlier revocation.
     if config.auto_rebuild && config != old {
         crl::sign_all(request, &config)?;
     }
-    Ok(config.reply())
+    Ok(config.to_reply())
 }

@@ -13,12 +13,12 @@ use crate::{
     json::go_duration,
     records::Record,
     request::{Request, Scope},
+    setting::Setting,
     unsupported::Unsupported,
 };
 
 const AUTO_TIDY: &str = "auto-tidy";
-const HOUR: u64 = 3_600;
-const PAUSE_MAX: Duration = Duration::from_secs(HOUR);
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 const fn flag(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::Bool, help)
@@ -60,7 +60,8 @@ const ACME: Field = flag(
 pub(super) const SAFETY_BUFFER: Field = period(
     "safety_buffer",
     "How long a certificate is kept after it expires. Default: 72h.",
-);
+)
+.default("259200");
 pub(super) const REVOKED_BUFFER: Field = period(
     "revoked_safety_buffer",
     "How long a revoked certificate is kept after it expires. Default: `safety_buffer`.",
@@ -68,11 +69,13 @@ pub(super) const REVOKED_BUFFER: Field = period(
 pub(super) const ISSUER_BUFFER: Field = period(
     "issuer_safety_buffer",
     "How long an issuer is kept after it expires. Default: 8760h.",
-);
+)
+.default("31536000");
 const ACME_BUFFER: Field = period(
     "acme_account_safety_buffer",
     "Has no effect, because there are no ACME accounts. Default: 720h.",
-);
+)
+.default("2592000");
 pub(super) const PAUSE: Field = Field::new(
     "pause_duration",
     FieldKind::Text,
@@ -82,12 +85,14 @@ pub(super) const PAGE_SIZE: Field = Field::new(
     "page_size",
     FieldKind::Number,
     "The most certificates to examine in one step. A step never exceeds 500. Default: 1000.",
-);
+)
+.default("1000");
 pub(super) const ENABLED: Field = flag("enabled", "Run tidy automatically.");
 pub(super) const INTERVAL: Field = period(
     "interval_duration",
     "The time from the end of one tidy to the start of the next. Default: 12h.",
-);
+)
+.default("43200");
 pub(super) const MAINTAIN_COUNTS: Field = flag(
     "maintain_stored_certificate_counts",
     "Stored without effect, because certificates are not counted.",
@@ -167,14 +172,9 @@ impl TidySettings {
 
     /// Returns a field's value or its default.
     pub fn get(&self, field: &Field) -> u64 {
-        let default = || match field.name {
-            name if name == SAFETY_BUFFER.name => 72 * HOUR,
-            name if name == REVOKED_BUFFER.name => self.get(&SAFETY_BUFFER),
-            name if name == ISSUER_BUFFER.name => 365 * 24 * HOUR,
-            name if name == ACME_BUFFER.name => 30 * 24 * HOUR,
-            name if name == INTERVAL.name => 12 * HOUR,
-            name if name == PAGE_SIZE.name => 1_000,
-            _ => 0,
+        let default = || match field.name == REVOKED_BUFFER.name {
+            true => self.get(&SAFETY_BUFFER),
+            false => field.default.and_then(u64::from_default).unwrap_or(0),
         };
         self.values.get(field.name).copied().unwrap_or_else(default)
     }

@@ -7,6 +7,7 @@ use tenure_core::policy::Identity;
 use x509_cert::ext::pkix::{ExtendedKeyUsage, KeyUsage, KeyUsages};
 
 use super::*;
+use crate::declare::Declared;
 use crate::{
     secrets::pki::{
         name_rules::NameRules,
@@ -391,7 +392,7 @@ fn identity_values_are_never_patterns() {
         allow_glob_domains: true,
         enforce_hostnames: false,
         require_cn: false,
-        ..Role::new()
+        ..Role::with_defaults()
     };
     for (entity, name, is_allowed) in [
         (Some("ann"), "ann", true),
@@ -437,7 +438,7 @@ fn blank_entries_and_values_that_change_the_host_allow_nothing() {
         allowed_uri_sans_template: true,
         allow_subdomains: true,
         require_cn: false,
-        ..Role::new()
+        ..Role::with_defaults()
     };
     let allows = |entity: &str, edit: &dyn Fn(&mut Names)| {
         let (mut names, mut identity) = (Names::default(), Identity::default());

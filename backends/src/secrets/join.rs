@@ -3,7 +3,7 @@
 /// Returns the concatenation of constant slices of the given type.
 macro_rules! joined {
     ($type:ty, $groups:expr) => {{
-        use $crate::secrets::pki::join::{join, total_len};
+        use $crate::secrets::join::{join, total_len};
         const PARTS: &[&[$type]] = $groups;
         const ALL: [$type; total_len(PARTS)] = join(PARTS);
         &ALL
