@@ -18,7 +18,7 @@ use tenure_core::{
     },
     token::{CallerToken, ErrorKind, TokenEntry, TokenError},
     types::{
-        ClusterVersion, Secret,
+        Secret,
         limits::{CUBBYHOLE_BYTES_MAX, CUBBYHOLE_SECRETS_MAX, PAGE_ROWS_MAX},
     },
 };
@@ -31,49 +31,46 @@ use crate::{
 };
 
 /// The backend.
-pub static BACKEND: Backend = Backend {
-    name: "cubbyhole",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: true,
-    help: "Stores secrets that are private to a token. No other token can access them, not \
+pub static BACKEND: Backend = Backend::new(
+    "cubbyhole",
+    MountKind::Secrets,
+    "Stores secrets that are private to a token. No other token can access them, not \
          even a root token, and they are deleted when the token expires or is revoked. This \
          backend is always mounted.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
+    ENDPOINTS,
+)
+.built_in()
+.with_no_such_path(UNSUPPORTED);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "{path...}",
+        read,
+        "Read a secret from the token's cubbyhole.",
+    ),
+    Endpoint {
+        fields: &[
+            Field::others("Fields of the secret. At least one is required.")
+                .required()
+                .secret(),
+        ],
+        exists: Some(exists),
+        ..Endpoint::new(
+            Verb::Write,
             "{path...}",
-            read,
-            "Read a secret from the token's cubbyhole.",
-        ),
-        Endpoint {
-            fields: &[
-                Field::others("Fields of the secret. At least one is required.")
-                    .required()
-                    .secret(),
-            ],
-            exists: Some(exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "{path...}",
-                write,
-                "Create or replace a secret.",
-            )
-        },
-        Endpoint::new(Verb::Delete, "{path...}", delete, "Delete a secret."),
-        Endpoint::new(
-            Verb::List,
-            "{path...}",
-            list,
-            "List the names under a prefix. Prefixes end in \"/\".",
-        ),
-    ],
-    no_such_path: UNSUPPORTED,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            write,
+            "Create or replace a secret.",
+        )
+    },
+    Endpoint::new(Verb::Delete, "{path...}", delete, "Delete a secret."),
+    Endpoint::new(
+        Verb::List,
+        "{path...}",
+        list,
+        "List the names under a prefix. Prefixes end in \"/\".",
+    ),
+];
 
 /// Batch tokens have no stored state.
 const BATCH_TOKEN: RequestError = RequestError::new(

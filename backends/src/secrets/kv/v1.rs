@@ -4,7 +4,7 @@
 use tenure_core::{
     request_error::RequestError,
     state::{SecretOperation, SecretRecord, Secrets},
-    types::{ClusterVersion, Secret, Ttl},
+    types::{Secret, Ttl},
 };
 
 use super::{list, record_change, scan, secret_path};
@@ -18,45 +18,42 @@ use crate::{
 };
 
 /// kv version 1.
-pub static V1: Backend = Backend {
-    name: "kv",
-    kind: MountKind::Secrets,
-    version: Some(1),
-    built_in: false,
-    help: "Stores secrets, one value per path. A write replaces the whole value. A secret's \
+pub static V1: Backend = Backend::new(
+    "kv",
+    MountKind::Secrets,
+    "Stores secrets, one value per path. A write replaces the whole value. A secret's \
          \"ttl\" field tells clients when to read it again.",
-    endpoints: &[
-        Endpoint::new(Verb::Read, "{path...}", read, "Read a secret."),
-        Endpoint {
-            fields: &[SECRET],
-            exists: Some(exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "{path...}",
-                write,
-                "Create or replace a secret.",
-            )
-        },
-        Endpoint::new(Verb::Delete, "{path...}", delete, "Delete a secret."),
-        Endpoint::new(
-            Verb::List,
+    ENDPOINTS,
+)
+.with_version(1)
+.with_no_such_path(UNSUPPORTED);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(Verb::Read, "{path...}", read, "Read a secret."),
+    Endpoint {
+        fields: &[SECRET],
+        exists: Some(exists),
+        ..Endpoint::new(
+            Verb::Write,
             "{path...}",
-            list,
-            "List the names under a prefix. Prefixes end in \"/\".",
-        ),
-        Endpoint::new(
-            Verb::Scan,
-            "{path...}",
-            scan,
-            "List the paths of all secrets under a prefix, recursively.",
-        ),
-    ],
-    no_such_path: UNSUPPORTED,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            write,
+            "Create or replace a secret.",
+        )
+    },
+    Endpoint::new(Verb::Delete, "{path...}", delete, "Delete a secret."),
+    Endpoint::new(
+        Verb::List,
+        "{path...}",
+        list,
+        "List the names under a prefix. Prefixes end in \"/\".",
+    ),
+    Endpoint::new(
+        Verb::Scan,
+        "{path...}",
+        scan,
+        "List the paths of all secrets under a prefix, recursively.",
+    ),
+];
 
 pub(crate) static V1_WATCH: WatchSupport = WatchSupport {
     read_prefix: "",

@@ -14,7 +14,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{KvConfigRecord, KvConfigs},
     token::ErrorKind,
-    types::{ClusterVersion, limits::KV_VERSIONS_MAX},
+    types::limits::KV_VERSIONS_MAX,
 };
 
 use self::secret::VersionedSecret;
@@ -30,161 +30,158 @@ use crate::{
 };
 
 /// kv version 2.
-pub static V2: Backend = Backend {
-    name: "kv",
-    kind: MountKind::Secrets,
-    version: Some(2),
-    built_in: false,
-    help: "Stores secrets with their version history. Each write adds a version. Deleted \
+pub static V2: Backend = Backend::new(
+    "kv",
+    MountKind::Secrets,
+    "Stores secrets with their version history. Each write adds a version. Deleted \
          versions can be restored; destroyed versions cannot.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
-            "config",
-            config::read,
-            "Read the mount-wide settings.",
-        ),
-        Endpoint {
-            fields: &[
-                MAX_VERSIONS,
-                CAS_REQUIRED,
-                METADATA_CAS_REQUIRED,
-                DELETE_VERSION_AFTER,
-            ],
-            ..Endpoint::new(
-                Verb::Write,
-                "config",
-                config::write,
-                "Configure the mount-wide settings.",
-            )
-        },
-        Endpoint {
-            fields: &[VERSION],
-            ..Endpoint::new(
-                Verb::Read,
-                "data/{path...}",
-                data::read,
-                "Read a version of a secret, by default the latest.",
-            )
-        },
-        Endpoint {
-            fields: &[DATA, OPTIONS, VERSION],
-            exists: Some(exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "data/{path...}",
-                data::write,
-                "Write a new version of a secret.",
-            )
-        },
-        Endpoint {
-            fields: &[DATA, OPTIONS],
-            ..Endpoint::new(
-                Verb::Patch,
-                "data/{path...}",
-                data::patch,
-                "Write a new version by merging changes into the latest version. A null \
-                 value removes a field.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "data/{path...}",
-            data::delete,
-            "Soft-delete the latest version.",
-        ),
-        Endpoint {
-            fields: &[VERSION, DEPTH],
-            ..Endpoint::new(
-                Verb::Read,
-                "subkeys/{path...}",
-                data::subkeys,
-                "Read the keys of a version, without their values.",
-            )
-        },
-        Endpoint {
-            fields: &[VERSIONS],
-            ..Endpoint::new(
-                Verb::Write,
-                "delete/{path...}",
-                versions::delete,
-                "Soft-delete versions.",
-            )
-        },
-        Endpoint {
-            fields: &[VERSIONS],
-            ..Endpoint::new(
-                Verb::Write,
-                "undelete/{path...}",
-                versions::undelete,
-                "Restore deleted versions.",
-            )
-        },
-        Endpoint {
-            fields: &[VERSIONS],
-            ..Endpoint::new(
-                Verb::Write,
-                "destroy/{path...}",
-                versions::destroy,
-                "Permanently destroy versions.",
-            )
-        },
-        Endpoint::new(
-            Verb::Read,
-            "metadata/{path...}",
-            metadata::read,
-            "Read the metadata of a secret and its versions.",
-        ),
-        Endpoint {
-            fields: METADATA,
-            exists: Some(exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "metadata/{path...}",
-                metadata::write,
-                "Create or update a secret's metadata. The secret does not need to have a \
-                 version yet.",
-            )
-        },
-        Endpoint {
-            fields: METADATA,
-            ..Endpoint::new(
-                Verb::Patch,
-                "metadata/{path...}",
-                metadata::patch,
-                "Patch a secret's metadata. A null value resets a field.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "metadata/{path...}",
-            metadata::delete,
-            "Permanently delete a secret and all of its versions.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "metadata/{path...}",
-            list,
-            "List the names under a prefix. Prefixes end in \"/\".",
-        ),
-        Endpoint::new(
-            Verb::Scan,
-            "metadata/{path...}",
-            scan,
-            "List the paths of all secrets under a prefix, recursively.",
-        ),
-    ],
-    no_such_path: RequestError::new(
-        ErrorKind::NotFound,
-        "NOT_A_VERSIONED_PATH",
-        "invalid path for kv version 2: it must start with data/, metadata/, subkeys/, \
+    ENDPOINTS,
+)
+.with_version(2)
+.with_no_such_path(RequestError::new(
+    ErrorKind::NotFound,
+    "NOT_A_VERSIONED_PATH",
+    "invalid path for kv version 2: it must start with data/, metadata/, subkeys/, \
          delete/, undelete/, destroy/ or config",
+));
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config",
+        config::read,
+        "Read the mount-wide settings.",
     ),
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+    Endpoint {
+        fields: &[
+            MAX_VERSIONS,
+            CAS_REQUIRED,
+            METADATA_CAS_REQUIRED,
+            DELETE_VERSION_AFTER,
+        ],
+        ..Endpoint::new(
+            Verb::Write,
+            "config",
+            config::write,
+            "Configure the mount-wide settings.",
+        )
+    },
+    Endpoint {
+        fields: &[VERSION],
+        ..Endpoint::new(
+            Verb::Read,
+            "data/{path...}",
+            data::read,
+            "Read a version of a secret, by default the latest.",
+        )
+    },
+    Endpoint {
+        fields: &[DATA, OPTIONS, VERSION],
+        exists: Some(exists),
+        ..Endpoint::new(
+            Verb::Write,
+            "data/{path...}",
+            data::write,
+            "Write a new version of a secret.",
+        )
+    },
+    Endpoint {
+        fields: &[DATA, OPTIONS],
+        ..Endpoint::new(
+            Verb::Patch,
+            "data/{path...}",
+            data::patch,
+            "Write a new version by merging changes into the latest version. A null \
+             value removes a field.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "data/{path...}",
+        data::delete,
+        "Soft-delete the latest version.",
+    ),
+    Endpoint {
+        fields: &[VERSION, DEPTH],
+        ..Endpoint::new(
+            Verb::Read,
+            "subkeys/{path...}",
+            data::subkeys,
+            "Read the keys of a version, without their values.",
+        )
+    },
+    Endpoint {
+        fields: &[VERSIONS],
+        ..Endpoint::new(
+            Verb::Write,
+            "delete/{path...}",
+            versions::delete,
+            "Soft-delete versions.",
+        )
+    },
+    Endpoint {
+        fields: &[VERSIONS],
+        ..Endpoint::new(
+            Verb::Write,
+            "undelete/{path...}",
+            versions::undelete,
+            "Restore deleted versions.",
+        )
+    },
+    Endpoint {
+        fields: &[VERSIONS],
+        ..Endpoint::new(
+            Verb::Write,
+            "destroy/{path...}",
+            versions::destroy,
+            "Permanently destroy versions.",
+        )
+    },
+    Endpoint::new(
+        Verb::Read,
+        "metadata/{path...}",
+        metadata::read,
+        "Read the metadata of a secret and its versions.",
+    ),
+    Endpoint {
+        fields: METADATA,
+        exists: Some(exists),
+        ..Endpoint::new(
+            Verb::Write,
+            "metadata/{path...}",
+            metadata::write,
+            "Create or update a secret's metadata. The secret does not need to have a \
+             version yet.",
+        )
+    },
+    Endpoint {
+        fields: METADATA,
+        ..Endpoint::new(
+            Verb::Patch,
+            "metadata/{path...}",
+            metadata::patch,
+            "Patch a secret's metadata. A null value resets a field.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "metadata/{path...}",
+        metadata::delete,
+        "Permanently delete a secret and all of its versions.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "metadata/{path...}",
+        list,
+        "List the names under a prefix. Prefixes end in \"/\".",
+    ),
+    Endpoint::new(
+        Verb::Scan,
+        "metadata/{path...}",
+        scan,
+        "List the paths of all secrets under a prefix, recursively.",
+    ),
+];
 
 pub(crate) static V2_WATCH: WatchSupport = WatchSupport {
     read_prefix: "data",
@@ -221,7 +218,8 @@ const CAS_REQUIRED: Field = Field::new(
     "cas_required",
     Bool,
     "Whether every write must set the cas option.",
-);
+)
+.restricts();
 const DELETE_VERSION_AFTER: Field = Field::new(
     "delete_version_after",
     Duration,
@@ -238,7 +236,8 @@ const METADATA_CAS_REQUIRED: Field = Field::new(
     "metadata_cas_required",
     Bool,
     "Whether every metadata write must set metadata_cas.",
-);
+)
+.restricts();
 const CUSTOM_METADATA: Field = Field::new(
     "custom_metadata",
     Map,
