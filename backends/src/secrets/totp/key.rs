@@ -13,117 +13,66 @@ use zeroize::Zeroizing;
 use super::{qr, url};
 use crate::{
     backend::Reply,
+    declare::{Declared, record},
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
+    fields::Field,
     limits::{TOTP_KEY_BYTES_MAX, TOTP_NAME_BYTES_MAX, TOTP_QR_PIXELS_MAX},
     records::Record,
     request::{Request, Scope},
     secret_bytes::SecretBytes,
 };
 
-const GENERATE: Field = Field::new(
-    "generate",
-    FieldKind::Bool,
-    "Whether to generate a key for an authenticator app. If false, `key` or `url` supplies \
-     the key.",
-);
-const EXPORTED: Field = Field::new(
-    "exported",
-    FieldKind::Bool,
-    "Whether to return a generated key as a URL and a QR code. It cannot be retrieved \
-     later. Defaults to true.",
-);
-const KEY_SIZE: Field = Field::new(
-    "key_size",
-    FieldKind::Number,
-    "Size of a generated key, in bytes. Defaults to 20.",
-);
-const KEY: Field = Field::new("key", FieldKind::Text, "Base32-encoded key to import.").secret();
-const URL: Field = Field::new(
-    "url",
-    FieldKind::Text,
-    "otpauth://totp/ URL of the key to import. Its parameters take precedence over the \
-     other fields.",
-)
-.secret();
-const ISSUER: Field = Field::new(
-    "issuer",
-    FieldKind::Text,
-    "Name of the key's issuer. Required when `generate` is true.",
-);
-const ACCOUNT_NAME: Field = Field::new(
-    "account_name",
-    FieldKind::Text,
-    "Account name. Required when `generate` is true.",
-);
-const PERIOD: Field = Field::new(
-    "period",
-    FieldKind::Duration,
-    "How long each code is valid. Defaults to 30 seconds.",
-);
-const ALGORITHM: Field = Field::new(
-    "algorithm",
-    FieldKind::Choice(&["SHA1", "SHA256", "SHA512"]),
-    "Hash algorithm: SHA1 (the default), SHA256 or SHA512.",
-);
-const DIGITS: Field = Field::new(
-    "digits",
-    FieldKind::Number,
-    "Number of digits in a code: 6 (the default) or 8.",
-);
-const SKEW: Field = Field::new(
-    "skew",
-    FieldKind::Number,
-    "Number of periods before and after the current one whose codes are also accepted: 1 \
-     (the default) or 0.",
-);
-const QR_SIZE: Field = Field::new(
-    "qr_size",
-    FieldKind::Number,
-    "Width and height of the QR code in pixels, or 0 for no QR code. Defaults to 200.",
-);
-
-pub(super) const FIELDS: [Field; 12] = [
-    GENERATE,
-    EXPORTED,
-    KEY_SIZE,
-    QR_SIZE,
-    ISSUER,
-    ACCOUNT_NAME,
-    KEY,
-    URL,
-    PERIOD,
-    ALGORITHM,
-    DIGITS,
-    SKEW,
-];
-
 /// The largest skew that a key can have.
 pub(super) const SKEW_MAX: u64 = 1;
 
-/// A stored TOTP key.
-#[derive(Clone, prost::Message)]
-#[prost(skip_debug)]
-pub(super) struct Key {
-    #[prost(message, required, tag = "1")]
-    pub secret: SecretBytes,
-    #[prost(string, tag = "2")]
-    pub issuer: String,
-    #[prost(string, tag = "3")]
-    pub account: String,
-    #[prost(uint64, tag = "4")]
-    pub period_s: u64,
-    /// The algorithm's name, such as `SHA1`.
-    #[prost(string, tag = "5")]
-    pub algorithm: String,
-    #[prost(uint32, tag = "6")]
-    pub digits: u32,
-    #[prost(uint64, tag = "7")]
-    pub skew: u64,
-    /// The time steps whose codes were accepted, kept for as long as the largest skew would allow
-    /// them.
-    #[prost(uint64, repeated, tag = "8")]
-    pub used_time_steps: Vec<u64>,
+record! {
+    /// A stored TOTP key.
+    pub(super) struct Key {
+        /// Name of the key's issuer. Required when `generate` is true.
+        #[prost(string, tag = 2)]
+        pub issuer: String = Text;
+        /// Account name. Required when `generate` is true.
+        #[prost(string, tag = 3)]
+        pub account: String = Text.named("account_name");
+        /// How long each code is valid. Defaults to 30 seconds.
+        #[prost(uint64, tag = 4)]
+        pub period_s: u64 = Duration.named("period").default("30");
+        /// Hash algorithm: SHA1 (the default), SHA256 or SHA512.
+        #[prost(string, tag = 5)]
+        pub algorithm: String = Choice(&["SHA1", "SHA256", "SHA512"]).default(r#""SHA1""#);
+        /// Number of digits in a code: 6 (the default) or 8.
+        #[prost(uint32, tag = 6)]
+        pub digits: u32 = Number.default("6");
+        /// Number of periods before and after the current one whose codes are also accepted: 1 (the
+        /// default) or 0.
+        #[prost(uint64, tag = 7)]
+        pub skew: u64 = Number.default("1").write_only();
+    }
+    inputs {
+        /// Whether to generate a key for an authenticator app. If false, `key` or `url` supplies
+        /// the key.
+        generate = Bool;
+        /// Whether to return a generated key as a URL and a QR code. It cannot be retrieved later.
+        /// Defaults to true.
+        exported = Bool.default("true");
+        /// Size of a generated key, in bytes. Defaults to 20.
+        key_size = Number.default("20");
+        /// Width and height of the QR code in pixels, or 0 for no QR code. Defaults to 200.
+        qr_size = Number.default("200");
+        /// Base32-encoded key to import.
+        key = Text.secret().write_only();
+        /// otpauth://totp/ URL of the key to import. Its parameters take precedence over the other
+        /// fields.
+        url = Text.secret().write_only();
+    }
+    internal {
+        #[prost(message, required, tag = 1)]
+        pub secret: SecretBytes;
+        /// The time steps whose codes were accepted, kept for as long as the largest skew would
+        /// allow them.
+        #[prost(uint64, repeated, tag = 8)]
+        pub used_time_steps: Vec<u64>;
+    }
 }
 
 impl Record for Key {
@@ -156,15 +105,18 @@ impl Key {
 
     /// Validates the key's settings.
     fn check(&self) -> Result<(), RequestError> {
+        let fields = Self::FIELD;
         let (field, problem) = match self {
-            _ if self.digits != 6 && self.digits != 8 => (DIGITS, "must be 6 or 8"),
-            _ if self.hmac_algorithm().is_none() => (ALGORITHM, "must be SHA1, SHA256 or SHA512"),
-            _ if self.period_s == 0 => (PERIOD, "must be greater than zero"),
-            _ if Ttl::from_seconds(self.period_s).is_err() => (PERIOD, "is too long"),
-            _ if self.skew > SKEW_MAX => (SKEW, "must be 0 or 1"),
+            _ if self.digits != 6 && self.digits != 8 => (fields.digits, "must be 6 or 8"),
+            _ if self.hmac_algorithm().is_none() => {
+                (fields.algorithm, "must be SHA1, SHA256 or SHA512")
+            }
+            _ if self.period_s == 0 => (fields.period_s, "must be greater than zero"),
+            _ if Ttl::from_seconds(self.period_s).is_err() => (fields.period_s, "is too long"),
+            _ if self.skew > SKEW_MAX => (fields.skew, "must be 0 or 1"),
             // Limit the sizes, because the whole record is rewritten for each accepted code.
-            _ if self.issuer.len() > TOTP_NAME_BYTES_MAX => (ISSUER, "is too long"),
-            _ if self.account.len() > TOTP_NAME_BYTES_MAX => (ACCOUNT_NAME, "is too long"),
+            _ if self.issuer.len() > TOTP_NAME_BYTES_MAX => (fields.issuer, "is too long"),
+            _ if self.account.len() > TOTP_NAME_BYTES_MAX => (fields.account, "is too long"),
             _ => return Ok(()),
         };
         Err(RequestError::argument(field.name, problem))
@@ -186,31 +138,12 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let key = find(request)?.ok_or(NOT_FOUND)?;
-    let data = json!({
-        "issuer": key.issuer,
-        "account_name": key.account,
-        "period": key.period_s,
-        "algorithm": key.algorithm,
-        "digits": key.digits,
-    });
-    Ok(Reply::json(data.to_string()))
+    Ok(find(request)?.ok_or(NOT_FOUND)?.to_reply())
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let text = |field| Ok::<_, RequestError>(request.text(field)?.unwrap_or_default());
-    let number = |field, default| Ok::<_, RequestError>(request.number(field)?.unwrap_or(default));
-    let algorithm = Some(text(&ALGORITHM)?).filter(|name| !name.is_empty());
-    let mut key = Key {
-        secret: SecretBytes::default(),
-        issuer: text(&ISSUER)?,
-        account: text(&ACCOUNT_NAME)?,
-        period_s: request.duration(&PERIOD)?.map_or(30, Ttl::as_seconds),
-        algorithm: algorithm.unwrap_or_else(|| "SHA1".to_owned()),
-        digits: u32::try_from(number(&DIGITS, 6)?).unwrap_or(0),
-        skew: number(&SKEW, 1)?,
-        used_time_steps: Vec::new(),
-    };
+    let mut key = Key::with_defaults();
+    key.update(request)?;
     let secret_field = |field| {
         Ok::<_, RequestError>(
             request
@@ -218,11 +151,18 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
                 .filter(|text| !text.expose().is_empty()),
         )
     };
-    let (secret, link) = (secret_field(&KEY)?, secret_field(&URL)?);
-    let should_generate = request.boolean(&GENERATE)?.unwrap_or(false);
+    let (secret, link) = (
+        secret_field(&Key::FIELD.key)?,
+        secret_field(&Key::FIELD.url)?,
+    );
+    let should_generate = request.boolean(&Key::FIELD.generate)?.unwrap_or(false);
     let reply = match should_generate {
         true if secret.is_some() || link.is_some() => {
-            let field = if secret.is_some() { KEY } else { URL };
+            let field = if secret.is_some() {
+                Key::FIELD.key
+            } else {
+                Key::FIELD.url
+            };
             let problem = "must not be set when generate is true";
             return Err(RequestError::argument(field.name, problem));
         }
@@ -231,11 +171,15 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             let secret = match &link {
                 Some(link) => Some(
                     url::read(link, &mut key)
-                        .map_err(|problem| RequestError::argument(URL.name, problem))?,
+                        .map_err(|problem| RequestError::argument(Key::FIELD.url.name, problem))?,
                 ),
                 None => secret,
             };
-            let field = if link.is_some() { URL } else { KEY };
+            let field = if link.is_some() {
+                Key::FIELD.url
+            } else {
+                Key::FIELD.key
+            };
             key.secret = decode(secret, &field)?;
             key.check()?;
             Reply::default()
@@ -273,30 +217,33 @@ fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, 
 
 /// Generates the secret, and returns its URL and QR code if `exported` is true.
 fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestError> {
-    for (field, text) in [(ISSUER, &key.issuer), (ACCOUNT_NAME, &key.account)] {
+    for (field, text) in [
+        (Key::FIELD.issuer, &key.issuer),
+        (Key::FIELD.account, &key.account),
+    ] {
         if text.is_empty() {
             let problem = "is required when generate is true";
             return Err(RequestError::argument(field.name, problem));
         }
     }
     key.check()?;
-    let bytes = request.number(&KEY_SIZE)?.unwrap_or(20);
+    let bytes = request.number(&Key::FIELD.key_size)?.unwrap_or(20);
     let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     if !(1..=TOTP_KEY_BYTES_MAX).contains(&bytes) {
         let problem = format!("must be 1 to {TOTP_KEY_BYTES_MAX} bytes");
-        return Err(RequestError::argument(KEY_SIZE.name, problem));
+        return Err(RequestError::argument(Key::FIELD.key_size.name, problem));
     }
-    let pixels = request.number(&QR_SIZE)?.unwrap_or(200);
+    let pixels = request.number(&Key::FIELD.qr_size)?.unwrap_or(200);
     let pixels = u32::try_from(pixels)
         .ok()
         .filter(|pixels| *pixels <= TOTP_QR_PIXELS_MAX);
-    let invalid_size = |problem: String| RequestError::argument(QR_SIZE.name, problem);
+    let invalid_size = |problem: String| RequestError::argument(Key::FIELD.qr_size.name, problem);
     let pixels =
         pixels.ok_or_else(|| invalid_size(format!("must be at most {TOTP_QR_PIXELS_MAX}")))?;
     let mut secret = vec![0; bytes];
     request.random.fill(&mut secret);
     key.secret = SecretBytes::new(secret);
-    if !request.boolean(&EXPORTED)?.unwrap_or(true) {
+    if !request.boolean(&Key::FIELD.exported)?.unwrap_or(true) {
         return Ok(Reply::default());
     }
     let link = url::write(key);

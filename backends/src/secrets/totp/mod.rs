@@ -9,59 +9,52 @@ mod url;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
-    errors::NO_SUCH_PATH,
+    declare::Declared,
 };
 
 /// The engine.
-pub static BACKEND: Backend = Backend {
-    name: "totp",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: false,
-    help: "Generates time-based one-time passwords (TOTP) for accounts at other services. It \
+pub static BACKEND: Backend = Backend::new(
+    "totp",
+    MountKind::Secrets,
+    "Generates time-based one-time passwords (TOTP) for accounts at other services. It \
          can also act as a provider, by generating keys for authenticator apps and \
          validating their codes. Each code is accepted only once.",
-    endpoints: &[
-        Endpoint::new(Verb::List, "keys", key::list, "List all keys."),
-        Endpoint::new(
-            Verb::Read,
+    ENDPOINTS,
+);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(Verb::List, "keys", key::list, "List all keys."),
+    Endpoint::new(
+        Verb::Read,
+        "keys/{name}",
+        key::read,
+        "Read a key's settings, without its secret.",
+    ),
+    Endpoint {
+        fields: key::Key::FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
             "keys/{name}",
-            key::read,
-            "Read a key's settings, without its secret.",
-        ),
-        Endpoint {
-            fields: &key::FIELDS,
-            ..Endpoint::new(
-                Verb::Write,
-                "keys/{name}",
-                key::write,
-                "Generate or import a key, replacing any key with this name.",
-            )
-        },
-        Endpoint::new(Verb::Delete, "keys/{name}", key::delete, "Delete a key."),
-        Endpoint::new(
-            Verb::Read,
+            key::write,
+            "Generate or import a key, replacing any key with this name.",
+        )
+    },
+    Endpoint::new(Verb::Delete, "keys/{name}", key::delete, "Delete a key."),
+    Endpoint::new(
+        Verb::Read,
+        "code/{name}",
+        code::read,
+        "Generate the current code.",
+    ),
+    Endpoint {
+        fields: &code::FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
             "code/{name}",
-            code::read,
-            "Generate the current code.",
-        ),
-        Endpoint {
-            fields: &code::FIELDS,
-            ..Endpoint::new(
-                Verb::Write,
-                "code/{name}",
-                code::validate,
-                "Validate a code. A valid code cannot be used again.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            code::validate,
+            "Validate a code. A valid code cannot be used again.",
+        )
+    },
+];
