@@ -6,11 +6,11 @@ use tenure_core::request_error::RequestError;
 
 use super::{
     batch::{Batch, CONTEXT, Item, KEY_VERSION, Outcome, fields, required},
+    config::Settings,
     execute::{Output, run},
     job::{Job, Task},
     key::{Key, LoadedKey, key_not_found},
     key_type::{KeyType, TYPES},
-    manage::Settings,
     material::SecretBytes,
     unsupported,
 };
@@ -81,11 +81,7 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     if let Some(loaded) = LoadedKey::find(request)? {
         return Ok(loaded);
     }
-    if request
-        .get::<Settings>("")?
-        .unwrap_or_default()
-        .disable_upsert
-    {
+    if Settings::load(request)?.disable_upsert {
         return Err(key_not_found());
     }
     let key_type = request.text(&NEW_TYPE)?.unwrap_or_default();

@@ -11,51 +11,82 @@ use tenure_core::{
     types::UnixMillis,
 };
 
-use super::{key_type::KeyType, material::Material};
+use super::{
+    key_type::{KeyType, TYPES},
+    material::Material,
+};
 use crate::{
+    declare::record,
+    fields::Field,
     limits::TRANSIT_VERSION_COUNT_MAX,
     records::Record,
     request::{Request, Scope},
 };
 
-/// A key's settings, without its versions. Versions are numbered from 1.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Key {
-    #[prost(enumeration = "KeyType", tag = "1")]
-    pub key_type: i32,
-    /// Whether a separate key is derived for each context.
-    #[prost(bool, tag = "2")]
-    pub derived: bool,
-    /// Whether equal plaintexts produce equal ciphertexts.
-    #[prost(bool, tag = "3")]
-    pub convergent: bool,
-    #[prost(bool, tag = "4")]
-    pub exportable: bool,
-    #[prost(bool, tag = "5")]
-    pub allow_plaintext_backup: bool,
-    #[prost(bool, tag = "6")]
-    pub deletion_allowed: bool,
-    #[prost(uint32, tag = "7")]
-    pub latest: u32,
-    /// The oldest version that has not been trimmed, or 0 if the key was never trimmed.
-    #[prost(uint32, tag = "8")]
-    pub min_available: u32,
-    #[prost(uint32, tag = "9")]
-    pub min_decryption: u32,
-    /// The oldest version that may encrypt. If 0, any version that can decrypt may be requested.
-    #[prost(uint32, tag = "10")]
-    pub min_encryption: u32,
-    /// 0 disables automatic rotation.
-    #[prost(uint64, tag = "11")]
-    pub auto_rotate_s: u64,
-    /// When the latest version was created.
-    #[prost(uint64, tag = "12")]
-    pub rotated_ms: u64,
-    /// The key size, for the type `hmac`.
-    #[prost(uint32, tag = "13")]
-    pub key_bytes: u32,
-    #[prost(bool, tag = "14")]
-    pub imported: bool,
+const AUTO_ROTATE_SECONDS_MIN: u64 = 3_600;
+
+record! {
+    /// A key's settings, without its versions. Versions are numbered from 1.
+    #[derive(Clone)]
+    pub(super) struct Key {
+        /// Whether to derive a separate key for each context.
+        #[prost(bool, tag = 2)]
+        pub derived: bool = Bool;
+        /// Whether equal plaintexts with the same context produce equal ciphertexts. Requires
+        /// `derived`.
+        #[prost(bool, tag = 3)]
+        pub convergent: bool = Bool.named("convergent_encryption"), omit_if_empty();
+        /// Whether the key can be exported. Once enabled, this cannot be disabled.
+        #[prost(bool, tag = 4)]
+        pub exportable: bool = Bool.restricts();
+        /// Whether plaintext backups of the key are allowed. Once enabled, this cannot be disabled.
+        #[prost(bool, tag = 5)]
+        pub allow_plaintext_backup: bool = Bool.restricts();
+        /// Whether the key can be deleted.
+        #[prost(bool, tag = 6)]
+        pub deletion_allowed: bool = Bool.restricts();
+        /// Oldest key version to keep. Older versions are permanently deleted.
+        #[prost(uint32, tag = 8)]
+        pub min_available: u32 = Number.named("min_available_version");
+        /// Oldest key version that can decrypt and verify.
+        #[prost(uint32, tag = 9)]
+        pub min_decryption: u32 = Number.named("min_decryption_version").restricts();
+        /// Oldest key version that can encrypt and sign. If 0, the latest version is the default
+        /// and older ones can be requested.
+        #[prost(uint32, tag = 10)]
+        pub min_encryption: u32 = Number.named("min_encryption_version").restricts();
+        /// Interval between automatic rotations. Must be at least one hour, or 0 to disable them.
+        #[prost(uint64, tag = 11)]
+        pub auto_rotate_s: u64 = Duration.named("auto_rotate_period"), check(check_period);
+        /// Key size in bytes, from 32 to 512. Required for type hmac, and invalid for other types.
+        #[prost(uint32, tag = 13)]
+        pub key_bytes: u32 = Number.named("key_size"), omit_if_empty();
+    }
+    inputs {
+        /// Key type: aes256-gcm96 (the default), aes128-gcm96, chacha20-poly1305,
+        /// xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072,
+        /// rsa-4096 or hmac.
+        key_type = Choice(&TYPES).named("type").default(r#""aes256-gcm96""#);
+    }
+    internal {
+        #[prost(enumeration = "KeyType", tag = 1)]
+        pub key_type: i32;
+        #[prost(uint32, tag = 7)]
+        pub latest: u32;
+        /// When the latest version was created.
+        #[prost(uint64, tag = 12)]
+        pub rotated_ms: u64;
+        #[prost(bool, tag = 14)]
+        pub imported: bool;
+    }
+}
+
+fn check_period(field: &Field, seconds: u64) -> Result<u64, RequestError> {
+    if (1..AUTO_ROTATE_SECONDS_MIN).contains(&seconds) {
+        let problem = "must be 0 to disable, or at least an hour";
+        return Err(RequestError::argument(field.name, problem));
+    }
+    Ok(seconds)
 }
 
 impl Record for Key {

@@ -7,115 +7,38 @@ use tenure_core::{request_error::RequestError, types::UnixMillis};
 use super::{
     batch::{CONTEXT, Item},
     key::{AutoRotated, Key, LoadedKey, key_not_found},
-    key_type::{KeyType, TYPES},
+    key_type::KeyType,
     signature::derived_public_key,
 };
 use crate::{
     backend::Reply,
+    declare::Declared,
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
+    fields::Field,
     json::time,
     limits::{HMAC_KEY_BYTES, KEY_VERSIONS_SHOWN_MAX},
-    records::Record,
     request::{Request, Scope},
     x509::pem,
 };
 
-pub(super) const TYPE: Field = Field::new(
-    "type",
-    FieldKind::Choice(&TYPES),
-    "Key type: aes256-gcm96 (the default), aes128-gcm96, chacha20-poly1305, \
-     xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.",
-);
-pub(super) const DERIVED: Field = Field::new(
-    "derived",
-    FieldKind::Bool,
-    "Whether to derive a separate key for each context.",
-);
-pub(super) const CONVERGENT_ENCRYPTION: Field = Field::new(
-    "convergent_encryption",
-    FieldKind::Bool,
-    "Whether equal plaintexts with the same context produce equal ciphertexts. Requires \
-     `derived`.",
-);
-pub(super) const KEY_SIZE: Field = Field::new(
-    "key_size",
-    FieldKind::Number,
-    "Key size in bytes, from 32 to 512. Required for type hmac, and invalid for other types.",
-);
-pub(super) const EXPORTABLE: Field = Field::new(
-    "exportable",
-    FieldKind::Bool,
-    "Whether the key can be exported. Once enabled, this cannot be disabled.",
-);
-pub(super) const ALLOW_PLAINTEXT_BACKUP: Field = Field::new(
-    "allow_plaintext_backup",
-    FieldKind::Bool,
-    "Whether plaintext backups of the key are allowed. Once enabled, this cannot be disabled.",
-);
-pub(super) const AUTO_ROTATE_PERIOD: Field = Field::new(
-    "auto_rotate_period",
-    FieldKind::Duration,
-    "Interval between automatic rotations. Must be at least one hour, or 0 to disable them.",
-);
-pub(super) const DELETION_ALLOWED: Field = Field::new(
-    "deletion_allowed",
-    FieldKind::Bool,
-    "Whether the key can be deleted.",
-);
-pub(super) const MIN_DECRYPTION_VERSION: Field = Field::new(
-    "min_decryption_version",
-    FieldKind::Number,
-    "Oldest key version that can decrypt and verify.",
-);
-pub(super) const MIN_ENCRYPTION_VERSION: Field = Field::new(
-    "min_encryption_version",
-    FieldKind::Number,
-    "Oldest key version that can encrypt and sign. If 0, the latest version is the default \
-     and older ones can be requested.",
-);
-pub(super) const MIN_AVAILABLE_VERSION: Field = Field::new(
-    "min_available_version",
-    FieldKind::Number,
-    "Oldest key version to keep. Older versions are permanently deleted.",
-);
-pub(super) const DISABLE_UPSERT: Field = Field::new(
-    "disable_upsert",
-    FieldKind::Bool,
-    "If true, encrypt does not create missing keys.",
-);
-
-const AUTO_ROTATE_SECONDS_MIN: u64 = 3_600;
-
-/// The mount-wide key settings.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Settings {
-    #[prost(bool, tag = "1")]
-    pub disable_upsert: bool,
-    /// The size in `cache-config`, which has no effect. It is 0 before cluster version 5.
-    #[prost(uint64, tag = "2")]
-    pub cache_size: u64,
-}
-
-impl Record for Settings {
-    const KIND: u8 = 2;
-}
-
-pub(super) fn read_settings(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let settings = request.get::<Settings>("")?.unwrap_or_default();
-    let data = json!({ DISABLE_UPSERT.name: settings.disable_upsert });
-    Ok(Reply::json(data.to_string()))
-}
-
-pub(super) fn write_settings(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut settings = request.get::<Settings>("")?.unwrap_or_default();
-    if let Some(disable) = request.boolean(&DISABLE_UPSERT)? {
-        settings.disable_upsert = disable;
-    }
-    request.put("", &settings)?;
-    let data = json!({ DISABLE_UPSERT.name: settings.disable_upsert });
-    Ok(Reply::json(data.to_string()))
-}
+pub(super) const CREATE_FIELDS: &[Field] = &[
+    Key::FIELD.key_type,
+    Key::FIELD.derived,
+    Key::FIELD.convergent,
+    Key::FIELD.key_bytes,
+    Key::FIELD.exportable,
+    Key::FIELD.allow_plaintext_backup,
+    Key::FIELD.auto_rotate_s,
+];
+pub(super) const CONFIGURE_FIELDS: &[Field] = &[
+    Key::FIELD.min_decryption,
+    Key::FIELD.min_encryption,
+    Key::FIELD.deletion_allowed,
+    Key::FIELD.exportable,
+    Key::FIELD.allow_plaintext_backup,
+    Key::FIELD.auto_rotate_s,
+];
+pub(super) const MIN_AVAILABLE_VERSION: Field = Key::FIELD.min_available.required();
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Key>()
@@ -131,9 +54,6 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Creates a key. An existing key is left unchanged.
 pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let key_type = request.text(&TYPE)?.unwrap_or_default();
-    let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
-    let key_bytes = request.number(&KEY_SIZE)?.unwrap_or(0);
     if let Some(loaded) = LoadedKey::find(request)? {
         let mut reply = key_reply(request, loaded)?;
         reply
@@ -141,54 +61,34 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             .push("the key already exists and was not changed".to_owned());
         return Ok(reply);
     }
-    let boolean = |field| Ok::<_, RequestError>(request.boolean(field)?.unwrap_or(false));
-    let mut key = Key {
-        key_type: key_type.into(),
-        derived: boolean(&DERIVED)?,
-        convergent: boolean(&CONVERGENT_ENCRYPTION)?,
-        exportable: boolean(&EXPORTABLE)?,
-        allow_plaintext_backup: boolean(&ALLOW_PLAINTEXT_BACKUP)?,
-        auto_rotate_s: auto_rotate(request)?.unwrap_or(0),
-        ..Key::default()
-    };
+    let key_type = request.text(&Key::FIELD.key_type)?.unwrap_or_default();
+    let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
+    let mut key = Key::with_defaults();
+    key.set_key_type(key_type);
+    key.update_only(request, CREATE_FIELDS)?;
     if key.derived && !key_type.derives() {
         let problem = format!(
             "key type {} does not support key derivation",
             key_type.name()
         );
-        return Err(RequestError::argument(DERIVED.name, problem));
+        return Err(RequestError::argument(Key::FIELD.derived.name, problem));
     }
     if key.convergent && (!key.derived || key_type.aead().is_none()) {
         let problem =
             "convergent encryption requires derivation to be enabled, and an AES or ChaCha20 key";
-        return Err(RequestError::argument(CONVERGENT_ENCRYPTION.name, problem));
+        return Err(RequestError::argument(Key::FIELD.convergent.name, problem));
     }
-    key.key_bytes = match (key_type, key_bytes) {
-        (KeyType::Hmac, bytes) if HMAC_KEY_BYTES.contains(&bytes) => {
-            u32::try_from(bytes).unwrap_or_default()
-        }
-        (key_type, 0) if key_type != KeyType::Hmac => 0,
-        _ => {
-            return Err(RequestError::argument(
-                KEY_SIZE.name,
-                "must be 32 to 512 bytes for type hmac, and unset for other types",
-            ));
-        }
+    let has_valid_size = match key_type {
+        KeyType::Hmac => HMAC_KEY_BYTES.contains(&key.key_bytes.into()),
+        _ => key.key_bytes == 0,
     };
+    if !has_valid_size {
+        let problem = "must be 32 to 512 bytes for type hmac, and unset for other types";
+        return Err(RequestError::argument(Key::FIELD.key_bytes.name, problem));
+    }
     let mut loaded = LoadedKey::new(request.segment("name").to_owned(), key);
     loaded.rotate(request)?;
     key_reply(request, loaded)
-}
-
-fn auto_rotate(request: &Request<'_>) -> Result<Option<u64>, RequestError> {
-    let period = request.duration(&AUTO_ROTATE_PERIOD)?;
-    match period.map(|period| period.as_seconds()) {
-        Some(1..AUTO_ROTATE_SECONDS_MIN) => {
-            let problem = "must be 0 to disable, or at least an hour";
-            Err(RequestError::argument(AUTO_ROTATE_PERIOD.name, problem))
-        }
-        seconds => Ok(seconds),
-    }
 }
 
 fn require_key(scope: &Scope<'_>) -> Result<LoadedKey, RequestError> {
@@ -223,42 +123,34 @@ pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestErro
 
 pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = require_key(request)?;
-    let key = &mut loaded.key;
-    let update_min_version = |field: &Field, stored: &mut u32, min: u32| {
-        let Some(requested) = request.number(field)? else {
-            return Ok(());
-        };
-        let requested = u32::try_from(requested).unwrap_or(u32::MAX).max(min);
-        if requested > key.latest {
-            let problem = "is higher than the latest key version";
-            return Err(RequestError::argument(field.name, problem));
-        }
-        *stored = requested;
-        Ok(())
-    };
-    let (mut min_decryption, mut min_encryption) = (key.min_decryption, key.min_encryption);
-    update_min_version(&MIN_DECRYPTION_VERSION, &mut min_decryption, 1)?;
-    update_min_version(&MIN_ENCRYPTION_VERSION, &mut min_encryption, 0)?;
-    if min_encryption > 0 && min_encryption < min_decryption {
-        let problem = "must not be less than min_decryption_version";
-        return Err(RequestError::argument(MIN_ENCRYPTION_VERSION.name, problem));
-    }
-    if min_decryption < key.min_available {
-        let problem =
-            "must not be less than min_available_version, because older versions are deleted";
-        return Err(RequestError::argument(MIN_DECRYPTION_VERSION.name, problem));
-    }
-    (key.min_decryption, key.min_encryption) = (min_decryption, min_encryption);
-    if let Some(allowed) = request.boolean(&DELETION_ALLOWED)? {
-        key.deletion_allowed = allowed;
-    }
-    key.exportable |= request.boolean(&EXPORTABLE)?.unwrap_or(false);
-    key.allow_plaintext_backup |= request.boolean(&ALLOW_PLAINTEXT_BACKUP)?.unwrap_or(false);
-    if let Some(seconds) = auto_rotate(request)? {
-        key.auto_rotate_s = seconds;
-    }
+    let (old, key) = (loaded.key.clone(), &mut loaded.key);
+    key.update_only(request, CONFIGURE_FIELDS)?;
+    key.exportable |= old.exportable;
+    key.allow_plaintext_backup |= old.allow_plaintext_backup;
+    key.min_decryption = key.min_decryption.max(1);
+    check_min_versions(key)?;
     loaded.save(request)?;
     key_reply(request, loaded)
+}
+
+fn check_min_versions(key: &Key) -> Result<(), RequestError> {
+    const TOO_HIGH: &str = "is higher than the latest key version";
+    let (decryption, encryption) = (Key::FIELD.min_decryption, Key::FIELD.min_encryption);
+    let (field, problem) = if key.min_decryption > key.latest {
+        (decryption, TOO_HIGH)
+    } else if key.min_encryption > key.latest {
+        (encryption, TOO_HIGH)
+    } else if (1..key.min_decryption).contains(&key.min_encryption) {
+        (encryption, "must not be less than min_decryption_version")
+    } else if key.min_decryption < key.min_available {
+        (
+            decryption,
+            "must not be less than min_available_version, because older versions are deleted",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(RequestError::argument(field.name, problem))
 }
 
 pub(super) fn trim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -310,27 +202,17 @@ fn key_reply_with_context(
     let mut out = json!({
         "name": loaded.name,
         "type": key_type.name(),
-        "derived": key.derived,
-        "exportable": key.exportable,
-        "allow_plaintext_backup": key.allow_plaintext_backup,
-        "deletion_allowed": key.deletion_allowed,
-        "auto_rotate_period": key.auto_rotate_s,
         "imported_key": key.imported,
         "latest_version": key.latest,
-        "min_available_version": key.min_available,
-        "min_decryption_version": key.min_decryption,
-        "min_encryption_version": key.min_encryption,
         "supports_encryption": key_type.encrypts(),
         "supports_decryption": key_type.encrypts(),
         "supports_signing": key_type.signs(),
         "supports_derivation": key_type.derives(),
     });
+    key.add_to(&mut out);
     if key.derived {
         out["kdf"] = "hkdf_sha256".into();
         out["convergent_encryption"] = key.convergent.into();
-    }
-    if key_type == KeyType::Hmac {
-        out["key_size"] = key.key_bytes.into();
     }
     let oldest_readable = key.oldest_readable();
     let first_shown = oldest_readable.max(key.latest.saturating_sub(KEY_VERSIONS_SHOWN_MAX - 1));

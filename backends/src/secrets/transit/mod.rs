@@ -5,8 +5,8 @@
 mod backup;
 mod backup_format;
 mod batch;
-mod cache_config;
 mod cipher;
+mod config;
 mod encrypt;
 mod execute;
 mod export;
@@ -27,8 +27,6 @@ mod unsupported;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use self::{
     backup::{BACKUP, FORCE, NAME, backup, restore},
     batch::{BATCH_INPUT, CONTEXT, INPUT, KEY_VERSION, PARTIAL_STATUS},
@@ -38,10 +36,8 @@ use self::{
     },
     export::export,
     manage::{
-        ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, CONVERGENT_ENCRYPTION, DELETION_ALLOWED,
-        DERIVED, DISABLE_UPSERT, EXPORTABLE, KEY_SIZE, MIN_AVAILABLE_VERSION,
-        MIN_DECRYPTION_VERSION, MIN_ENCRYPTION_VERSION, TYPE, configure, create, delete, list,
-        read, read_settings, rotate, rotate_due, trim, write_settings,
+        CONFIGURE_FIELDS, CREATE_FIELDS, MIN_AVAILABLE_VERSION, configure, create, delete, list,
+        read, rotate, rotate_due, trim,
     },
     sign::{
         HASH_ALGORITHM, HMAC, HMAC_ALGORITHM, MARSHALING_ALGORITHM, OLD_HASH_ALGORITHM, PREHASHED,
@@ -50,7 +46,6 @@ use self::{
 };
 use crate::{
     backend::{Backend, Endpoint, EndpointHandler, MountKind, Verb},
-    errors::NO_SUCH_PATH,
     fields::Field,
     limits::{TRANSIT_DATA_BYTES_MAX, TRANSIT_ENCRYPT_DATA_BYTES_MAX},
     unsupported::Unsupported,
@@ -101,253 +96,247 @@ const VERIFY_FIELDS: &[Field] = &[
 const HMAC_FIELDS: &[Field] = &[INPUT, BATCH_INPUT, KEY_VERSION, HMAC_ALGORITHM];
 
 /// The engine.
-pub static BACKEND: Backend = Backend {
-    name: "transit",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: false,
-    help: "Encrypts, decrypts, signs, verifies and hashes data for clients, without storing \
+pub static BACKEND: Backend = Backend::new(
+    "transit",
+    MountKind::Secrets,
+    "Encrypts, decrypts, signs, verifies and hashes data for clients, without storing \
          it. Keys are versioned: the latest version encrypts and signs, and older versions \
          can still decrypt and verify.",
-    endpoints: &[
-        Endpoint::new(Verb::List, "keys", list, "List all keys."),
-        Endpoint {
-            fields: &[CONTEXT],
-            ..Endpoint::new(
-                Verb::Read,
-                "keys/{name}",
-                read,
-                "Read a key's settings, the creation times of its versions, and its public keys.",
-            )
-        },
-        Endpoint {
-            fields: &[
-                TYPE,
-                DERIVED,
-                CONVERGENT_ENCRYPTION,
-                KEY_SIZE,
-                EXPORTABLE,
-                ALLOW_PLAINTEXT_BACKUP,
-                AUTO_ROTATE_PERIOD,
-            ],
-            unsupported: unsupported::CREATE,
-            ..Endpoint::new(
-                Verb::Write,
-                "keys/{name}",
-                create,
-                "Create a key. An existing key is left unchanged.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "keys/{name}",
-            delete,
-            "Delete a key, if deletion_allowed is set. Its ciphertexts can no longer be \
-             decrypted.",
-        ),
-        Endpoint {
-            fields: &[
-                MIN_DECRYPTION_VERSION,
-                MIN_ENCRYPTION_VERSION,
-                DELETION_ALLOWED,
-                EXPORTABLE,
-                ALLOW_PLAINTEXT_BACKUP,
-                AUTO_ROTATE_PERIOD,
-            ],
-            ..Endpoint::new(
-                Verb::Write,
-                "keys/{name}/config",
-                configure,
-                "Update a key's settings. Omitted fields keep their values.",
-            )
-        },
-        Endpoint {
-            unsupported: unsupported::ROTATE,
-            ..Endpoint::new(
-                Verb::Write,
-                "keys/{name}/rotate",
-                rotate,
-                "Create a new key version, which is used for encryption and signing from now on.",
-            )
-        },
-        Endpoint {
-            fields: &[MIN_AVAILABLE_VERSION.required()],
-            ..Endpoint::new(
-                Verb::Write,
-                "keys/{name}/trim",
-                trim,
-                "Permanently delete old versions that can no longer encrypt or decrypt.",
-            )
-        },
-        Endpoint::new(
+    ENDPOINTS,
+)
+.with_periodic(rotate_due);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(Verb::List, "keys", list, "List all keys."),
+    Endpoint {
+        fields: &[CONTEXT],
+        ..Endpoint::new(
             Verb::Read,
+            "keys/{name}",
+            read,
+            "Read a key's settings, the creation times of its versions, and its public keys.",
+        )
+    },
+    Endpoint {
+        fields: CREATE_FIELDS,
+        unsupported: unsupported::CREATE,
+        ..Endpoint::new(
+            Verb::Write,
+            "keys/{name}",
+            create,
+            "Create a key. An existing key is left unchanged.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "keys/{name}",
+        delete,
+        "Delete a key, if deletion_allowed is set. Its ciphertexts can no longer be \
+         decrypted.",
+    ),
+    Endpoint {
+        fields: CONFIGURE_FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
+            "keys/{name}/config",
+            configure,
+            "Update a key's settings. Omitted fields keep their values.",
+        )
+    },
+    Endpoint {
+        unsupported: unsupported::ROTATE,
+        ..Endpoint::new(
+            Verb::Write,
+            "keys/{name}/rotate",
+            rotate,
+            "Create a new key version, which is used for encryption and signing from now on.",
+        )
+    },
+    Endpoint {
+        fields: &[MIN_AVAILABLE_VERSION],
+        ..Endpoint::new(
+            Verb::Write,
+            "keys/{name}/trim",
+            trim,
+            "Permanently delete old versions that can no longer encrypt or decrypt.",
+        )
+    },
+    Endpoint::new(
+        Verb::Read,
+        "config/keys",
+        config::read_keys,
+        "Read the mount-wide key settings.",
+    ),
+    Endpoint {
+        fields: config::KEYS_FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
             "config/keys",
-            read_settings,
-            "Read the mount-wide key settings.",
-        ),
-        Endpoint {
-            fields: &[DISABLE_UPSERT],
-            ..Endpoint::new(
-                Verb::Write,
-                "config/keys",
-                write_settings,
-                "Update the mount-wide key settings.",
-            )
-        },
-        cache_config::READ,
-        cache_config::WRITE,
-        Endpoint {
-            exists: Some(exists),
-            data_bytes_max: TRANSIT_ENCRYPT_DATA_BYTES_MAX,
-            ..crypto_endpoint(
-                "encrypt/{name}",
-                encrypt,
-                &[
-                    PLAINTEXT,
-                    BATCH_INPUT,
-                    CONTEXT,
-                    ASSOCIATED_DATA,
-                    KEY_VERSION,
-                    NEW_TYPE,
-                    NEW_CONVERGENT,
-                    PARTIAL_STATUS,
-                ],
-                unsupported::ENCRYPT,
-                "Encrypt data, by default with the key's latest version. Creates the key if \
-                 it does not exist.",
-            )
-        },
-        crypto_endpoint(
-            "decrypt/{name}",
-            decrypt,
+            config::write_keys,
+            "Update the mount-wide key settings.",
+        )
+    },
+    Endpoint::new(
+        Verb::Read,
+        "cache-config",
+        config::read_cache,
+        "Read the stored size of Vault's key cache.",
+    ),
+    Endpoint {
+        fields: config::CACHE_FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
+            "cache-config",
+            config::write_cache,
+            "Store the size of Vault's key cache. Tenure has no such cache.",
+        )
+    },
+    Endpoint {
+        exists: Some(exists),
+        data_bytes_max: TRANSIT_ENCRYPT_DATA_BYTES_MAX,
+        ..crypto_endpoint(
+            "encrypt/{name}",
+            encrypt,
             &[
-                CIPHERTEXT,
-                BATCH_INPUT,
-                CONTEXT,
-                ASSOCIATED_DATA,
-                PADDING_SCHEME,
-                PARTIAL_STATUS,
-            ],
-            unsupported::DECRYPT,
-            "Decrypt a ciphertext.",
-        ),
-        crypto_endpoint(
-            "rewrap/{name}",
-            rewrap,
-            &[
-                CIPHERTEXT,
+                PLAINTEXT,
                 BATCH_INPUT,
                 CONTEXT,
                 ASSOCIATED_DATA,
                 KEY_VERSION,
-                DECRYPT_PADDING_SCHEME,
+                NEW_TYPE,
+                NEW_CONVERGENT,
+                PARTIAL_STATUS,
             ],
             unsupported::ENCRYPT,
-            "Re-encrypt a ciphertext with the key's latest version, without revealing the \
-             plaintext.",
-        ),
-        crypto_endpoint(
-            "datakey/{kind}/{name}",
-            datakey,
-            &[BITS, CONTEXT, ASSOCIATED_DATA, KEY_VERSION],
-            unsupported::ENCRYPT,
-            "Generate a data key for the client. If kind is wrapped, only the encrypted key \
-             is returned; if it is plaintext, the plaintext key is returned too.",
-        ),
-        crypto_endpoint(
-            "sign/{name}",
-            sign,
-            SIGN_FIELDS,
-            unsupported::SIGN,
-            "Sign an input or a batch of inputs.",
-        ),
-        crypto_endpoint(
-            "sign/{name}/{algorithm}",
-            sign,
-            SIGN_FIELDS,
-            unsupported::SIGN,
-            "Sign an input, using the given hash algorithm.",
-        ),
-        crypto_endpoint(
-            "verify/{name}",
-            verify,
-            VERIFY_FIELDS,
-            unsupported::VERIFY,
-            "Verify a signature or an HMAC.",
-        ),
-        crypto_endpoint(
-            "verify/{name}/{algorithm}",
-            verify,
-            VERIFY_FIELDS,
-            unsupported::VERIFY,
-            "Verify a signature or an HMAC, using the given hash algorithm.",
-        ),
-        crypto_endpoint(
-            "hmac/{name}",
-            hmac,
-            HMAC_FIELDS,
-            unsupported::HASH,
-            "Compute the HMAC of an input.",
-        ),
-        crypto_endpoint(
-            "hmac/{name}/{algorithm}",
-            hmac,
-            HMAC_FIELDS,
-            unsupported::HASH,
-            "Compute the HMAC of an input, using the given hash algorithm.",
-        ),
-        tools::HASH,
-        tools::HASH_WITH_ALGORITHM,
-        tools::RANDOM,
-        tools::RANDOM_WITH_SOURCE,
-        tools::RANDOM_WITH_SOURCE_AND_COUNT,
-        Endpoint {
-            unsupported: unsupported::EXPORT,
-            ..Endpoint::new(
-                Verb::Read,
-                "export/{part}/{name}",
-                export,
-                "Export key material: encryption-key, signing-key, hmac-key or public-key.",
-            )
-        },
-        Endpoint {
-            unsupported: unsupported::EXPORT,
-            ..Endpoint::new(
-                Verb::Read,
-                "export/{part}/{name}/{version}",
-                export,
-                "Export the key material of one version, or of \"latest\".",
-            )
-        },
-        Endpoint::new(
+            "Encrypt data, by default with the key's latest version. Creates the key if \
+             it does not exist.",
+        )
+    },
+    crypto_endpoint(
+        "decrypt/{name}",
+        decrypt,
+        &[
+            CIPHERTEXT,
+            BATCH_INPUT,
+            CONTEXT,
+            ASSOCIATED_DATA,
+            PADDING_SCHEME,
+            PARTIAL_STATUS,
+        ],
+        unsupported::DECRYPT,
+        "Decrypt a ciphertext.",
+    ),
+    crypto_endpoint(
+        "rewrap/{name}",
+        rewrap,
+        &[
+            CIPHERTEXT,
+            BATCH_INPUT,
+            CONTEXT,
+            ASSOCIATED_DATA,
+            KEY_VERSION,
+            DECRYPT_PADDING_SCHEME,
+        ],
+        unsupported::ENCRYPT,
+        "Re-encrypt a ciphertext with the key's latest version, without revealing the \
+         plaintext.",
+    ),
+    crypto_endpoint(
+        "datakey/{kind}/{name}",
+        datakey,
+        &[BITS, CONTEXT, ASSOCIATED_DATA, KEY_VERSION],
+        unsupported::ENCRYPT,
+        "Generate a data key for the client. If kind is wrapped, only the encrypted key \
+         is returned; if it is plaintext, the plaintext key is returned too.",
+    ),
+    crypto_endpoint(
+        "sign/{name}",
+        sign,
+        SIGN_FIELDS,
+        unsupported::SIGN,
+        "Sign an input or a batch of inputs.",
+    ),
+    crypto_endpoint(
+        "sign/{name}/{algorithm}",
+        sign,
+        SIGN_FIELDS,
+        unsupported::SIGN,
+        "Sign an input, using the given hash algorithm.",
+    ),
+    crypto_endpoint(
+        "verify/{name}",
+        verify,
+        VERIFY_FIELDS,
+        unsupported::VERIFY,
+        "Verify a signature or an HMAC.",
+    ),
+    crypto_endpoint(
+        "verify/{name}/{algorithm}",
+        verify,
+        VERIFY_FIELDS,
+        unsupported::VERIFY,
+        "Verify a signature or an HMAC, using the given hash algorithm.",
+    ),
+    crypto_endpoint(
+        "hmac/{name}",
+        hmac,
+        HMAC_FIELDS,
+        unsupported::HASH,
+        "Compute the HMAC of an input.",
+    ),
+    crypto_endpoint(
+        "hmac/{name}/{algorithm}",
+        hmac,
+        HMAC_FIELDS,
+        unsupported::HASH,
+        "Compute the HMAC of an input, using the given hash algorithm.",
+    ),
+    tools::HASH,
+    tools::HASH_WITH_ALGORITHM,
+    tools::RANDOM,
+    tools::RANDOM_WITH_SOURCE,
+    tools::RANDOM_WITH_SOURCE_AND_COUNT,
+    Endpoint {
+        unsupported: unsupported::EXPORT,
+        ..Endpoint::new(
             Verb::Read,
-            "backup/{name}",
-            backup,
-            "Return a plaintext backup of a key. It can be restored in Tenure, in OpenBao \
-             and, except for the types hmac and xchacha20-poly1305, in Vault.",
-        ),
-        Endpoint {
-            fields: &[BACKUP.required(), FORCE, NAME],
-            ..Endpoint::new(
-                Verb::Write,
-                "restore",
-                restore,
-                "Restore a key from a backup made by Tenure, Vault or OpenBao.",
-            )
-        },
-        Endpoint {
-            fields: &[BACKUP.required(), FORCE, NAME],
-            ..Endpoint::new(
-                Verb::Write,
-                "restore/{name}",
-                restore,
-                "Restore a key from a backup, under the given name.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: Some(rotate_due),
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            "export/{part}/{name}",
+            export,
+            "Export key material: encryption-key, signing-key, hmac-key or public-key.",
+        )
+    },
+    Endpoint {
+        unsupported: unsupported::EXPORT,
+        ..Endpoint::new(
+            Verb::Read,
+            "export/{part}/{name}/{version}",
+            export,
+            "Export the key material of one version, or of \"latest\".",
+        )
+    },
+    Endpoint::new(
+        Verb::Read,
+        "backup/{name}",
+        backup,
+        "Return a plaintext backup of a key. It can be restored in Tenure, in OpenBao \
+         and, except for the types hmac and xchacha20-poly1305, in Vault.",
+    ),
+    Endpoint {
+        fields: &[BACKUP.required(), FORCE, NAME],
+        ..Endpoint::new(
+            Verb::Write,
+            "restore",
+            restore,
+            "Restore a key from a backup made by Tenure, Vault or OpenBao.",
+        )
+    },
+    Endpoint {
+        fields: &[BACKUP.required(), FORCE, NAME],
+        ..Endpoint::new(
+            Verb::Write,
+            "restore/{name}",
+            restore,
+            "Restore a key from a backup, under the given name.",
+        )
+    },
+];

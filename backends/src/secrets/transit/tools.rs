@@ -1,8 +1,6 @@
 //! Hashing and random bytes, the endpoints that need no key. Every transit mount has them, and so
 //! does the built-in mount `sys/tools`.
 
-use tenure_core::types::ClusterVersion;
-
 use super::{
     batch::INPUT,
     crypto_endpoint,
@@ -10,31 +8,24 @@ use super::{
     random::{BYTES, SOURCE, random},
     unsupported,
 };
-use crate::{
-    backend::{Backend, Endpoint, MountKind},
-    errors::NO_SUCH_PATH,
-};
+use crate::backend::{Backend, Endpoint, MountKind};
 
 /// The backend of `sys/tools`.
-pub static BACKEND: Backend = Backend {
-    name: "tools",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: true,
-    help: "Computes hashes and generates random bytes. This backend is always mounted at sys/tools.",
-    endpoints: &[
-        HASH,
-        HASH_WITH_ALGORITHM,
-        RANDOM,
-        RANDOM_WITH_SOURCE,
-        RANDOM_WITH_SOURCE_AND_COUNT,
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+pub static BACKEND: Backend = Backend::new(
+    "tools",
+    MountKind::Secrets,
+    "Computes hashes and generates random bytes. This backend is always mounted at sys/tools.",
+    ENDPOINTS,
+)
+.built_in();
+
+const ENDPOINTS: &[Endpoint] = &[
+    HASH,
+    HASH_WITH_ALGORITHM,
+    RANDOM,
+    RANDOM_WITH_SOURCE,
+    RANDOM_WITH_SOURCE_AND_COUNT,
+];
 
 pub(super) const HASH: Endpoint = hash_endpoint("hash", "Compute the hash of an input.");
 pub(super) const HASH_WITH_ALGORITHM: Endpoint = hash_endpoint(
