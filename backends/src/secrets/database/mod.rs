@@ -2,6 +2,7 @@
 
 mod change;
 mod connection;
+mod credential_config;
 pub(crate) mod plugins;
 mod role;
 mod rotation;
@@ -25,17 +26,18 @@ use tenure_core::{
     lease::credential::NewCredential,
     request_error::RequestError,
     state::{BackendKey, CredentialRecord, Credentials, ReadError, Table},
-    types::{ClusterVersion, Path, Secret, Ttl, TtlRequest},
+    types::{Path, Secret, Ttl, TtlRequest},
 };
 
 pub(crate) use self::watch::WATCH;
 use self::{connection::Connection, role::Role};
+use super::settings::optional_ttl;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     database::{
         DatabaseCall, DatabaseOperation, DatabaseServer, DatabaseUserRevocation, Statements,
     },
-    errors::NO_SUCH_PATH,
+    declare::Declared,
     external_call::ExternalCalls,
     hooks::{CredentialHooks, CredentialRevocation, RotationHooks, ScanPage},
     records::{self, Record},
@@ -43,133 +45,10 @@ use crate::{
 };
 
 /// The engine.
-pub static BACKEND: Backend = Backend {
-    name: "database",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: false,
-    help: "Issues PostgreSQL, MySQL and MariaDB users, each with its own password and lease. When the lease \
+pub static BACKEND: Backend = Backend::new("database", MountKind::Secrets, "Issues PostgreSQL, MySQL and MariaDB users, each with its own password and lease. When the lease \
          expires or is revoked, the user is dropped and its sessions are terminated. A \
          connection defines how to reach the database, and a role defines its users' \
-         privileges.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::List,
-            "config",
-            connection::list,
-            "List all connections.",
-        ),
-        Endpoint::new(
-            Verb::Read,
-            "config/{name}",
-            connection::read,
-            "Read a connection, without its password.",
-        ),
-        Endpoint {
-            fields: connection::FIELDS,
-            exists: Some(connection::exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "config/{name}",
-                connection::write,
-                "Create or update a connection. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "config/{name}",
-            connection::delete,
-            "Delete a connection. Fails while users that it issued still exist.",
-        ),
-        Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
-        Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
-        Endpoint {
-            fields: role::FIELDS,
-            exists: Some(role::exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "roles/{name}",
-                role::write,
-                "Create or update a role. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "roles/{name}",
-            role::delete,
-            "Delete a role. Its existing users remain, and are renewed and revoked with the \
-             role's original statements.",
-        ),
-        Endpoint::new(
-            Verb::Read,
-            "creds/{name}",
-            create_user,
-            "Generate a leased database user for a role.",
-        ),
-        Endpoint::new(
-            Verb::Write,
-            "rotate-root/{name}",
-            rotation::rotate_root,
-            "Rotate the password of the connection's user. The new password is never revealed.",
-        ),
-        Endpoint::new(
-            Verb::Write,
-            "reset/{name}",
-            rotation::reset,
-            "Close the connection's open sessions. They are reopened on demand.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "static-roles",
-            static_role::list,
-            "List all static roles.",
-        ),
-        Endpoint {
-            fields: static_role::READ_FIELDS,
-            ..Endpoint::new(
-                Verb::Read,
-                "static-roles/{name}",
-                static_role::read,
-                "Read a static role, without its password.",
-            )
-        },
-        Endpoint {
-            fields: static_role::FIELDS,
-            exists: Some(static_role::exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "static-roles/{name}",
-                static_role::write,
-                "Create or update a static role for an existing user. Its password is \
-                 rotated on creation, and then periodically.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "static-roles/{name}",
-            static_role::delete,
-            "Delete a static role. The user keeps its current password.",
-        ),
-        Endpoint {
-            fields: static_role::READ_FIELDS,
-            ..Endpoint::new(
-                Verb::Read,
-                "static-creds/{name}",
-                static_role::credentials,
-                "Read the current credentials of a static role.",
-            )
-        },
-        Endpoint::new(
-            Verb::Write,
-            "rotate-role/{name}",
-            static_role::rotate,
-            "Rotate a static role's password immediately.",
-        ),
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: None,
-    credentials: Some(CredentialHooks {
+         privileges.", ENDPOINTS).with_credentials(CredentialHooks {
         renew: Some(renew),
         revoke: revocation,
         rotate: Some(RotationHooks {
@@ -178,9 +57,122 @@ pub static BACKEND: Backend = Backend {
             begin: rotation::begin_due_rotation,
             finish: rotation::finish_attempt,
         }),
-    }),
-    min_cluster_version: ClusterVersion::V1,
-};
+    });
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::List,
+        "config",
+        connection::list,
+        "List all connections.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "config/{name}",
+        connection::read,
+        "Read a connection, without its password.",
+    ),
+    Endpoint {
+        fields: connection::FIELDS,
+        exists: Some(connection::exists),
+        ..Endpoint::new(
+            Verb::Write,
+            "config/{name}",
+            connection::write,
+            "Create or update a connection. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "config/{name}",
+        connection::delete,
+        "Delete a connection. Fails while users that it issued still exist.",
+    ),
+    Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
+    Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
+    Endpoint {
+        fields: Role::FIELDS,
+        exists: Some(role::exists),
+        ..Endpoint::new(
+            Verb::Write,
+            "roles/{name}",
+            role::write,
+            "Create or update a role. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "roles/{name}",
+        role::delete,
+        "Delete a role. Its existing users remain, and are renewed and revoked with the \
+         role's original statements.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "creds/{name}",
+        create_user,
+        "Generate a leased database user for a role.",
+    ),
+    Endpoint::new(
+        Verb::Write,
+        "rotate-root/{name}",
+        rotation::rotate_root,
+        "Rotate the password of the connection's user. The new password is never revealed.",
+    ),
+    Endpoint::new(
+        Verb::Write,
+        "reset/{name}",
+        rotation::reset,
+        "Close the connection's open sessions. They are reopened on demand.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "static-roles",
+        static_role::list,
+        "List all static roles.",
+    ),
+    Endpoint {
+        fields: static_role::READ_FIELDS,
+        ..Endpoint::new(
+            Verb::Read,
+            "static-roles/{name}",
+            static_role::read,
+            "Read a static role, without its password.",
+        )
+    },
+    Endpoint {
+        fields: static_role::FIELDS,
+        exists: Some(static_role::exists),
+        ..Endpoint::new(
+            Verb::Write,
+            "static-roles/{name}",
+            static_role::write,
+            "Create or update a static role for an existing user. Its password is \
+             rotated on creation, and then periodically.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "static-roles/{name}",
+        static_role::delete,
+        "Delete a static role. The user keeps its current password.",
+    ),
+    Endpoint {
+        fields: static_role::READ_FIELDS,
+        ..Endpoint::new(
+            Verb::Read,
+            "static-creds/{name}",
+            static_role::credentials,
+            "Read the current credentials of a static role.",
+        )
+    },
+    Endpoint::new(
+        Verb::Write,
+        "rotate-role/{name}",
+        static_role::rotate,
+        "Rotate a static role's password immediately.",
+    ),
+];
 
 /// The data needed to renew and revoke a user, even if its role is changed or deleted.
 #[derive(prost::Message)]
@@ -211,10 +203,10 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let role = request.get::<Role>(name)?;
     let role = role.ok_or_else(|| RequestError::invalid("unknown role"))?;
-    let connection = Connection::load(request, &role.connection)?;
+    let connection = Connection::load(request, &role.db_name)?;
     connection.check_role(name)?;
-    let server = connection.server(request, &role.connection);
-    let templates = statement_list::decode(&role.creation);
+    let server = connection.server(request, &role.db_name);
+    let templates = statement_list::decode(&role.creation_statements);
     let username = new_username(request, &connection, name)?;
     // A name that is taken must never get a lease, because revoking that lease after a crash would
     // drop someone else's user.
@@ -233,8 +225,8 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let path = Path::parse(&path).map_err(|error| RequestError::argument("path", error))?;
     let user = IssuedUser {
         name: username.clone(),
-        revocation: role.revocation.clone(),
-        renewal: role.renewal.clone(),
+        revocation: role.revocation_statements.clone(),
+        renewal: role.renew_statements.clone(),
         creation: match connection.plugin().has_transactional_ddl {
             true => Vec::new(),
             false => templates.clone(),
@@ -244,10 +236,10 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let new_credential = NewCredential {
         path,
         mount,
-        connection: &role.connection,
+        connection: &role.db_name,
         data: Secret::new(user.encode_to_vec()),
-        ttl: TtlRequest::new(role.default_ttl()),
-        max_ttl: role.max_ttl(),
+        ttl: TtlRequest::new(optional_ttl(role.default_ttl)),
+        max_ttl: optional_ttl(role.max_ttl),
         renewable: true,
     };
     let statements = Statements {

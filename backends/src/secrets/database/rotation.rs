@@ -119,7 +119,7 @@ pub(super) fn find_due_rotations(
             }
             StaticRole::KIND => {
                 let role: StaticRole = records::decode(&row.value)?;
-                (role.is_due(now).then_some(role.connection), false)
+                (role.is_due(now).then_some(role.db_name), false)
             }
             _ => continue,
         };
@@ -179,7 +179,7 @@ pub(super) fn begin_due_rotation(
     let Some(mut role) = role.filter(|role| role.is_due(now)) else {
         return Ok(None);
     };
-    let Some(connection) = scope.get::<Connection>(&role.connection)? else {
+    let Some(connection) = scope.get::<Connection>(&role.db_name)? else {
         return Ok(None);
     };
     let rotation = role.begin(scope, name, &connection, random)?;

@@ -14,31 +14,43 @@ use crate::{
     request::Request,
 };
 
-pub(super) const PLUGIN_VERSION: Field = Field::new(
+const fn setting(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+    Field::new(name, kind, help).since(ClusterVersion::V2)
+}
+
+const PLUGIN_VERSION: Field = setting(
     "plugin_version",
     FieldKind::Text,
     "Stored without effect: the database drivers are built in.",
 );
-pub(super) const DISABLE_ROTATION: Field = Field::new(
+const DISABLE_ROTATION: Field = setting(
     "disable_automated_rotation",
     FieldKind::Bool,
     "Stored without effect: the admin's password is never rotated automatically.",
 );
-pub(super) const DISABLE_ESCAPING: Field = Field::new(
+const DISABLE_ESCAPING: Field = setting(
     "disable_escaping",
     FieldKind::Bool,
     "Stored without effect: the user name and password are never written into the URL.",
 );
-pub(super) const MAX_IDLE: Field = Field::new(
+const MAX_IDLE: Field = setting(
     "max_idle_connections",
     FieldKind::Text,
     "Stored without effect: idle connections are closed after a minute.",
 );
-pub(super) const MAX_LIFETIME: Field = Field::new(
+const MAX_LIFETIME: Field = setting(
     "max_connection_lifetime",
     FieldKind::Duration,
     "Stored without effect: each connection is checked before it is reused.",
 );
+
+pub(super) const FIELDS: &[Field] = &[
+    PLUGIN_VERSION,
+    DISABLE_ROTATION,
+    DISABLE_ESCAPING,
+    MAX_IDLE,
+    MAX_LIFETIME,
+];
 
 /// The values that differ from the default, as text by field name.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -50,16 +62,10 @@ pub(super) fn update(
     request: &Request<'_>,
 ) -> Result<Vec<String>, RequestError> {
     let mut warnings = Vec::new();
-    for field in [
-        PLUGIN_VERSION,
-        DISABLE_ROTATION,
-        DISABLE_ESCAPING,
-        MAX_IDLE,
-        MAX_LIFETIME,
-    ] {
+    for field in FIELDS {
         let value = match field.kind {
-            FieldKind::Bool => request.boolean(&field)?.map(|value| value.to_string()),
-            _ => request.text(&field)?,
+            FieldKind::Bool => request.boolean(field)?.map(|value| value.to_string()),
+            _ => request.text(field)?,
         };
         let Some(value) = value else { continue };
         if ["", "false", "0", "0s"].contains(&value.as_str()) {
@@ -67,7 +73,11 @@ pub(super) fn update(
             continue;
         }
         // Earlier releases accept these fields, so an old cluster version must not fail the request.
-        match cluster_version::require(request.context.view, ClusterVersion::V2, "storing it") {
+        match cluster_version::require(
+            request.context.view,
+            field.min_cluster_version,
+            "storing it",
+        ) {
             Ok(()) => _ = settings.insert(field.name.to_owned(), value),
             Err(error) => warnings.push(format!("{} was ignored: {error}", field.name)),
         }

@@ -1,82 +1,79 @@
 //! Static roles: existing database users whose passwords Tenure stores and rotates periodically.
 
 use serde_json::json;
-use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
+use tenure_core::{
+    random::Random, request_error::RequestError, state::SecretOperation, types::UnixMillis,
+};
 
 use super::{
     change::{PasswordChange, rotation_pending_error, set_password},
     connection::{Connection, check_database_login},
-    role::{CONNECTION, KIND, Role, RolePasswordPolicy},
+    credential_config::{self, parse_policy, show_policy},
+    role::Role,
     unsupported,
 };
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation},
+    declare::{Declared, record},
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
+    fields::Field,
     follow_up::{FollowUp, Rotation, RotationOutcome, RotationTarget},
     json::time,
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
     records::Record,
     request::{Request, Scope},
+    secrets::join::joined,
+    setting::Parsed,
 };
 
-const USERNAME: Field = Field::new(
-    "username",
-    FieldKind::Text,
-    "Database user whose password is rotated. The user must already exist, and cannot be \
-     changed later.",
-);
-const PERIOD: Field = Field::new(
-    "rotation_period",
-    FieldKind::Duration,
-    "Interval between password rotations. Must be at least 5 seconds.",
-);
-const STATEMENTS: Field = Field::new(
-    "rotation_statements",
-    FieldKind::Statements,
-    "Statements that set the password, with the placeholders {{name}} and {{password}}. \
-     Defaults to ALTER ROLE or ALTER USER.",
-);
-
-pub(super) const FIELDS: &[Field] = &[
-    CONNECTION,
-    USERNAME,
-    PERIOD,
-    STATEMENTS,
-    KIND,
-    RolePasswordPolicy::FIELD,
-    unsupported::STATIC_SCHEDULE,
-    unsupported::STATIC_WINDOW,
-    unsupported::SKIP_IMPORT,
-    unsupported::STATIC_PASSWORD,
-    unsupported::SELF_MANAGED_PASSWORD,
-];
+pub(super) const FIELDS: &[Field] =
+    joined!(Field, &[StaticRole::FIELDS, unsupported::IN_STATIC_ROLE]);
 pub(super) const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
-/// A stored static role.
-#[derive(prost::Message)]
-#[prost(skip_debug)]
-pub(super) struct StaticRole {
-    #[prost(string, tag = "1")]
-    pub connection: String,
-    #[prost(string, tag = "2")]
-    username: String,
-    #[prost(string, repeated, tag = "3")]
-    statements: Vec<String>,
-    #[prost(uint64, tag = "4")]
-    period_s: u64,
-    /// Empty until the first rotation completes.
-    #[prost(string, tag = "5")]
-    password: String,
-    /// The time of the last rotation.
-    #[prost(uint64, tag = "6")]
-    pub last_rotation_ms: u64,
-    #[prost(message, optional, tag = "7")]
-    pub change: Option<PasswordChange>,
-    /// If empty, the connection's policy applies.
-    #[prost(string, tag = "8")]
-    password_policy: String,
+record! {
+    /// A stored static role.
+    pub(super) struct StaticRole {
+        /// Name of the connection.
+        #[prost(string, tag = 1)]
+        pub db_name: String = Text, parse(unless_empty);
+        /// Database user whose password is rotated. The user must already exist, and cannot be
+        /// changed later.
+        #[prost(string, tag = 2)]
+        username: String = Text, parse(unless_empty);
+        /// Interval between password rotations. Must be at least 5 seconds.
+        #[prost(uint64, tag = 4)]
+        rotation_period: u64 = Duration;
+        /// Statements that set the password, with the placeholders {{name}} and {{password}}.
+        /// Defaults to ALTER ROLE or ALTER USER.
+        #[prost(string, repeated, tag = 3)]
+        rotation_statements: Vec<String> = Statements;
+        /// Credential options. The key password_policy names a password policy that overrides the
+        /// connection's.
+        #[prost(string, tag = 8)]
+        password_policy: String =
+            Map.named("credential_config"), parse(parse_policy), show(show_policy), omit_if_empty();
+    }
+    inputs {
+        /// Type of credential. Only "password" is supported.
+        credential_type = Choice(&["password"]).default(r#""password""#);
+    }
+    internal {
+        /// Empty until the first rotation completes.
+        #[prost(string, tag = 5)]
+        password: String;
+        /// The time of the last rotation.
+        #[prost(uint64, tag = 6)]
+        pub last_rotation_ms: u64;
+        #[prost(message, optional, tag = 7)]
+        pub change: Option<PasswordChange>;
+    }
+    respond = credential_config::add_type;
+}
+
+/// Parses a string. An empty one keeps the stored value.
+fn unless_empty(request: &Request<'_>, field: &Field) -> Parsed<String> {
+    Ok(request.text(field)?.filter(|text| !text.is_empty()))
 }
 
 impl Record for StaticRole {
@@ -86,7 +83,7 @@ impl Record for StaticRole {
 impl StaticRole {
     fn next_rotation(&self) -> UnixMillis {
         UnixMillis::new(self.last_rotation_ms)
-            .saturating_add_ms(self.period_s.saturating_mul(1_000))
+            .saturating_add_ms(self.rotation_period.saturating_mul(1_000))
     }
 
     /// Returns whether the password is due for rotation.
@@ -110,12 +107,12 @@ impl StaticRole {
         connection.check_role(name)?;
         if self.username == connection.username {
             let problem = "is the connection's own user; use rotate-root to change its password";
-            return Err(RequestError::argument(USERNAME.name, problem));
+            return Err(RequestError::argument(Self::FIELD.username.name, problem));
         }
         let now = scope.context.now;
         let generate = || connection.new_password(scope, &self.password_policy, random);
         let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
-        let templates_and_user = (&*self.statements, &*self.username);
+        let templates_and_user = (&*self.rotation_statements, &*self.username);
         let statements = set_password(connection, templates_and_user, new_password)?;
         Ok(Rotation {
             target: RotationTarget {
@@ -125,7 +122,7 @@ impl StaticRole {
             },
             started_at: now,
             call: DatabaseCall {
-                server: connection.server(scope, &self.connection),
+                server: connection.server(scope, &self.db_name),
                 operation: DatabaseOperation::Run(statements),
             },
             // No login probes, because the user may not be allowed to log in from this host.
@@ -174,14 +171,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, READ_FIELDS)?;
     let role = request.get::<StaticRole>(request.segment("name"))?;
     let role = role.ok_or(NOT_FOUND)?;
-    let mut data = json!({
-        CONNECTION.name: role.connection,
-        USERNAME.name: role.username,
-        PERIOD.name: role.period_s,
-        STATEMENTS.name: role.statements,
-        KIND.name: "password",
-    });
-    RolePasswordPolicy::add_to_response(&role.password_policy, &mut data);
+    let mut data = role.to_json();
     if role.last_rotation_ms > 0 {
         data["last_vault_rotation"] = time(UnixMillis::new(role.last_rotation_ms)).into();
     }
@@ -198,54 +188,53 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let found = request.get::<StaticRole>(name)?;
     let is_new = found.is_none();
-    let mut role = found.unwrap_or_default();
-    for (field, stored) in [
-        (CONNECTION, &mut role.connection),
-        (USERNAME, &mut role.username),
+    let mut role = found.unwrap_or_else(StaticRole::with_defaults);
+    let (old_connection, old_user) = (role.db_name.clone(), role.username.clone());
+    role.update(request)?;
+    for (field, old, new) in [
+        (StaticRole::FIELD.db_name, old_connection, &role.db_name),
+        (StaticRole::FIELD.username, old_user, &role.username),
     ] {
-        match request.text(&field)?.filter(|text| !text.is_empty()) {
-            Some(given) if is_new => *stored = given,
-            Some(given) if given != *stored => {
-                return Err(RequestError::argument(field.name, "cannot be changed"));
-            }
-            _ => {}
-        }
-        if stored.is_empty() {
+        if new.is_empty() {
             return Err(RequestError::argument(field.name, "this field is required"));
         }
+        if !is_new && old != *new {
+            return Err(RequestError::argument(field.name, "cannot be changed"));
+        }
     }
-    if let Some(statements) = request.statements(&STATEMENTS)? {
-        role.statements = statements;
-    }
-    if let Some(policy) = RolePasswordPolicy::from_request(request)? {
-        role.password_policy = policy;
-    }
-    if let Some(period) = request.duration(&PERIOD)? {
-        role.period_s = period.as_seconds();
-    }
-    if role.period_s < STATIC_ROLE_PERIOD_SECONDS_MIN {
+    if role.rotation_period < STATIC_ROLE_PERIOD_SECONDS_MIN {
         let problem = format!("must be at least {STATIC_ROLE_PERIOD_SECONDS_MIN} seconds");
-        return Err(RequestError::argument(PERIOD.name, problem));
+        return Err(RequestError::argument(
+            StaticRole::FIELD.rotation_period.name,
+            problem,
+        ));
     }
     let mut reply = Reply::default();
     match is_new {
         true => reply = change_password(request, name, role)?,
         false => request.put(name, &role)?,
     }
-    reply.warnings.extend(RolePasswordPolicy::warning(request)?);
+    let config = StaticRole::FIELD.password_policy;
+    reply
+        .warnings
+        .extend(credential_config::warning(request, &config)?);
     Ok(reply)
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let (role, now) = (request.get::<StaticRole>(name)?, request.context.now);
+    let has_password = role.as_ref().is_some_and(|role| role.last_rotation_ms > 0);
     let change = role.and_then(|role| role.change);
     // An attempt in flight may still change the user's password. Deleting the role now would lose
     // the new password and invalidate the last one that clients could read.
     if change.is_some_and(|change| change.is_in_flight(now)) {
         return Err(rotation_pending_error());
     }
-    super::watch::record_removal(request, name)?;
+    if has_password {
+        let scope = request.scope;
+        scope.record_change(&mut request.txn, name, SecretOperation::Remove, &[], 0)?;
+    }
     request.delete::<StaticRole>(name);
     Ok(Reply::default())
 }
@@ -257,15 +246,15 @@ pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestErr
     let role = request
         .get::<StaticRole>(name)?
         .ok_or_else(unknown_role_error)?;
-    Connection::load(request, &role.connection)?.check_role(name)?;
+    Connection::load(request, &role.db_name)?.check_role(name)?;
     if role.password.is_empty() {
         return Err(rotation_pending_error());
     }
     let remaining = role.next_rotation().remaining(request.context.now);
     let data = json!({
-        USERNAME.name: role.username,
+        "username": role.username,
         "password": role.password,
-        PERIOD.name: role.period_s,
+        "rotation_period": role.rotation_period,
         "ttl": remaining.as_seconds(),
         "last_vault_rotation": time(UnixMillis::new(role.last_rotation_ms)),
     });
@@ -290,9 +279,9 @@ fn change_password(
     name: &str,
     mut role: StaticRole,
 ) -> Result<Reply, RequestError> {
-    let connection = Connection::load(request, &role.connection)?;
+    let connection = Connection::load(request, &role.db_name)?;
     connection.check_role(name)?;
-    check_database_login(request, &connection.server(request, &role.connection))?;
+    check_database_login(request, &connection.server(request, &role.db_name))?;
     let rotation = role.begin(&request.scope, name, &connection, request.random)?;
     request.put(name, &role)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));

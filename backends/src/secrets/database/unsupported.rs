@@ -15,39 +15,33 @@ const SELF_MANAGED: &str = "Not supported: static roles are rotated by the conne
 const CLOUD_LOGIN: &str = "Not supported: Tenure logs in with a password or a client certificate.";
 const SCHEDULE: &str = "Not supported: rotation schedules. Use rotation_period instead.";
 
-pub(super) const ROOT_PERIOD: Field =
-    Field::new("rotation_period", FieldKind::Duration, ROOT_ROTATION);
-pub(super) const ROOT_SCHEDULE: Field =
-    Field::new("rotation_schedule", FieldKind::Text, ROOT_ROTATION);
-pub(super) const ROOT_WINDOW: Field =
-    Field::new("rotation_window", FieldKind::Duration, ROOT_ROTATION);
-pub(super) const ROOT_POLICY: Field = Field::new("rotation_policy", FieldKind::Text, ROOT_ROTATION);
-pub(super) const SKIP_IMPORTS: Field = Field::new(
-    "skip_static_role_import_rotation",
-    FieldKind::Bool,
-    SKIP_ROTATION,
-);
-pub(super) const SELF_MANAGED_ROLES: Field =
-    Field::new("self_managed", FieldKind::Bool, SELF_MANAGED);
-pub(super) const SKIP_VERIFY: Field = Field::new(
-    "tls_skip_verify",
-    FieldKind::Bool,
-    "Not supported: unverified TLS. Set tls_ca and tls_server_name, or tls=false in connection_url.",
-);
-pub(super) const AUTH_TYPE: Field = Field::new("auth_type", FieldKind::Text, CLOUD_LOGIN);
-pub(super) const SERVICE_ACCOUNT: Field =
-    Field::new("service_account_json", FieldKind::Text, CLOUD_LOGIN).secret();
+pub(super) const IN_CONNECTION: &[Field] = &[
+    Field::new("rotation_period", FieldKind::Duration, ROOT_ROTATION),
+    Field::new("rotation_schedule", FieldKind::Text, ROOT_ROTATION),
+    Field::new("rotation_window", FieldKind::Duration, ROOT_ROTATION),
+    Field::new("rotation_policy", FieldKind::Text, ROOT_ROTATION),
+    Field::new(
+        "skip_static_role_import_rotation",
+        FieldKind::Bool,
+        SKIP_ROTATION,
+    ),
+    Field::new("self_managed", FieldKind::Bool, SELF_MANAGED),
+    Field::new(
+        "tls_skip_verify",
+        FieldKind::Bool,
+        "Not supported: unverified TLS. Set tls_ca and tls_server_name, or tls=false in connection_url.",
+    ),
+    Field::new("auth_type", FieldKind::Text, CLOUD_LOGIN),
+    Field::new("service_account_json", FieldKind::Text, CLOUD_LOGIN).secret(),
+];
 
-pub(super) const STATIC_SCHEDULE: Field =
-    Field::new("rotation_schedule", FieldKind::Text, SCHEDULE);
-pub(super) const STATIC_WINDOW: Field =
-    Field::new("rotation_window", FieldKind::Duration, SCHEDULE);
-pub(super) const SKIP_IMPORT: Field =
-    Field::new("skip_import_rotation", FieldKind::Bool, SKIP_ROTATION);
-pub(super) const STATIC_PASSWORD: Field =
-    Field::new("password", FieldKind::Text, SELF_MANAGED).secret();
-pub(super) const SELF_MANAGED_PASSWORD: Field =
-    Field::new("self_managed_password", FieldKind::Text, SELF_MANAGED).secret();
+pub(super) const IN_STATIC_ROLE: &[Field] = &[
+    Field::new("rotation_schedule", FieldKind::Text, SCHEDULE),
+    Field::new("rotation_window", FieldKind::Duration, SCHEDULE),
+    Field::new("skip_import_rotation", FieldKind::Bool, SKIP_ROTATION),
+    Field::new("password", FieldKind::Text, SELF_MANAGED).secret(),
+    Field::new("self_managed_password", FieldKind::Text, SELF_MANAGED).secret(),
+];
 
 pub(super) const READ_SNAPSHOT: Field = Field::new(
     "read_snapshot_id",

@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use serde_json::json;
 use tenure_core::{
     cluster_version::{self, ClusterVersion},
     lease::credential,
@@ -11,24 +10,28 @@ use tenure_core::{
     token::ErrorKind,
 };
 
-use super::{
-    Connection,
-    fields::{
-        ALLOWED_ROLES, AUTHENTICATION, CERTIFICATE, CERTIFICATE_KEY, CONNECTIONS, FIELDS,
-        NO_POLICY, PASSWORD, PLAIN, PLUGIN, POLICY, PRIVATE_KEY, ROTATION, SAME_DATABASE, SCRAM,
-        SERVER_NAME, TEMPLATE, TLS_CA, URL, USERNAME, VERIFY,
-    },
-};
+use super::{Connection, NO_POLICY, record::parse_plugin};
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
+    declare::Declared,
     errors::NOT_FOUND,
     fields::Field,
     limits::DATABASE_CONNECTIONS_MAX,
     password_policy,
     request::{Request, Scope},
-    secrets::database::{change::rotation_pending_error, plugins, settings, unsupported, username},
+    secrets::database::{change::rotation_pending_error, settings, unsupported, username},
+    secrets::join::joined,
 };
+
+pub(crate) const FIELDS: &[Field] = joined!(
+    Field,
+    &[
+        Connection::FIELDS,
+        settings::FIELDS,
+        unsupported::IN_CONNECTION
+    ]
+);
 
 pub(crate) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<Connection>(scope.segment("name"))?.is_some())
@@ -40,54 +43,27 @@ pub(crate) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let connection = request.get::<Connection>(request.segment("name"))?;
-    let connection = connection.ok_or(NOT_FOUND)?;
-    let authentication = match connection.sends_plaintext_password {
-        true => PLAIN,
-        false => SCRAM,
-    };
-    let plugin = connection.plugin();
-    let mut data = json!({
-        PLUGIN.name: plugin.name,
-        ALLOWED_ROLES.name: connection.allowed_roles,
-        "root_credentials_rotate_statements": connection.rotation_statements,
-        POLICY.name: connection.password_policy,
-        "connection_details": {
-            URL.name: (plugin.redact_url)(&connection.url),
-            USERNAME.name: connection.username,
-            TEMPLATE.name: connection.username_template,
-            AUTHENTICATION.name: authentication,
-            TLS_CA.name: connection.ca_certificates,
-            SERVER_NAME.name: connection.tls_server_name,
-            CONNECTIONS.name: match connection.requested_connections_max {
-                0 => connection.connections_max.into(),
-                requested => requested,
-            },
-        },
-    });
-    if let Some(details) = data["connection_details"].as_object_mut() {
-        details.retain(|field, _| plugin.supports(field));
-    }
-    settings::add_to_response(&connection.settings, &mut data);
-    Ok(Reply::json(data.to_string()))
+    Ok(connection.ok_or(NOT_FOUND)?.to_reply())
 }
 
 pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let name = request.segment("name");
+    let (name, fields) = (request.segment("name"), Connection::FIELD);
     let found = request.get::<Connection>(name)?;
-    if found.is_none() && request.text(&PLUGIN)?.is_none() {
+    if found.is_none() && request.text(&fields.plugin_name)?.is_none() {
         return Err(RequestError::argument(
-            PLUGIN.name,
+            fields.plugin_name.name,
             "this field is required",
         ));
     }
-    let mut connection = found.unwrap_or_default();
+    let mut connection = found.unwrap_or_else(Connection::with_defaults);
     let old_url = connection.url.clone();
     let (old_target, old_user) = (connection.target(), connection.username.clone());
     connection.update_plugin(request)?;
-    let (fields, ignored_fields): (Vec<Field>, Vec<Field>) =
+    let (used_fields, ignored_fields): (Vec<Field>, Vec<Field>) =
         (FIELDS.iter()).partition(|field| connection.plugin().supports(field.name));
-    unsupported::reject(request, &fields)?;
+    unsupported::reject(request, &used_fields)?;
     connection.update(request)?;
+    connection.check_template(request)?;
     // Release 0.2.0 cannot connect with these URLs, so it could not revoke their users.
     let mut parameters = connection.url.split(['?', '&', ' ']);
     let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
@@ -98,7 +74,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
     let change = connection.password_change.take();
-    let changes_login = request.is_given(&PASSWORD)
+    let changes_login = request.is_given(&fields.password)
         || old_user != connection.username
         || old_target != connection.target();
     if changes_login
@@ -109,16 +85,16 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if change.is_some() && old_user != connection.username {
         let problem = "cannot be changed until the unfinished password rotation is resolved; run \
              rotate-root first";
-        return Err(RequestError::argument(USERNAME.name, problem));
+        return Err(RequestError::argument(fields.username.name, problem));
     }
-    let verify_connection = request.boolean(&VERIFY)?.unwrap_or(true);
+    let verify_connection = request.boolean(&fields.verify_connection)?.unwrap_or(true);
     // A password that the request supplies and the database accepts supersedes an unfinished
     // rotation.
-    if !(request.is_given(&PASSWORD) && verify_connection) {
+    if !(request.is_given(&fields.password) && verify_connection) {
         connection.password_change = change;
     }
     if old_target != connection.target()
-        && !request.boolean(&SAME_DATABASE)?.unwrap_or(false)
+        && !request.boolean(&fields.same_database)?.unwrap_or(false)
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
     {
         return Err(connection_in_use_error(
@@ -136,12 +112,12 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             request.call_database(call)?
         {
             let message = format!("failed to log in to the database: {problem}");
-            return Err(RequestError::argument(URL.name, message));
+            return Err(RequestError::argument(fields.url.name, message));
         }
     }
     warnings.extend(settings::update(&mut connection.settings, request)?);
     let url_warning = (connection.plugin().url_warning)(&connection.url);
-    warnings.extend(url_warning.map(|warning| format!("{}: {warning}", URL.name)));
+    warnings.extend(url_warning.map(|warning| format!("{}: {warning}", fields.url.name)));
     for field in ignored_fields
         .iter()
         .filter(|field| request.is_given(field))
@@ -165,7 +141,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.put(name, &connection)?;
     let policy = connection.password_policy.as_str();
     if !policy.is_empty() && password_policy::find(request.context, policy)?.is_none() {
-        warnings.push(format!("{}: {NO_POLICY} yet", POLICY.name));
+        warnings.push(format!("{}: {NO_POLICY} yet", fields.password_policy.name));
     }
     Ok(Reply {
         warnings,
@@ -193,7 +169,7 @@ fn check_admin(
             let problem =
                 format!("failed to check that the admin can revoke the existing users: {problem}");
             match verify_connection {
-                true => Err(RequestError::argument(URL.name, problem)),
+                true => Err(RequestError::argument(Connection::FIELD.url.name, problem)),
                 false => Ok(Some(problem)),
             }
         }
@@ -223,18 +199,11 @@ fn connection_in_use_error(message: impl Into<Cow<'static, str>>) -> RequestErro
 }
 
 impl Connection {
-    /// Applies `plugin_name`. The driver cannot change while a password rotation is unfinished or
-    /// issued users exist.
+    /// Applies `plugin_name` ahead of the other fields, which depend on it. The driver cannot change
+    /// while a password rotation is unfinished or issued users exist.
     fn update_plugin(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        let Some(name) = request.text(&PLUGIN)?.filter(|name| !name.is_empty()) else {
-            return Ok(());
-        };
         let (view, old_driver) = (request.context.view, self.plugin().driver);
-        if name == plugins::DEFAULT.name {
-            self.plugin_name.clear();
-        } else {
-            // An older node ignores the stored name, and would use the default plugin.
-            cluster_version::require(view, ClusterVersion::V3, "this plugin_name")?;
+        if let Some(name) = parse_plugin(request, &Self::FIELD.plugin_name)? {
             self.plugin_name = name;
         }
         if self.plugin().driver == old_driver {
@@ -258,7 +227,7 @@ impl Connection {
 
     /// Applies `max_open_connections`. Returns a warning if the value is capped.
     fn update_pool_size(&mut self, request: &Request<'_>) -> Result<Option<String>, RequestError> {
-        let Some(requested) = request.signed_number(&CONNECTIONS)? else {
+        let Some(requested) = request.signed_number(&Self::FIELD.max_open_connections)? else {
             return Ok(None);
         };
         let size = u32::try_from(requested).ok();
@@ -271,62 +240,23 @@ impl Connection {
             0
         };
         Ok(size.is_none().then(|| {
-            let field = CONNECTIONS.name;
+            let field = Self::FIELD.max_open_connections.name;
             format!("{field}: Tenure opens at most {DATABASE_CONNECTIONS_MAX} connections")
         }))
     }
 
-    /// Applies the other fields of a write request. Omitted fields keep their values.
-    fn update(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
-        let plugin = self.plugin();
-        let text = |field: &Field, old: &str| {
-            let given = request.text(field)?.filter(|_| plugin.supports(field.name));
-            Ok::<_, RequestError>(given.unwrap_or(old.to_owned()))
+    /// Rejects a template that does not produce a valid, unique name each time.
+    fn check_template(&self, request: &mut Request<'_>) -> Result<(), RequestError> {
+        if self.username_template.is_empty() {
+            return Ok(());
+        }
+        let params = username::UsernameParams {
+            plugin: self.plugin(),
+            display_name: "token",
+            role: "role",
+            now: request.context.now,
         };
-        self.url = text(&URL, &self.url)?;
-        self.username = text(&USERNAME, &self.username)?;
-        self.ca_certificates = text(&TLS_CA, &self.ca_certificates)?;
-        self.certificate = text(&CERTIFICATE, &self.certificate)?;
-        self.certificate = text(&CERTIFICATE_KEY, &self.certificate)?;
-        self.tls_server_name = text(&SERVER_NAME, &self.tls_server_name)?;
-        if let Some(key) = request.text(&PRIVATE_KEY)?.filter(|key| !key.is_empty()) {
-            if !request.is_given(&CERTIFICATE) || self.certificate.is_empty() {
-                let problem = "send it together with tls_certificate";
-                return Err(RequestError::argument(PRIVATE_KEY.name, problem));
-            }
-            self.certificate = format!("{}\n{key}", self.certificate);
-        }
-        self.username_template = text(&TEMPLATE, &self.username_template)?;
-        self.password_policy = text(&POLICY, &self.password_policy)?;
-        if let Some(password) = request.text(&PASSWORD)? {
-            self.password = password;
-        }
-        if let Some(statements) = request.statements(&ROTATION)? {
-            self.rotation_statements = statements;
-        }
-        if let Some(roles) = request.string_list(&ALLOWED_ROLES)? {
-            self.allowed_roles = roles;
-        }
-        if let Some(authentication) = request.text(&AUTHENTICATION)? {
-            self.sends_plaintext_password = authentication == PLAIN;
-        }
-        if self.url.is_empty() {
-            return Err(RequestError::argument(URL.name, "this field is required"));
-        }
-        if !self.username_template.is_empty() {
-            let params = username::UsernameParams {
-                plugin,
-                display_name: "token",
-                role: "role",
-                now: request.context.now,
-            };
-            username::check(
-                TEMPLATE.name,
-                &self.username_template,
-                &params,
-                request.random,
-            )?;
-        }
-        Ok(())
+        let field = Self::FIELD.username_template.name;
+        username::check(field, &self.username_template, &params, request.random)
     }
 }
