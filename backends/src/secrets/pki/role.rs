@@ -84,15 +84,14 @@ record! {
         /// Patterns for the subject's user IDs.
         #[prost(string, repeated, tag = 35)]
         pub allowed_user_ids: Vec<String> = StringList.restricts();
-        /// What a common name may be: `email`, `hostname` or both (the default), or `disabled` to
-        /// allow anything.
+        /// What a common name may be: `email`, `hostname` or both, or `disabled` to allow anything.
         #[prost(string, repeated, tag = 36)]
         pub cn_validations: Vec<String> =
             StringList.restricts_unless_empty().default(r#"["email","hostname"]"#);
-        /// The key usages. Defaults to `DigitalSignature`, `KeyAgreement` and `KeyEncipherment`.
+        /// The key usages.
         #[prost(string, repeated, tag = 37)]
         pub key_usage: Vec<String> =
-            StringList.default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#).restricts();
+            StringList.default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#);
         /// Additional extended key usages, such as `TimeStamping`.
         #[prost(string, repeated, tag = 38)]
         pub ext_key_usage: Vec<String> = StringList;
@@ -135,13 +134,13 @@ record! {
         /// Let `*` in `allowed_domains` match any characters.
         #[prost(bool, tag = 4)]
         pub allow_glob_domains: bool = Bool.restricts();
-        /// Allow wildcard names. Defaults to true.
+        /// Allow wildcard names.
         #[prost(bool, tag = 5)]
         pub allow_wildcard_certificates: bool = Bool.default("true").restricts();
-        /// Allow `localhost` and `localdomain`. Defaults to true.
+        /// Allow `localhost` and `localdomain`.
         #[prost(bool, tag = 6)]
         pub allow_localhost: bool = Bool.default("true").restricts();
-        /// Allow IP addresses. Defaults to true.
+        /// Allow IP addresses.
         #[prost(bool, tag = 7)]
         pub allow_ip_sans: bool = Bool.default("true").restricts();
         /// Fill identity templates in `allowed_domains`.
@@ -153,22 +152,22 @@ record! {
         /// Accept identity values that contain `*`.
         #[prost(bool, tag = 10)]
         pub allow_globs_in_identity_templates: bool = Bool.restricts();
-        /// Require valid host names. Defaults to true.
+        /// Require valid host names.
         #[prost(bool, tag = 11)]
         pub enforce_hostnames: bool = Bool.default("true").restricts();
-        /// Require a common name. Defaults to true.
+        /// Require a common name.
         #[prost(bool, tag = 12)]
         pub require_cn: bool = Bool.default("true").restricts();
-        /// Prefer the CSR's common name. Defaults to true.
+        /// Prefer the CSR's common name.
         #[prost(bool, tag = 13)]
         pub use_csr_common_name: bool = Bool.default("true");
-        /// Use the CSR's SANs instead of the request's. Defaults to true.
+        /// Use the CSR's SANs instead of the request's.
         #[prost(bool, tag = 14)]
         pub use_csr_sans: bool = Bool.default("true");
-        /// Allow use by TLS servers. Defaults to true.
+        /// Allow use by TLS servers.
         #[prost(bool, tag = 15)]
         pub server_flag: bool = Bool.default("true").restricts();
-        /// Allow use by TLS clients. Defaults to true.
+        /// Allow use by TLS clients.
         #[prost(bool, tag = 16)]
         pub client_flag: bool = Bool.default("true").restricts();
         /// Allow use for code signing.
@@ -195,21 +194,21 @@ record! {
         /// The maximum lifetime. Defaults to the mount's max TTL.
         #[prost(uint64, tag = 71)]
         pub max_ttl: u64 = Duration.restricts();
-        /// How far to backdate certificates. Defaults to 30 seconds.
+        /// How far to backdate certificates.
         #[prost(uint64, tag = 72)]
         pub not_before_duration: u64 = Duration.default("30");
-        /// The issuer's name or ID. Defaults to `default`.
+        /// The issuer's name or ID.
         #[prost(string, tag = 60)]
         pub issuer_ref: String = Text.default(r#""default""#);
-        /// The type of key to generate or require. Defaults to `rsa`.
+        /// The type of key to generate or require.
         #[prost(string, tag = 61)]
         pub key_type: String =
             Choice(&["rsa", "ec", "ed25519", "any"]).default(r#""rsa""#).restricts();
         /// A fixed expiry time in RFC 3339, instead of a TTL.
         #[prost(string, tag = 62)]
         pub not_after: String = Text.restricts();
-        /// Limits a request's `not_after` further: `permit` (the default), `ttl-limited`, `forbid`,
-        /// or the latest expiry time.
+        /// Limits a request's `not_after` further: `permit`, `ttl-limited`, `forbid`, or the latest
+        /// expiry time.
         #[prost(string, tag = 63)]
         pub not_after_bound: String = Text.default(r#""permit""#).restricts();
         /// A fixed start time in RFC 3339.
@@ -219,7 +218,7 @@ record! {
         #[prost(string, tag = 65)]
         pub not_before_bound: String =
             Choice(&["permit", "duration", "forbid"]).default(r#""permit""#).restricts();
-        /// Whether the subject's serialNumber may come from the CSR. Defaults to `json-csr`.
+        /// Whether the subject's serialNumber may come from the CSR.
         #[prost(string, tag = 66)]
         pub serial_number_source: String =
             Choice(&["json-csr", "json"]).default(r#""json-csr""#).restricts();

@@ -34,17 +34,17 @@ record! {
         /// Account name. Required when `generate` is true.
         #[prost(string, tag = 3)]
         pub account: String = Text.named("account_name");
-        /// How long each code is valid. Defaults to 30 seconds.
+        /// How long each code is valid.
         #[prost(uint64, tag = 4)]
         pub period_s: u64 = Duration.named("period").default("30");
-        /// Hash algorithm: SHA1 (the default), SHA256 or SHA512.
+        /// Hash algorithm: SHA1, SHA256 or SHA512.
         #[prost(string, tag = 5)]
         pub algorithm: String = Choice(&["SHA1", "SHA256", "SHA512"]).default(r#""SHA1""#);
-        /// Number of digits in a code: 6 (the default) or 8.
+        /// Number of digits in a code: 6 or 8.
         #[prost(uint32, tag = 6)]
         pub digits: u32 = Number.default("6");
-        /// Number of periods before and after the current one whose codes are also accepted: 1 (the
-        /// default) or 0.
+        /// Number of periods before and after the current one whose codes are also accepted: 1 or
+        /// 0.
         #[prost(uint64, tag = 7)]
         pub skew: u64 = Number.default("1").write_only();
     }
@@ -53,11 +53,10 @@ record! {
         /// the key.
         generate = Bool;
         /// Whether to return a generated key as a URL and a QR code. It cannot be retrieved later.
-        /// Defaults to true.
         exported = Bool.default("true");
-        /// Size of a generated key, in bytes. Defaults to 20.
+        /// Size of a generated key, in bytes.
         key_size = Number.default("20");
-        /// Width and height of the QR code in pixels, or 0 for no QR code. Defaults to 200.
+        /// Width and height of the QR code in pixels, or 0 for no QR code.
         qr_size = Number.default("200");
         /// Base32-encoded key to import.
         key = Text.secret().write_only();

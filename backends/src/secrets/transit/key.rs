@@ -63,9 +63,8 @@ record! {
         pub key_bytes: u32 = Number.named("key_size"), omit_if_empty();
     }
     inputs {
-        /// Key type: aes256-gcm96 (the default), aes128-gcm96, chacha20-poly1305,
-        /// xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072,
-        /// rsa-4096 or hmac.
+        /// Key type: aes256-gcm96, aes128-gcm96, chacha20-poly1305, xchacha20-poly1305, ed25519,
+        /// ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.
         key_type = Choice(&TYPES).named("type").default(r#""aes256-gcm96""#);
     }
     internal {

@@ -82,7 +82,7 @@ record! {
         /// Tenure opens at most 64, also if the value is higher or negative, which in Vault means
         /// no limit.
         max_open_connections = SignedNumber;
-        /// Whether to verify the connection by logging in before it is saved. Defaults to true.
+        /// Whether to verify the connection by logging in before it is saved.
         verify_connection = Bool.default("true");
         /// Confirms that a changed connection_url points to the same database. Without it, the
         /// host, port and database name cannot change while issued users exist, because they could

@@ -79,7 +79,7 @@ impl Setting for Period {
 record! {
     #[derive(Clone, PartialEq)]
     pub(super) struct CrlConfig {
-        /// How long a CRL is valid. Default: 72h.
+        /// How long a CRL is valid.
         #[prost(message, required, tag = 1)]
         pub expiry: Period = Duration.default(r#""72h""#);
         /// Serve empty CRLs. Revocations are still recorded, and OCSP reports them.
@@ -88,20 +88,20 @@ record! {
         /// Answer every OCSP request with `unauthorized`.
         #[prost(bool, tag = 3)]
         pub ocsp_disable: bool = Bool;
-        /// How long an OCSP response is valid, or 0 for no stated limit. Default: 12h.
+        /// How long an OCSP response is valid, or 0 for no stated limit.
         #[prost(message, required, tag = 4)]
         pub ocsp_expiry: Period = Duration.default(r#""12h""#);
         /// Keep a complete CRL until it is about to expire or is rotated, instead of listing each
         /// revocation at once.
         #[prost(bool, tag = 5)]
         pub auto_rebuild: bool = Bool;
-        /// With `auto_rebuild`, how long before its expiry a CRL is replaced. Default: 12h.
+        /// With `auto_rebuild`, how long before its expiry a CRL is replaced.
         #[prost(message, required, tag = 6)]
         pub grace_period: Period = Duration.named("auto_rebuild_grace_period").default(r#""12h""#);
         /// List the revocations since the complete CRL in a delta CRL. Requires `auto_rebuild`.
         #[prost(bool, tag = 7)]
         pub enable_delta: bool = Bool;
-        /// The longest acceptable delay of a delta CRL. Tenure's have no delay. Default: 15m.
+        /// The longest acceptable delay of a delta CRL. Tenure's have no delay.
         #[prost(message, required, tag = 8)]
         delta_rebuild_interval: Period = Duration.default(r#""15m""#);
         /// Allow revoking a certificate that has expired.

@@ -59,7 +59,7 @@ const ACME: Field = flag(
 );
 pub(super) const SAFETY_BUFFER: Field = period(
     "safety_buffer",
-    "How long a certificate is kept after it expires. Default: 72h.",
+    "How long a certificate is kept after it expires.",
 )
 .default("259200");
 pub(super) const REVOKED_BUFFER: Field = period(
@@ -68,12 +68,12 @@ pub(super) const REVOKED_BUFFER: Field = period(
 );
 pub(super) const ISSUER_BUFFER: Field = period(
     "issuer_safety_buffer",
-    "How long an issuer is kept after it expires. Default: 8760h.",
+    "How long an issuer is kept after it expires.",
 )
 .default("31536000");
 const ACME_BUFFER: Field = period(
     "acme_account_safety_buffer",
-    "Has no effect, because there are no ACME accounts. Default: 720h.",
+    "Has no effect, because there are no ACME accounts.",
 )
 .default("2592000");
 pub(super) const PAUSE: Field = Field::new(
@@ -84,13 +84,13 @@ pub(super) const PAUSE: Field = Field::new(
 pub(super) const PAGE_SIZE: Field = Field::new(
     "page_size",
     FieldKind::Number,
-    "The most certificates to examine in one step. A step never exceeds 500. Default: 1000.",
+    "The most certificates to examine in one step. A step never exceeds 500.",
 )
 .default("1000");
 pub(super) const ENABLED: Field = flag("enabled", "Run tidy automatically.");
 pub(super) const INTERVAL: Field = period(
     "interval_duration",
-    "The time from the end of one tidy to the start of the next. Default: 12h.",
+    "The time from the end of one tidy to the start of the next.",
 )
 .default("43200");
 pub(super) const MAINTAIN_COUNTS: Field = flag(
