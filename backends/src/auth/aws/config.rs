@@ -1,6 +1,5 @@
 //! The AWS client configuration, used to verify logins and to resolve ARNs.
 
-use serde_json::json;
 use tenure_core::{
     cluster_version::is_at_least,
     request_error::RequestError,
@@ -10,85 +9,52 @@ use tenure_core::{
 use crate::{
     aws::{AwsAccount, AwsEndpoint, AwsKeys},
     backend::Reply,
+    declare::{Declared, record},
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
+    fields::Field,
     limits::AWS_RETRIES_DEFAULT,
     records::Record,
     request::{Request, Scope},
-    secrets::aws::settings::{
-        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
-        store_without_effect, update_endpoint, update_keys, update_region,
-    },
+    secrets::aws::settings::{self, check_region, parse_endpoint, parse_max_retries},
 };
 
-const ACCESS_KEY: Field = Field::new(
-    "access_key",
-    FieldKind::Text,
-    "Access key ID with permission to look up IAM users and roles. If unset, the node uses \
-     credentials from its environment, the AWS configuration files, or its instance or pod. \
-     Verifying a login's signature needs no credentials.",
-);
-const SECRET_KEY: Field = Field::new(
-    "secret_key",
-    FieldKind::Text,
-    "Secret access key for access_key.",
-)
-.secret();
-const EC2_ENDPOINT: Field = Field::new(
-    "endpoint",
-    FieldKind::Text,
-    "Stored without effect: EC2 is never called.",
-);
-const SERVER_ID: Field = Field::new(
-    "iam_server_id_header_value",
-    FieldKind::Text,
-    "Value that logins must sign in the X-Vault-AWS-IAM-Server-ID header. This prevents the \
-     replay of requests that were signed for another server.",
-);
-const ALLOWED_HEADERS: Field = Field::new(
-    "allowed_sts_header_values",
-    FieldKind::StringList,
-    "Additional headers that a login's signed request may contain.",
-);
+pub(super) const FIELDS: &[Field] = ClientConfig::FIELDS;
 
-pub(super) const FIELDS: &[Field] = &[
-    ACCESS_KEY,
-    SECRET_KEY,
-    EC2_ENDPOINT,
-    IAM_ENDPOINT,
-    STS_ENDPOINT,
-    STS_REGION,
-    SERVER_ID,
-    ALLOWED_HEADERS,
-    RETRIES,
-];
-
-/// The stored AWS client configuration.
-#[derive(Clone, PartialEq, prost::Message)]
-#[prost(skip_debug)]
-pub(super) struct ClientConfig {
-    #[prost(string, tag = "1")]
-    access_key: String,
-    #[prost(string, tag = "2")]
-    secret_key: String,
-    #[prost(string, tag = "3")]
-    iam_endpoint: String,
-    #[prost(string, tag = "4")]
-    sts_endpoint: String,
-    #[prost(string, tag = "5")]
-    sts_region: String,
-    /// If empty, logins need not sign a server ID.
-    #[prost(string, tag = "6")]
-    pub server_id: String,
-    /// Header names. Before cluster version 3, they are in lower case.
-    #[prost(string, repeated, tag = "7")]
-    pub allowed_headers: Vec<String>,
-    /// If `None`, the default applies.
-    #[prost(uint32, optional, tag = "8")]
-    retries_max: Option<u32>,
-    /// Stored without effect, since cluster version 3.
-    #[prost(string, tag = "9")]
-    ec2_endpoint: String,
+record! {
+    /// The stored AWS client configuration.
+    pub(super) struct ClientConfig {
+        /// Access key ID with permission to look up IAM users and roles. If unset, the node uses
+        /// credentials from its environment, the AWS configuration files, or its instance or pod.
+        /// Verifying a login's signature needs no credentials.
+        #[prost(string, tag = 1)]
+        access_key: String = Text;
+        /// Secret access key for access_key.
+        #[prost(string, tag = 2)]
+        secret_key: String = Text.secret().write_only();
+        /// Stored without effect: EC2 is never called.
+        #[prost(string, tag = 9)]
+        endpoint: String = Text.since(ClusterVersion::V3), drop_if_too_new();
+        /// Custom IAM endpoint. Defaults to the AWS endpoint.
+        #[prost(string, tag = 3)]
+        iam_endpoint: String = Text, parse(parse_endpoint);
+        /// Custom STS endpoint. Defaults to the AWS endpoint.
+        #[prost(string, tag = 4)]
+        sts_endpoint: String = Text, parse(parse_endpoint);
+        /// AWS region for STS calls.
+        #[prost(string, tag = 5)]
+        sts_region: String = Text, check(check_region);
+        /// Value that logins must sign in the X-Vault-AWS-IAM-Server-ID header. This prevents the
+        /// replay of requests that were signed for another server.
+        #[prost(string, tag = 6)]
+        pub server_id: String = Text.named("iam_server_id_header_value").restricts();
+        /// Additional headers that a login's signed request may contain.
+        #[prost(string, repeated, tag = 7)]
+        pub allowed_headers: Vec<String> =
+            StringList.named("allowed_sts_header_values").restricts();
+        /// Maximum number of retries after a transient AWS error, or -1 for the default.
+        #[prost(uint32, optional, tag = 8)]
+        max_retries: Option<u32> = Text.default("-1"), parse(parse_max_retries);
+    }
 }
 
 impl Record for ClientConfig {
@@ -121,7 +87,7 @@ impl ClientConfig {
             sts_region: self.sts_region.clone(),
             iam_endpoint: self.iam_endpoint.clone(),
             sts_endpoint: self.sts_endpoint.clone(),
-            retries_max: self.retries_max.unwrap_or(AWS_RETRIES_DEFAULT),
+            retries_max: self.max_retries.unwrap_or(AWS_RETRIES_DEFAULT),
         }
     }
 }
@@ -131,54 +97,33 @@ pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let client = request.get::<ClientConfig>("")?.ok_or(NOT_FOUND)?;
-    let data = json!({
-        ACCESS_KEY.name: client.access_key,
-        EC2_ENDPOINT.name: client.ec2_endpoint,
-        IAM_ENDPOINT.name: client.iam_endpoint,
-        STS_ENDPOINT.name: client.sts_endpoint,
-        STS_REGION.name: client.sts_region,
-        SERVER_ID.name: client.server_id,
-        ALLOWED_HEADERS.name: client.allowed_headers,
-        RETRIES.name: retries_for_response(client.retries_max),
-    });
-    Ok(Reply::json(data.to_string()))
+    Ok(request
+        .get::<ClientConfig>("")?
+        .ok_or(NOT_FOUND)?
+        .to_reply())
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut client = ClientConfig::load(request)?;
-    update_keys(
+    let (mut client, fields) = (ClientConfig::load(request)?, ClientConfig::FIELD);
+    let old_key = client.access_key.clone();
+    client.update(request)?;
+    let secret = (fields.secret_key, &mut client.secret_key);
+    settings::check_keys(
         request,
-        (&ACCESS_KEY, &mut client.access_key),
-        (&SECRET_KEY, &mut client.secret_key),
+        &old_key,
+        (fields.access_key, &client.access_key),
+        secret,
     )?;
-    update_region(request, &STS_REGION, &mut client.sts_region)?;
-    let mut warnings = Vec::new();
-    for (field, stored) in [
-        (&IAM_ENDPOINT, &mut client.iam_endpoint),
-        (&STS_ENDPOINT, &mut client.sts_endpoint),
-    ] {
-        warnings.extend(update_endpoint(request, field, stored)?);
-    }
-    let (value, stored) = (request.text(&EC2_ENDPOINT)?, &mut client.ec2_endpoint);
-    warnings.extend(store_without_effect(request, &EC2_ENDPOINT, value, stored));
-    if let Some(id) = request.text(&SERVER_ID)? {
-        client.server_id = id;
-    }
-    if let Some(mut headers) = request.string_list(&ALLOWED_HEADERS)? {
-        if !is_at_least(request.context.view, ClusterVersion::V3) {
-            headers
-                .iter_mut()
-                .for_each(|name| name.make_ascii_lowercase());
+    // Nodes before version 3 expect header names in lower case.
+    if !is_at_least(request.context.view, ClusterVersion::V3) {
+        for name in &mut client.allowed_headers {
+            name.make_ascii_lowercase();
         }
-        client.allowed_headers = headers;
-    }
-    if let Some(retries) = parse_max_retries(request)? {
-        client.retries_max = retries;
     }
     request.put("", &client)?;
+    let endpoints = [fields.iam_endpoint, fields.sts_endpoint];
     Ok(Reply {
-        warnings,
+        warnings: settings::warnings(request, &endpoints, &[fields.endpoint])?,
         ..Reply::default()
     })
 }

@@ -24,6 +24,7 @@ use crate::{
     limits::{AWS_STS_TTL_S_DEFAULT, AWS_STS_TTL_S_MIN, AWS_USER_CREATION_GRACE_MS},
     name_template,
     request::{Request, Scope},
+    secrets::settings::optional_ttl,
 };
 
 /// The values of `.Type` in a template.
@@ -150,7 +151,7 @@ fn issue_under_prefix(prefix: &str, request: &mut Request<'_>) -> Result<Reply, 
     let root = RootConfig::load(request)?;
     let path = format!("{}/{prefix}/{role_name}", request.mount.path.as_str());
     let path = Path::parse(&path).map_err(|error| RequestError::argument("path", error))?;
-    match role.kind.as_str() {
+    match role.credential_type.as_str() {
         IAM_USER => issue_user(request, (role_name, &role), &root, path),
         _ => issue_session(request, (role_name, &role), &root, path),
     }
@@ -213,18 +214,18 @@ fn create_user_actions(user: &str, role_name: &str, role: &Role) -> Vec<AwsActio
     let user_action = |name| AwsAction::iam(name).with("UserName", user);
     let mut actions = vec![
         user_action("CreateUser")
-            .with("Path", role.path.clone())
-            .with("PermissionsBoundary", role.boundary.clone())
-            .with_tags(role.tags.iter()),
+            .with("Path", role.user_path.clone())
+            .with("PermissionsBoundary", role.permissions_boundary_arn.clone())
+            .with_tags(role.iam_tags.iter()),
     ];
     let policies = role.policy_arns.iter();
     actions
         .extend(policies.map(|arn| user_action("AttachUserPolicy").with("PolicyArn", arn.clone())));
-    if !role.document.is_empty() {
+    if !role.policy_document.is_empty() {
         let put = user_action("PutUserPolicy").with("PolicyName", sanitize(role_name));
-        actions.push(put.with("PolicyDocument", role.document.clone()));
+        actions.push(put.with("PolicyDocument", role.policy_document.clone()));
     }
-    let groups = role.groups.iter();
+    let groups = role.iam_groups.iter();
     actions
         .extend(groups.map(|group| user_action("AddUserToGroup").with("GroupName", group.clone())));
     actions.push(user_action("CreateAccessKey"));
@@ -240,21 +241,21 @@ fn issue_session(
 ) -> Result<Reply, RequestError> {
     let ttl = session_ttl(request, role)?;
     let seconds = ttl.as_seconds().to_string();
-    let action = match role.kind.as_str() {
+    let action = match role.credential_type.as_str() {
         ASSUMED_ROLE => AwsAction::sts("AssumeRole")
             .with("RoleArn", role_arn(request, role)?)
             .with("ExternalId", role.external_id.clone())
             .with_tags(role.session_tags.iter()),
         FEDERATION_TOKEN => AwsAction::sts("GetFederationToken"),
         _ => AwsAction::sts("GetSessionToken")
-            .with("SerialNumber", role.mfa_serial.clone())
+            .with("SerialNumber", role.mfa_serial_number.clone())
             .with("TokenCode", request.text(&MFA_CODE)?.unwrap_or_default()),
     };
     let action = action
         .with("DurationSeconds", seconds)
-        .with("Policy", role.document.clone())
+        .with("Policy", role.policy_document.clone())
         .with_list("PolicyArns", "arn", &role.policy_arns);
-    let action = match role.kind.as_str() {
+    let action = match role.credential_type.as_str() {
         ASSUMED_ROLE => {
             let name = session_name(request, root, (IAM_USER_NAME_TYPE, role_name))?;
             action.with_random("RoleSessionName", name)
@@ -300,9 +301,11 @@ fn session_ttl(request: &Request<'_>, role: &Role) -> Result<Ttl, RequestError> 
     }
     let requested = request.duration(&TTL)?.filter(|ttl| !ttl.is_zero());
     let default_ttl = Ttl::from_seconds(AWS_STS_TTL_S_DEFAULT).unwrap_or_default();
-    let ttl = requested.or(role.default_ttl()).unwrap_or(default_ttl);
+    let ttl = requested
+        .or(optional_ttl(role.default_sts_ttl))
+        .unwrap_or(default_ttl);
     let max_ttl = request.mount.effective_ttls(request.context.ttl).max_ttl();
-    let max_ttl = role.max_ttl().map_or(max_ttl, |max| max.min(max_ttl));
+    let max_ttl = optional_ttl(role.max_sts_ttl).map_or(max_ttl, |max| max.min(max_ttl));
     if ttl.min(max_ttl).as_seconds() < AWS_STS_TTL_S_MIN {
         let problem = format!(
             "STS requires at least {AWS_STS_TTL_S_MIN} seconds; also check the role's \

@@ -5,30 +5,21 @@ mod config;
 mod creds;
 mod role;
 mod rotation;
+pub(crate) mod settings;
 mod stored_config;
 
 #[cfg(test)]
 mod tests;
-
-use tenure_core::types::ClusterVersion;
 
 use crate::{
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
     backend::{Backend, Endpoint, MountKind, Verb},
-    errors::NO_SUCH_PATH,
+    declare::Declared,
     hooks::CredentialHooks,
     unsupported::Unsupported,
 };
-
-/// Configuration fields shared with the AWS auth method.
-pub(crate) mod settings {
-    pub(crate) use super::config::{
-        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, parse_max_retries, retries_for_response,
-        store_without_effect, update_endpoint, update_keys, update_region,
-    };
-}
 
 const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
     WORKLOAD_IDENTITY,
@@ -42,123 +33,120 @@ const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
 ];
 
 /// The engine.
-pub static BACKEND: Backend = Backend {
-    name: "aws",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: false,
-    help: "Issues AWS credentials. A role of type iam_user creates an IAM user for each \
+pub static BACKEND: Backend = Backend::new(
+    "aws",
+    MountKind::Secrets,
+    "Issues AWS credentials. A role of type iam_user creates an IAM user for each \
          lease, and deletes the user and everything attached to it when the lease expires or \
          is revoked. The other types issue temporary STS credentials, which expire on their \
          own.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
-            "config/root",
-            config::read_root,
-            "Read the root configuration, without the secret key.",
-        ),
-        Endpoint {
-            fields: config::ROOT_FIELDS,
-            unsupported: UNSUPPORTED_IN_CONFIG,
-            ..Endpoint::new(
-                Verb::Write,
-                "config/root",
-                config::write_root,
-                "Configure the root credentials and AWS endpoints. Omitted fields keep \
-                 their values.",
-            )
-        },
-        Endpoint::new(
+    ENDPOINTS,
+)
+.with_periodic(rotation::tidy)
+.with_credentials(CredentialHooks {
+    // IAM users have no expiry time.
+    renew: None,
+    revoke: creds::revocation,
+    // This hook is not used, because AWS generates the new root key. `config/rotate-root` and
+    // the periodic task rotate the key instead.
+    rotate: None,
+});
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config/root",
+        config::read_root,
+        "Read the root configuration, without the secret key.",
+    ),
+    Endpoint {
+        fields: stored_config::RootConfig::FIELDS,
+        unsupported: UNSUPPORTED_IN_CONFIG,
+        ..Endpoint::new(
             Verb::Write,
-            "config/rotate-root",
-            rotation::rotate,
-            "Rotate the access key in config/root. The old key is deleted once the new key \
-             is stored and verified.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            "config/root",
+            config::write_root,
+            "Configure the root credentials and AWS endpoints. Omitted fields keep \
+             their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Write,
+        "config/rotate-root",
+        rotation::rotate,
+        "Rotate the access key in config/root. The old key is deleted once the new key \
+         is stored and verified.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "config/lease",
+        config::read_lease,
+        "Read the lease settings for IAM users.",
+    ),
+    Endpoint {
+        fields: stored_config::LeaseConfig::FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
             "config/lease",
-            config::read_lease,
-            "Read the lease settings for IAM users.",
-        ),
-        Endpoint {
-            fields: config::LEASE_FIELDS,
-            ..Endpoint::new(
-                Verb::Write,
-                "config/lease",
-                config::write_lease,
-                "Configure the lease settings for IAM users.",
-            )
-        },
-        Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
-        Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
-        Endpoint {
-            fields: role::FIELDS,
-            exists: Some(role::exists),
-            unsupported: UNSUPPORTED_IN_ROLE,
-            ..Endpoint::new(
-                Verb::Write,
-                "roles/{name}",
-                role::write,
-                "Create or update a role. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
+            config::write_lease,
+            "Configure the lease settings for IAM users.",
+        )
+    },
+    Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
+    Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
+    Endpoint {
+        fields: role::Role::FIELDS,
+        exists: Some(role::exists),
+        unsupported: UNSUPPORTED_IN_ROLE,
+        ..Endpoint::new(
+            Verb::Write,
             "roles/{name}",
-            role::delete,
-            "Delete a role. Its existing IAM users remain until their leases expire or are \
-             revoked.",
-        ),
-        Endpoint {
-            fields: creds::FIELDS,
-            ..Endpoint::new(
-                Verb::Read,
-                "creds/{name}",
-                creds::issue,
-                "Generate leased credentials for a role.",
-            )
-        },
-        Endpoint {
-            fields: creds::FIELDS,
-            ..Endpoint::new(
-                Verb::Write,
-                "creds/{name}",
-                creds::issue,
-                "Generate leased credentials for a role, with the parameters in the body \
-                 instead of the URL.",
-            )
-        },
-        Endpoint {
-            fields: creds::FIELDS,
-            ..Endpoint::new(
-                Verb::Read,
-                "sts/{name}",
-                creds::issue_sts,
-                "Generate leased credentials for a role. Equivalent to creds/.",
-            )
-        },
-        Endpoint {
-            fields: creds::FIELDS,
-            ..Endpoint::new(
-                Verb::Write,
-                "sts/{name}",
-                creds::issue_sts,
-                "Generate leased credentials for a role. Equivalent to creds/.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: Some(rotation::tidy),
-    credentials: Some(CredentialHooks {
-        // IAM users have no expiry time.
-        renew: None,
-        revoke: creds::revocation,
-        // This hook is not used, because AWS generates the new root key. `config/rotate-root` and
-        // the periodic task rotate the key instead.
-        rotate: None,
-    }),
-    min_cluster_version: ClusterVersion::V1,
-};
+            role::write,
+            "Create or update a role. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "roles/{name}",
+        role::delete,
+        "Delete a role. Its existing IAM users remain until their leases expire or are \
+         revoked.",
+    ),
+    Endpoint {
+        fields: creds::FIELDS,
+        ..Endpoint::new(
+            Verb::Read,
+            "creds/{name}",
+            creds::issue,
+            "Generate leased credentials for a role.",
+        )
+    },
+    Endpoint {
+        fields: creds::FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
+            "creds/{name}",
+            creds::issue,
+            "Generate leased credentials for a role, with the parameters in the body \
+             instead of the URL.",
+        )
+    },
+    Endpoint {
+        fields: creds::FIELDS,
+        ..Endpoint::new(
+            Verb::Read,
+            "sts/{name}",
+            creds::issue_sts,
+            "Generate leased credentials for a role. Equivalent to creds/.",
+        )
+    },
+    Endpoint {
+        fields: creds::FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
+            "sts/{name}",
+            creds::issue_sts,
+            "Generate leased credentials for a role. Equivalent to creds/.",
+        )
+    },
+];

@@ -193,12 +193,13 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     push_base62(request.random, ID_CHARS, &mut new_intent.id);
     let intent = request.write_intent("", &new_intent)?;
+    // `write_intent` succeeds only when this handler runs again after the commit. `stored_intent`
+    // was then read after the commit too, so it differs only if another request has changed it.
+    let is_superseded = stored_intent.as_ref() != Some(&intent);
     // Give up after half of the time limit. Any later, the periodic task might treat the new key as
     // orphaned and delete it before it is stored.
     let deadline_ms = intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX / 2);
-    if stored_intent.is_none_or(|stored_intent| stored_intent != intent)
-        || request.context.now.get() > deadline_ms
-    {
+    if is_superseded || request.context.now.get() > deadline_ms {
         return Err(RequestError::invalid(
             "the rotation timed out, or another rotation of this key has started; try again",
         ));

@@ -1,48 +1,71 @@
 //! The records behind `config/root` and `config/lease`.
 
+use serde_json::Value;
 use tenure_core::{
     request_error::RequestError,
-    types::{Secret, Ttl},
+    types::{ClusterVersion, Secret, Ttl},
 };
 
+use super::settings::{check_region, parse_endpoint, parse_max_retries};
 use crate::{
     aws::{AwsAccount, AwsKeys},
+    declare::record,
+    fields::Field,
+    json::go_duration,
     limits::AWS_RETRIES_DEFAULT,
     records::Record,
     request::Scope,
+    secrets::settings::optional_ttl,
 };
 
 /// The default template for user and session names.
 const DEFAULT_TEMPLATE: &str = r#"{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s" (unix_time) (random 20) | truncate 32 }}{{ else }}{{ printf "vault-%s-%s-%s" (printf "%s-%s" .DisplayName .PolicyName | truncate 42) (unix_time) (random 20) | truncate 64 }}{{ end }}"#;
 
-/// The stored root configuration.
-#[derive(Clone, PartialEq, prost::Message)]
-#[prost(skip_debug)]
-pub(super) struct RootConfig {
-    #[prost(string, tag = "1")]
-    pub access_key: String,
-    #[prost(string, tag = "2")]
-    pub secret_key: String,
-    #[prost(string, tag = "3")]
-    pub region: String,
-    #[prost(string, tag = "4")]
-    pub iam_endpoint: String,
-    #[prost(string, tag = "5")]
-    pub sts_endpoint: String,
-    #[prost(string, tag = "6")]
-    pub sts_region: String,
-    /// If `None`, the default applies.
-    #[prost(uint32, optional, tag = "7")]
-    pub retries_max: Option<u32>,
-    /// If empty, the default template applies.
-    #[prost(string, tag = "8")]
-    pub username_template: String,
-    /// Stored without effect, since cluster version 3.
-    #[prost(string, repeated, tag = "9")]
-    pub fallback_endpoints: Vec<String>,
-    /// Stored without effect, since cluster version 3.
-    #[prost(string, repeated, tag = "10")]
-    pub fallback_regions: Vec<String>,
+record! {
+    /// The stored root configuration.
+    #[derive(Clone)]
+    pub(super) struct RootConfig {
+        /// Access key ID of an IAM user that can create and delete users. If unset, the node uses
+        /// credentials from its environment, the AWS configuration files, or its instance or pod.
+        #[prost(string, tag = 1)]
+        pub access_key: String = Text;
+        /// Secret access key for access_key.
+        #[prost(string, tag = 2)]
+        pub secret_key: String = Text.secret().write_only();
+        /// AWS region for API calls. It also selects the AWS partition. Defaults to the region in
+        /// the node's environment or AWS profile.
+        #[prost(string, tag = 3)]
+        region: String = Text, check(check_region);
+        /// Custom IAM endpoint. Defaults to the AWS endpoint.
+        #[prost(string, tag = 4)]
+        iam_endpoint: String = Text, parse(parse_endpoint);
+        /// Custom STS endpoint. Defaults to the AWS endpoint.
+        #[prost(string, tag = 5)]
+        sts_endpoint: String = Text, parse(parse_endpoint);
+        /// AWS region for STS calls. Defaults to region.
+        #[prost(string, tag = 6)]
+        sts_region: String = Text, check(check_region);
+        /// Stored without effect: only sts_endpoint is called.
+        #[prost(string, repeated, tag = 9)]
+        sts_fallback_endpoints: Vec<String> =
+            StringList.since(ClusterVersion::V3), drop_if_too_new();
+        /// Stored without effect: only sts_region is used.
+        #[prost(string, repeated, tag = 10)]
+        sts_fallback_regions: Vec<String> = StringList.since(ClusterVersion::V3), drop_if_too_new();
+        /// Maximum number of retries after a transient AWS error, or -1 for the default.
+        #[prost(uint32, optional, tag = 7)]
+        max_retries: Option<u32> = Text.default("-1"), parse(parse_max_retries);
+        /// Go template that generates the names of new users and sessions.
+        #[prost(string, tag = 8)]
+        username_template: String = Text, show(|text, _| or_default_template(text).into());
+    }
+}
+
+fn or_default_template(template: &str) -> &str {
+    match template {
+        "" => DEFAULT_TEMPLATE,
+        template => template,
+    }
 }
 
 impl Record for RootConfig {
@@ -65,10 +88,7 @@ impl RootConfig {
     }
 
     pub fn template(&self) -> &str {
-        match self.username_template.as_str() {
-            "" => DEFAULT_TEMPLATE,
-            template => template,
-        }
+        or_default_template(&self.username_template)
     }
 
     /// Returns the credentials and endpoints for AWS calls.
@@ -86,18 +106,25 @@ impl RootConfig {
             sts_region: self.sts_region.clone(),
             iam_endpoint: self.iam_endpoint.clone(),
             sts_endpoint: self.sts_endpoint.clone(),
-            retries_max: self.retries_max.unwrap_or(AWS_RETRIES_DEFAULT),
+            retries_max: self.max_retries.unwrap_or(AWS_RETRIES_DEFAULT),
         }
     }
 }
 
-/// The lease settings for IAM users. A duration of 0 means unset.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct LeaseConfig {
-    #[prost(uint64, tag = "1")]
-    pub default_s: u64,
-    #[prost(uint64, tag = "2")]
-    pub max_s: u64,
+record! {
+    /// The lease settings for IAM users.
+    pub(super) struct LeaseConfig {
+        /// Default TTL of a lease. If 0, the mount's default TTL applies.
+        #[prost(uint64, tag = 1)]
+        pub lease: u64 = Duration.required(), show(as_go_duration);
+        /// Maximum lifetime of a lease, including renewals. If 0, the mount's maximum TTL applies.
+        #[prost(uint64, tag = 2)]
+        pub lease_max: u64 = Duration.required().restricts(), show(as_go_duration);
+    }
+}
+
+fn as_go_duration(seconds: &u64, _: &Field) -> Value {
+    go_duration(optional_ttl(*seconds)).into()
 }
 
 impl Record for LeaseConfig {
@@ -108,12 +135,6 @@ impl LeaseConfig {
     /// Returns the default and maximum TTL.
     pub fn load(scope: &Scope<'_>) -> Result<(Option<Ttl>, Option<Ttl>), RequestError> {
         let lease = scope.get::<Self>("")?.unwrap_or_default();
-        Ok((optional_ttl(lease.default_s), optional_ttl(lease.max_s)))
+        Ok((optional_ttl(lease.lease), optional_ttl(lease.lease_max)))
     }
-}
-
-/// Converts seconds to a TTL, treating 0 as unset.
-pub(super) fn optional_ttl(seconds: u64) -> Option<Ttl> {
-    let ttl = Ttl::from_seconds(seconds).ok();
-    ttl.filter(|ttl| !ttl.is_zero())
 }
