@@ -80,13 +80,17 @@ impl Pipeline {
             _ if !self.audit.is_enabled() => return Ok(()),
             Decision::CallExternal(ExternalCall::SlowPlan) => return Ok(()),
             Decision::CallExternal(_) => None,
-            Decision::Commit { txn, .. } => Some(txn),
+            Decision::Commit(commit) => Some(&commit.txn),
             Decision::Respond(Ok(_))
                 if has_follow_up || !is_read() && self.has_effect(call, context) =>
             {
                 None
             }
-            Decision::Respond(_) | Decision::Forward | Decision::AwaitExpiry(_) => return Ok(()),
+            Decision::Respond(_)
+            | Decision::AwaitExpiry(_)
+            | Decision::AwaitOriginal
+            | Decision::Discarded
+            | Decision::Forward => return Ok(()),
         };
         self.audit_request(call, context, txn).await
     }

@@ -27,23 +27,30 @@ use crate::{
 
 /// The result of planning a call on one pinned state.
 pub(super) enum Decision {
-    /// The call must run on the active node.
-    Forward,
+    /// A transaction to commit.
+    Commit(Commit),
+    /// A result that needs no commit.
+    Respond(Result<CallResponse, Error>),
     /// The plan stopped at this external call, and must run again with its result.
     CallExternal(ExternalCall),
     /// The plan met a token or lease whose expiry is not final yet, and must run again once it is.
     AwaitExpiry(PendingExpiry),
-    /// A transaction to commit.
-    Commit {
-        reads: ViewReadSet,
-        txn: Txn,
-        /// The result to return afterwards. It is an error only if the call spends a use.
-        response: Result<CallResponse, Error>,
-        /// Whether the transaction spends a use of the caller's token.
-        spends_use: bool,
-    },
-    /// A result that needs no commit.
-    Respond(Result<CallResponse, Error>),
+    /// An earlier request with the same request ID is still in progress, and will complete soon.
+    AwaitOriginal,
+    /// The plan read uncommitted rows and commits nothing, so its result must not be used.
+    Discarded,
+    /// The call must run on the active node.
+    Forward,
+}
+
+/// A planned transaction, and the result to return once it has committed.
+pub(super) struct Commit {
+    pub reads: ViewReadSet,
+    pub txn: Txn,
+    /// The result, which is an error only if the call spends a use.
+    pub response: Result<CallResponse, Error>,
+    /// Whether the transaction spends a use of the caller's token.
+    pub spends_use: bool,
 }
 
 impl Pipeline {
@@ -67,7 +74,7 @@ impl Pipeline {
         }
         // A commit makes an expiry final by itself, because it conflicts with any renewal of what it
         // read. That does not hold for the rows of a list.
-        let is_final = matches!(decision, Ok(Decision::Commit { .. })) && !call.kind().is_list;
+        let is_final = matches!(decision, Ok(Decision::Commit(_))) && !call.kind().is_list;
         match PendingExpiry::find(pinned, &view) {
             Some(expiry) if !is_final => Ok(Decision::AwaitExpiry(expiry)),
             _ => decision,
@@ -94,12 +101,13 @@ impl Pipeline {
             Ok(planned)
         };
         let to_decision = |planned: Result<Planned<CallResponse>, Error>| match planned {
-            Ok(planned) if !planned.txn.is_empty() => Decision::Commit {
+            Ok(planned) if !planned.txn.is_empty() => Decision::Commit(Commit {
                 reads: view.take_reads(),
                 txn: planned.txn,
                 response: Ok(planned.response),
                 spends_use: false,
-            },
+            }),
+            Err(error) if error.reason == DedupeError::Pending.reason() => Decision::AwaitOriginal,
             planned => Decision::Respond(planned.map(|planned| planned.response)),
         };
         let audit_is_enabled = self.audit.is_enabled();
@@ -170,12 +178,12 @@ impl Pipeline {
             planned.response
         });
         quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
-        Ok(Decision::Commit {
+        Ok(Decision::Commit(Commit {
             reads: view.take_reads(),
             txn,
             response,
             spends_use: true,
-        })
+        }))
     }
 
     /// Authorizes and plans the call of an identified caller. If the call has a request ID, replays

@@ -86,23 +86,39 @@ impl Pipeline {
     }
 }
 
-/// Returns the error for the client if `status` means that the active node does not know the
-/// forwarded method.
-pub(super) fn unknown_method(status: &Status) -> Option<Error> {
-    let is_unknown =
-        status.code() == Code::InvalidArgument && status.message() == UNKNOWN_FORWARDED_METHOD;
-    is_unknown.then(|| {
-        let message = format!(
-            "the active node runs an older release that does not support this request: upgrade \
-             every node, then run `{RAISE_COMMAND}`"
-        );
-        Error::new(Code::FailedPrecondition, VersionTooLow::REASON, message)
-    })
+/// Checks the result of a forwarded call for signs that the active node runs an older release.
+///
+/// # Errors
+/// The active node does not know the method, or cannot raise the cluster version as far as this
+/// node can.
+pub(super) fn check_result(
+    kind: CallKind,
+    result: &Result<CallResponse, Status>,
+) -> Result<(), Error> {
+    match result {
+        Ok(response) => check_raise(kind, response),
+        Err(status) => check_method_is_known(status),
+    }
+}
+
+fn check_method_is_known(status: &Status) -> Result<(), Error> {
+    if status.code() != Code::InvalidArgument || status.message() != UNKNOWN_FORWARDED_METHOD {
+        return Ok(());
+    }
+    let message = format!(
+        "the active node runs an older release that does not support this request: upgrade every \
+         node, then run `{RAISE_COMMAND}`"
+    );
+    Err(Error::new(
+        Code::FailedPrecondition,
+        VersionTooLow::REASON,
+        message,
+    ))
 }
 
 /// Checks the response to a forwarded raise of the cluster version. An active node on an older
 /// release reports success if the cluster is at the highest version that it knows.
-pub(super) fn check_raise(kind: CallKind, response: &CallResponse) -> Result<(), Error> {
+fn check_raise(kind: CallKind, response: &CallResponse) -> Result<(), Error> {
     if kind.method != v1::RaiseClusterVersionRequest::METHOD || response.wrap_info().is_some() {
         return Ok(());
     }

@@ -1,0 +1,91 @@
+//! Decides whether a standby serves a call itself, and otherwise hands the call to the active node.
+//! `forward.rs` is the transport.
+
+use bytes::Bytes;
+use tenure_core::state::View;
+use tonic::Status;
+
+use super::{
+    Access, AnyCall, CallResponse, Context, Pipeline, decide::Decision, forward, older_leader,
+    self_removal,
+};
+use crate::{error::Error, state::ActiveNodeWait};
+
+impl Pipeline {
+    /// Returns whether the call's endpoint can be served by a standby, according to this node's
+    /// local state.
+    pub(super) async fn runs_on_standby(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+    ) -> Result<bool, Error> {
+        let pinned = self.state.pin_local(context.deadline).await?;
+        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
+        let view = View::new(&pinned.state, &keys.barrier);
+        let ttl = self.state.ttl.load();
+        Ok(call.runs_on_standby(pinned.context(&view, &keys, &ttl, &(), None)))
+    }
+
+    /// Returns whether a standby must forward the call instead of auditing and acting on this
+    /// decision.
+    pub(super) fn must_forward(&self, decision: &Decision, access: Access) -> bool {
+        let needs_active_node = match decision {
+            // An external call made on a standby would have to be repeated on the active node.
+            Decision::CallExternal(call) => access == Access::Write || call.is_for_active_node(),
+            // Only the node that executes a call audits it, so a standby must forward before it
+            // writes the request record. Without auditing, no check is needed here: submitting the
+            // transaction fails on a standby, and the call is forwarded then.
+            Decision::Commit(_) => self.audit.is_enabled(),
+            Decision::Respond(_)
+            | Decision::AwaitExpiry(_)
+            | Decision::AwaitOriginal
+            | Decision::Discarded
+            | Decision::Forward => false,
+        };
+        needs_active_node && !self.state.node.is_active()
+    }
+
+    /// Forwards a call, and returns the active node's response. Returns `None`, after a wait, if no
+    /// node started the call. It is then safe to repeat on the next active node, which may be this
+    /// one.
+    pub(super) async fn forward(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        active_node: &mut ActiveNodeWait<'_>,
+    ) -> Result<Option<CallResponse>, Status> {
+        let kind = call.kind();
+        check_forwardable(kind.access, context)?;
+        self.check_for_older_leader(call, context).await?;
+        self.capture_audit_headers(context);
+        let body = Bytes::from_owner(call.encode());
+        let sent = match self_removal::is_requested(&self.state.node, kind, &body) {
+            true => self_removal::forward(self, kind, body, context).await,
+            false => forward::send(self, kind, body, context).await,
+        };
+        older_leader::check_result(kind, &sent)?;
+        let was_not_delivered = sent.as_ref().is_err_and(forward::is_no_active_node);
+        if was_not_delivered
+            && context.waits_for_active.applies(&self.state.node)
+            && active_node.wait().await
+        {
+            return Ok(None);
+        }
+        self.instance.metrics.record_forwarded(kind.method);
+        context.audit.set_forwarded(!was_not_delivered);
+        sent.map(Some)
+    }
+}
+
+/// Checks that a call which needs the active node may be sent there.
+fn check_forwardable(access: Access, context: &Context) -> Result<(), Error> {
+    if access == Access::Local {
+        Err(Error::needs_active_node())
+    } else if context.forwarded {
+        Err(Error::no_active_node())
+    } else if context.options.no_forwarding {
+        Err(Error::forwarding_disabled())
+    } else {
+        Ok(())
+    }
+}
