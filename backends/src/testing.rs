@@ -24,10 +24,9 @@ use crate::{
     Backend, FailedLogins, Login, Page, Reply, Target, Verb,
     aws::{AwsCall, AwsOutcome},
     database::DatabaseOutcome,
-    document::{Document, DocumentRequest, DocumentResult},
     external_call::{
-        Download, DownloadError, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest,
-        ServiceAccount,
+        ExternalCall, ExternalCalls, ExternalResult, HttpError, HttpMode, HttpResponse, HttpResult,
+        HttpsRequest, OutboundCall, Planning, ServiceAccount,
     },
     lock, renew_login, run_periodic,
     secrets::kv::{V1, V2},
@@ -146,14 +145,11 @@ pub struct TestCluster {
 pub type HttpsMock = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
 
 /// A mock server of public documents. Returns the document, or why it is unavailable.
-pub type DownloadMock = Box<dyn Fn(&Download) -> Result<Vec<u8>, DownloadError>>;
+pub type DownloadMock = Box<dyn Fn(&HttpsRequest) -> Result<Vec<u8>, HttpError>>;
 
 /// Returns the error of a download from an unreachable server.
-pub fn connection_refused() -> DownloadError {
-    DownloadError {
-        problem: "connection refused".to_owned(),
-        is_outage: true,
-    }
+pub fn connection_refused() -> HttpError {
+    HttpError::outage("connection refused")
 }
 
 impl TestCluster {
@@ -284,77 +280,82 @@ impl TestCluster {
         run: impl Fn(Context<'_>, &mut dyn Random, &ExternalCalls) -> Result<Plan<T>, RequestError>,
     ) -> Result<T, RequestError> {
         let mut calls = ExternalCalls::new(Arc::clone(&self.failed_logins));
-        loop {
-            let outcome = self.commit(|context, random| run(context, random, &calls));
-            if let Some(external_call) = calls.take_pending() {
-                let result = match &external_call {
-                    ExternalCall::Compute {
-                        computation: work,
-                        input,
-                    } => ExternalResult::Computed((work.run)(input)),
-                    ExternalCall::ComputeParts {
-                        computation: work,
-                        inputs,
-                    } => {
-                        let outputs = inputs.iter().map(|input| (work.run)(input));
-                        ExternalResult::ComputedParts(outputs.collect())
-                    }
-                    ExternalCall::Https(request) | ExternalCall::HttpOnce(request) => {
-                        match (self.https_mock)(request) {
-                            Some((status, body)) => {
-                                ExternalResult::Https(status, body.to_string().into_bytes().into())
-                            }
-                            None => ExternalResult::Unreachable,
-                        }
-                    }
-                    ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
-                    ExternalCall::Download(request) => {
-                        ExternalResult::Downloaded((self.downloads)(request))
-                    }
-                    ExternalCall::Document(request) => {
-                        ExternalResult::Document(self.document(request))
-                    }
-                    ExternalCall::ServiceAccount => {
-                        ExternalResult::ServiceAccount(self.service_account.clone())
-                    }
-                    ExternalCall::Database(_) => ExternalResult::Database(self.database.clone()),
-                    ExternalCall::Aws(call) => ExternalResult::Aws((self.aws)(call)),
-                    ExternalCall::WriteIntent(intent) => {
-                        self.commit(|context, random| {
-                            let txn = intent.plan(context, random)?;
-                            Ok::<_, RequestError>(Plan { txn, response: () })
-                        })?;
-                        intent.committed_result()
-                    }
-                };
-                calls.add(external_call, result);
-                continue;
+        let outcome = loop {
+            // Only a plan that has finished without an error commits.
+            let committed = self.commit(|context, random| {
+                match calls.plan(|calls| run(context, random, calls)) {
+                    Planning::Finished(Ok(plan)) => Ok(plan),
+                    Planning::Finished(Err(error)) => Err(Planning::Finished(error)),
+                    Planning::Suspended(call) => Err(Planning::Suspended(call)),
+                }
+            });
+            match committed {
+                Ok(response) => break Ok(response),
+                Err(Planning::Finished(error)) => break Err(error),
+                Err(Planning::Suspended(call)) => {
+                    let result = self.call_external(&call)?;
+                    calls.add(call, result);
+                }
             }
-            let error = outcome.as_ref().err().map(|error| error.reason);
-            if let Some(attempt) = calls.record_outcome(error, self.now) {
-                let failed = Arc::clone(&self.failed_logins);
-                let locked = self.commit(|context, random| {
-                    let txn = lock(context, &attempt, &failed, random)?;
-                    Ok::<_, RequestError>(Plan { txn, response: () })
-                });
-                locked.unwrap();
-                failed.forget(attempt.hash);
-            }
-            return outcome;
+        };
+        let error = outcome.as_ref().err().map(|error| error.reason);
+        if let Some(attempt) = calls.record_outcome(error, self.now) {
+            let failed = Arc::clone(&self.failed_logins);
+            let locked = self.commit(|context, random| {
+                let txn = lock(context, &attempt, &failed, random)?;
+                Ok::<_, RequestError>(Plan { txn, response: () })
+            });
+            locked.unwrap();
+            failed.forget(attempt.hash);
         }
+        outcome
     }
 
-    /// Fetches a document from the HTTPS mock. Nothing is cached.
-    fn document(&self, request: &DocumentRequest) -> DocumentResult {
-        let Some((200, json)) = (self.https_mock)(&request.to_https()) else {
-            return Err("connection refused".to_owned());
-        };
-        let body = json.to_string().into_bytes();
-        request.check(&body)?;
-        Ok(Document {
-            body: body.into(),
-            is_cached: false,
+    /// Executes an external call against the mocks.
+    fn call_external(&mut self, call: &ExternalCall) -> Result<ExternalResult, RequestError> {
+        Ok(match call {
+            ExternalCall::Compute { computation, input } => {
+                ExternalResult::Computed((computation.run)(input))
+            }
+            ExternalCall::ComputeParts {
+                computation,
+                inputs,
+            } => {
+                let outputs = inputs.iter().map(|input| (computation.run)(input));
+                ExternalResult::ComputedParts(outputs.collect())
+            }
+            ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
+            ExternalCall::Http(call) => ExternalResult::Http(self.call_http(call)),
+            ExternalCall::ServiceAccount => {
+                ExternalResult::ServiceAccount(self.service_account.clone())
+            }
+            ExternalCall::Database(_) => ExternalResult::Database(self.database.clone()),
+            ExternalCall::Aws(call) => ExternalResult::Aws((self.aws)(call)),
+            ExternalCall::WriteIntent(intent) => {
+                self.commit(|context, random| {
+                    let txn = intent.plan(context, random)?;
+                    Ok::<_, RequestError>(Plan { txn, response: () })
+                })?;
+                intent.committed_result()
+            }
         })
+    }
+
+    /// Sends a request to the download or HTTPS mock. Nothing is cached.
+    fn call_http(&self, OutboundCall { request, mode }: &OutboundCall) -> HttpResult {
+        if let HttpMode::Download(_) = mode {
+            return Ok(HttpResponse::new(200, (self.downloads)(request)?));
+        }
+        let (status, json) = (self.https_mock)(request).ok_or_else(connection_refused)?;
+        let body = json.to_string().into_bytes();
+        if let HttpMode::Document(options) = mode {
+            if status != 200 {
+                return Err(connection_refused());
+            }
+            let checked = options.kind.check_body(&body, &request.url);
+            checked.map_err(HttpError::unusable)?;
+        }
+        Ok(HttpResponse::new(status, body))
     }
 
     /// Runs the mount's periodic task to completion.

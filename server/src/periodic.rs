@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use tenure_backends::{
     Page,
-    external_call::{ExternalCall, ExternalCalls},
+    external_call::{ExternalCall, ExternalCalls, HttpMode, Planning},
     periodic_mounts, run_periodic,
 };
 use tenure_core::{state::View, types::MountId};
@@ -85,33 +85,42 @@ async fn run_page(
     mount: MountId,
     after: &str,
 ) -> Result<String, Error> {
-    let (mut results, mut next) = (ExternalCalls::default(), String::new());
+    let mut results = ExternalCalls::default();
     let page = Page {
         after,
         limit: PERIODIC_PAGE_ROWS,
     };
     loop {
         let bounds = state.ttl.load_full();
-        // The results are `Send` but not `Sync`, so the closure captures a mutable reference.
-        let (known_results, next_page) = (&mut results, &mut next);
-        let committed = state.commit(Instant::now() + STEP_TIMEOUT, move |pinned, view, keys| {
+        // The cursor of the next page, or the external call that the last plan needs.
+        let mut progress = Planning::Finished(String::new());
+        let committed = state.commit(Instant::now() + STEP_TIMEOUT, |pinned, view, keys| {
             let context = pinned.context(view, keys, &bounds, &(), None);
-            let planned = run_periodic(context, mount, page, &mut SystemRandom, known_results);
-            // An external call must not be based on uncommitted writes. The plan runs again.
-            if !view.is_committed(view.revision()) {
-                known_results.take_pending();
+            let random = &mut SystemRandom;
+            match results.plan(|calls| run_periodic(context, mount, page, random, calls)) {
+                Planning::Finished(planned) => {
+                    let planned = planned?;
+                    progress = Planning::Finished(planned.reply.next_page);
+                    Ok(Some(planned.txn).filter(|txn| !txn.is_empty()))
+                }
+                // `commit` accepts a plan without writes only on a confirmed state, so the call is
+                // never based on uncommitted writes.
+                Planning::Suspended(call) => {
+                    progress = Planning::Suspended(call);
+                    Ok(None)
+                }
             }
-            let planned = planned?;
-            *next_page = planned.reply.next_page;
-            Ok(Some(planned.txn).filter(|txn| !txn.is_empty()))
         });
-        let committed = committed.await;
-        let Some(external_call) = results.take_pending() else {
-            committed?;
-            return Ok(next);
+        committed.await?;
+        let external_call = match progress {
+            Planning::Finished(next_page) => return Ok(next_page),
+            Planning::Suspended(call) => call,
         };
         let timeout = match &external_call {
-            ExternalCall::Download(download) => Duration::from_millis(download.time_limit_ms),
+            ExternalCall::Http(call) => match call.mode {
+                HttpMode::Download(download) => Duration::from_millis(download.time_limit_ms),
+                _ => STEP_TIMEOUT,
+            },
             _ => STEP_TIMEOUT,
         };
         let deadline = Instant::now() + timeout;

@@ -35,8 +35,8 @@ fn periodic_handler(mount: &MountRecord) -> Option<EndpointHandler> {
 /// token. Does nothing if the mount no longer exists.
 ///
 /// # Errors
-/// Returns the backend's error. If `calls` has a pending external call, the error only means that
-/// the handler stopped to wait: make the call and run this function again.
+/// Returns the backend's error. Call this inside [`ExternalCalls::plan`], which reports a handler
+/// that has stopped at an external call.
 pub fn run_periodic(
     context: Context<'_>,
     mount: MountId,

@@ -204,8 +204,8 @@ impl<'a> Target<'a> {
     /// except for randomness, and safe to call again.
     ///
     /// # Errors
-    /// Returns the error for the caller. If `calls` has a pending external call, the error only
-    /// means that the handler stopped to wait: make the call and run this function again.
+    /// Returns the error for the caller. Call this inside [`ExternalCalls::plan`], which reports a
+    /// handler that has stopped at an external call.
     pub fn run(
         &self,
         permit: &Permit<'_, UseSecrets>,
@@ -322,8 +322,8 @@ fn without_slash(path: &str, verb: Verb) -> &str {
 /// `None` if the auth method no longer exists.
 ///
 /// # Errors
-/// Fails if the auth method no longer accepts the user. The error must be ignored if `calls` has a
-/// pending external call.
+/// Fails if the auth method no longer accepts the user. Call this inside
+/// [`ExternalCalls::plan`], which reports a handler that has stopped at an external call.
 pub fn renew_login(
     context: Context<'_>,
     login: &LoginRecord,

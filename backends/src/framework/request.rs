@@ -21,8 +21,8 @@ use super::{
     database::{DatabaseCall, DatabaseOutcome},
     errors::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
     external_call::{
-        Computation, Download, DownloadError, ExternalCall, ExternalCalls, ExternalResult,
-        HttpsRequest, ServiceAccount,
+        Computation, ExternalCall, ExternalCalls, ExternalResult, HttpError, HttpMode,
+        HttpResponse, HttpsRequest, OutboundCall, Pending, ServiceAccount,
     },
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
@@ -126,9 +126,9 @@ impl<'a> Request<'a> {
     /// Returns the result of an external call.
     ///
     /// # Errors
-    /// Fails if the call has not run yet. The handler must return the error, and is run again once
-    /// the result is available.
-    pub fn call_external(&self, call: ExternalCall) -> Result<&'a ExternalResult, RequestError> {
+    /// The call has not run yet. The handler returns this with `?`, and runs again once the result
+    /// is available.
+    pub fn call_external(&self, call: ExternalCall) -> Result<&'a ExternalResult, Pending> {
         self.calls.call(call)
     }
 
@@ -154,7 +154,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails until the request is planned on a worker (see [`Self::call_external`]).
-    pub fn begin_slow_plan(&self) -> Result<(), RequestError> {
+    pub fn begin_slow_plan(&self) -> Result<(), Pending> {
         self.call_external(ExternalCall::SlowPlan).map(drop)
     }
 
@@ -211,41 +211,43 @@ impl<'a> Request<'a> {
         outputs.collect::<Option<_>>().ok_or(NOT_COMPUTED)
     }
 
-    /// Returns the status and body of the response to an HTTPS request.
+    /// Returns the response to an HTTP request, or why there is none.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]).
+    pub fn call_http(
+        &self,
+        call: OutboundCall,
+    ) -> Result<Result<&'a HttpResponse, HttpError>, Pending> {
+        Ok(
+            match self.call_external(ExternalCall::Http(Box::new(call)))? {
+                ExternalResult::Http(result) => result.as_ref().map_err(HttpError::clone),
+                _ => Err(HttpError::outage("the request has no response")),
+            },
+        )
+    }
+
+    /// Returns the status and body of the response to a [repeatable](HttpMode::Repeatable) request.
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]), or with a retryable error
     /// if the server is unreachable.
     pub fn call_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), RequestError> {
-        match self.call_external(ExternalCall::Https(request))? {
-            ExternalResult::Https(status, body) => Ok((*status, body)),
-            _ => Err(UNREACHABLE),
-        }
-    }
-
-    /// Returns a downloaded document, or why the download failed.
-    ///
-    /// # Errors
-    /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn download(
-        &self,
-        request: Download,
-    ) -> Result<Result<&'a [u8], &'a DownloadError>, RequestError> {
-        match self.call_external(ExternalCall::Download(request))? {
-            ExternalResult::Downloaded(result) => Ok(result.as_deref()),
-            _ => Err(UNREACHABLE),
-        }
+        let mode = HttpMode::Repeatable;
+        let response = self.call_http(OutboundCall { request, mode })?;
+        let response = response.map_err(|_| UNREACHABLE)?;
+        Ok((response.status, response.body.as_slice()))
     }
 
     /// Returns the service account of this node's pod, if it has one.
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, RequestError> {
-        match self.call_external(ExternalCall::ServiceAccount)? {
-            ExternalResult::ServiceAccount(account) => Ok(account.as_ref()),
-            _ => Err(UNREACHABLE),
-        }
+    pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, Pending> {
+        Ok(match self.call_external(ExternalCall::ServiceAccount)? {
+            ExternalResult::ServiceAccount(account) => account.as_ref(),
+            _ => None,
+        })
     }
 
     /// Returns the result of a database call.

@@ -1,10 +1,10 @@
 //! Executes the external calls whose results a backend's handler needs before it can finish.
 
-use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, Output};
+use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, HttpMode, Output};
 use tokio::{task::spawn_blocking, time::Instant};
 use zeroize::Zeroizing;
 
-use super::{credentials::commit, download, https, registry::Drivers, service_account};
+use super::{credentials::commit, https, registry::Drivers, service_account};
 use crate::{error::Error, state::State};
 
 /// Executes an external call. Here, a computation uses a single thread and starts at once, with no
@@ -35,12 +35,10 @@ pub async fn execute(
             ExternalResult::ComputedParts(outputs)
         }
         ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
-        ExternalCall::Https(request) => https::send(request, deadline).await,
-        ExternalCall::Download(request) => download::execute(request, deadline).await,
-        ExternalCall::HttpOnce(request) => https::send_once(request, deadline).await,
-        ExternalCall::Document(request) => {
-            ExternalResult::Document(drivers.documents.get(request, deadline).await)
-        }
+        ExternalCall::Http(call) => ExternalResult::Http(match call.mode {
+            HttpMode::Document(options) => drivers.documents.get(call, options, deadline).await,
+            _ => https::send(call, deadline).await,
+        }),
         ExternalCall::ServiceAccount => {
             ExternalResult::ServiceAccount(service_account::read().await)
         }

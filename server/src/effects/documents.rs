@@ -14,10 +14,13 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tenure_backends::document::{CacheScope, Document, DocumentRequest, DocumentResult};
+use tenure_backends::{
+    document::{CacheScope, DocumentOptions},
+    external_call::{HttpError, HttpResponse, HttpResult, OutboundCall},
+};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::https::{self, Delivery, EgressPolicy};
+use super::https;
 use crate::limits::{
     DOCUMENT_FETCH_BURST, DOCUMENT_FETCH_INTERVAL_MS, DOCUMENT_FRESH_MS, DOCUMENT_REFRESH_MS,
     DOCUMENT_USABLE_MS, DOCUMENTS_PER_MOUNT_MAX, OUTBOUND_REQUEST_MS_MAX,
@@ -31,11 +34,8 @@ const REFRESH: Duration = Duration::from_millis(DOCUMENT_REFRESH_MS);
 const USABLE: Duration = Duration::from_millis(DOCUMENT_USABLE_MS);
 const FETCH_INTERVAL: Duration = Duration::from_millis(DOCUMENT_FETCH_INTERVAL_MS);
 
-/// A document's text, or why it could not be fetched.
-type Fetched = Result<Arc<[u8]>, String>;
-
 /// Starts a fetch of one document.
-type Fetch = Box<dyn Fn() -> BoxFuture<'static, Fetched> + Send + Sync>;
+type Fetch = Box<dyn Fn() -> BoxFuture<'static, HttpResult> + Send + Sync>;
 
 /// A node's cache of documents.
 #[derive(Default)]
@@ -59,9 +59,9 @@ struct Entry {
 
 struct Status {
     /// The last copy, and when it was requested.
-    copy: Option<(Arc<[u8]>, Instant)>,
+    copy: Option<(HttpResponse, Instant)>,
     /// Why the last fetch failed, if it did.
-    problem: Option<String>,
+    error: Option<HttpError>,
     /// The number of finished fetches.
     fetches: u64,
     /// When the budget is full again. Each fetch moves this one interval ahead.
@@ -72,9 +72,9 @@ struct Status {
 
 impl Status {
     /// Returns the copy if it is younger than `age_max`.
-    fn copy_within(&self, age_max: Duration) -> Option<Arc<[u8]>> {
-        let (body, fetched_at) = self.copy.as_ref()?;
-        (fetched_at.elapsed() < age_max).then(|| Arc::clone(body))
+    fn copy_within(&self, age_max: Duration) -> Option<HttpResponse> {
+        let (copy, fetched_at) = self.copy.as_ref()?;
+        (fetched_at.elapsed() < age_max).then(|| copy.clone())
     }
 
     /// Returns whether the entry has not been read for so long that it is no longer kept fresh.
@@ -104,40 +104,47 @@ impl DocumentCache {
     /// # Errors
     /// No usable copy is cached, and the document could not be fetched by the deadline. After a
     /// failure, only a refresh fetches it again.
-    pub async fn get(&self, request: &DocumentRequest, deadline: Instant) -> DocumentResult {
-        let owned = request.clone();
+    pub async fn get(
+        &self,
+        call: &OutboundCall,
+        options: DocumentOptions,
+        deadline: Instant,
+    ) -> HttpResult {
+        let owned = call.clone();
         let fetch = Box::new(move || fetch(owned.clone()).boxed());
-        self.get_with(request, deadline, fetch).await
+        self.get_with(&call.request.url, options, deadline, fetch)
+            .await
     }
 
     async fn get_with(
         &self,
-        request: &DocumentRequest,
+        url: &str,
+        options: DocumentOptions,
         deadline: Instant,
         fetch: Fetch,
-    ) -> DocumentResult {
-        let timed_out = || "the request timed out".to_owned();
-        let document = |body, is_cached| Document { body, is_cached };
-        let Some(scope) = request.cache else {
+    ) -> HttpResult {
+        let timed_out = || HttpError::outage("the request timed out");
+        let document = |copy, is_cached| HttpResponse { is_cached, ..copy };
+        let Some(scope) = options.cache else {
             let fetched = timeout_at(deadline, fetch()).await;
-            return Ok(document(fetched.map_err(|_| timed_out())??, false));
+            return fetched.map_err(|_| timed_out())?;
         };
         let key = CacheKey {
             scope,
-            kind: request.kind.name,
-            url: request.url.clone(),
+            kind: options.kind.name,
+            url: url.to_owned(),
         };
         let entry = self.entry(key, fetch);
         let fetches_before = {
             let status = lock(&entry.status);
-            let cached = match &status.problem {
-                _ if request.refresh => None,
+            let cached = match &status.error {
+                _ if options.refresh => None,
                 // The caller may have other documents to try before it waits for a failing server.
-                Some(problem) => Some(status.copy_within(USABLE).ok_or_else(|| problem.clone())?),
+                Some(error) => Some(status.copy_within(USABLE).ok_or_else(|| error.clone())?),
                 None => status.copy_within(FRESH),
             };
             match cached {
-                Some(body) => return Ok(document(body, true)),
+                Some(copy) => return Ok(document(copy, true)),
                 None => status.fetches,
             }
         };
@@ -149,11 +156,11 @@ impl DocumentCache {
         let _ = timeout_at(if has_copy { halfway } else { deadline }, update).await;
 
         let status = lock(&entry.status);
-        let is_new = status.fetches != fetches_before && status.problem.is_none();
-        let age_max = status.problem.as_ref().map_or(FRESH, |_| USABLE);
+        let is_new = status.fetches != fetches_before && status.error.is_none();
+        let age_max = status.error.as_ref().map_or(FRESH, |_| USABLE);
         match status.copy_within(age_max) {
-            Some(body) => Ok(document(body, !is_new)),
-            None => Err(status.problem.clone().unwrap_or_else(timed_out)),
+            Some(copy) => Ok(document(copy, !is_new)),
+            None => Err(status.error.clone().unwrap_or_else(timed_out)),
         }
     }
 
@@ -183,7 +190,7 @@ impl DocumentCache {
             fetch,
             status: Mutex::new(Status {
                 copy: None,
-                problem: None,
+                error: None,
                 fetches: 0,
                 budget_full_at: Instant::now(),
                 used_at: Instant::now(),
@@ -238,16 +245,17 @@ impl Entry {
             let fetched = (self.fetch)().await;
             let mut status = lock(&self.status);
             status.fetches += 1;
-            status.problem = match fetched {
-                Ok(body) => {
-                    status.copy = Some((body, requested_at));
+            status.error = match fetched {
+                Ok(copy) => {
+                    status.copy = Some((copy, requested_at));
                     None
                 }
-                Err(problem) => {
-                    if status.problem.as_ref() != Some(&problem) {
+                Err(error) => {
+                    if status.error.as_ref() != Some(&error) {
+                        let problem = error.problem.as_str();
                         tracing::warn!(problem, "failed to fetch a document for an auth method");
                     }
-                    Some(problem)
+                    Some(error)
                 }
             };
         });
@@ -255,17 +263,8 @@ impl Entry {
     }
 }
 
-async fn fetch(request: DocumentRequest) -> Fetched {
-    let timeout = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-    let (outgoing, policy) = (request.to_https(), EgressPolicy::AllowHttp);
-    let response = https::request(&outgoing, policy, Delivery::Repeatable, timeout).await;
-    match response.map_err(|error| error.problem)? {
-        (200, body) => {
-            let body = https::decompress(body)?;
-            request.check(&body)?;
-            Ok(body.as_slice().into())
-        }
-        (300..400, _) => Err("the server responded with a redirect, which is not followed".into()),
-        (status, _) => Err(format!("the server responded {status}")),
-    }
+async fn fetch(call: OutboundCall) -> HttpResult {
+    let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
+    let result = https::attempt(&call, time_limit).await;
+    result.map_err(|failure| failure.error)
 }

@@ -1,62 +1,137 @@
-//! Executes the HTTPS requests that backends make to external systems.
+//! Executes the HTTP requests that backends make to external systems, by the rules of each
+//! [`HttpMode`]. `documents.rs` adds the cache for documents.
 
 use std::{io::Read, time::Duration};
 
 use flate2::read::MultiGzDecoder;
-use tenure_backends::external_call::{ExternalResult, HttpsRequest};
-use tenure_outbound::https::SendError;
+use tenure_backends::external_call::{HttpError, HttpMode, HttpResponse, HttpResult, OutboundCall};
 pub use tenure_outbound::https::{Delivery, EgressPolicy, is_allowed_address, request};
-use tenure_outbound::{limits::OUTBOUND_RESPONSE_BYTES_MAX, retry::Backoff};
+use tenure_outbound::{
+    https::{SendError, StatusAndBody, request_up_to},
+    limits::OUTBOUND_RESPONSE_BYTES_MAX,
+    retry::Backoff,
+};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::limits::{HTTPS_RETRIES, OUTBOUND_REQUEST_MS_MAX};
 
-/// Sends a request, and retries it if the server is unreachable, overloaded or failing. Any other
-/// HTTP response is a result, whatever its status.
-pub async fn send(outgoing: &HttpsRequest, deadline: Instant) -> ExternalResult {
-    let mut backoff = Backoff::new(HTTPS_RETRIES, deadline);
-    loop {
-        let (policy, timeout) = (EgressPolicy::HttpsOnly, request_timeout(deadline));
-        let problem = match request(outgoing, policy, Delivery::Repeatable, timeout).await {
-            Ok((status @ (408 | 429 | 500..), _)) => format!("the server responded {status}"),
-            Ok((status, body)) => return ExternalResult::Https(status, body),
-            Err(error) => error.problem,
-        };
-        if !backoff.wait().await {
-            tracing::warn!(problem, "request to an external system failed");
-            return ExternalResult::Unreachable;
+/// A failed attempt to send a request.
+pub(super) struct Failure {
+    pub error: HttpError,
+    /// Whether the request may have reached the server.
+    was_sent: bool,
+}
+
+impl Failure {
+    fn allows_retry(&self, mode: HttpMode) -> bool {
+        match mode {
+            HttpMode::Repeatable => true,
+            HttpMode::AtMostOnce => !self.was_sent,
+            HttpMode::Download(_) => self.error.is_outage,
+            // The cache decides when a document is fetched again.
+            HttpMode::Document(_) => false,
         }
     }
 }
 
-/// Sends a request that must not be repeated. It is retried only if it cannot have reached the
-/// server.
-pub async fn send_once(outgoing: &HttpsRequest, deadline: Instant) -> ExternalResult {
-    let mut backoff = Backoff::new(HTTPS_RETRIES, deadline);
-    loop {
-        let (policy, timeout) = (EgressPolicy::AllowHttp, request_timeout(deadline));
-        let error = match request(outgoing, policy, Delivery::AtMostOnce, timeout).await {
-            Ok((status, body)) => match decompress(body) {
-                Ok(body) => return ExternalResult::Https(status, body),
-                Err(problem) => SendError {
-                    problem,
-                    was_sent: true,
-                    is_too_large: false,
-                },
-            },
-            Err(error) => error,
+/// Sends a request, and retries it as far as its mode allows. Logs a final failure.
+pub async fn send(call: &OutboundCall, deadline: Instant) -> HttpResult {
+    let (deadline, retries) = match call.mode {
+        HttpMode::Download(download) => {
+            // Leave time for the handler to try another server, or to go on without the document.
+            let now = Instant::now();
+            let available = deadline.saturating_duration_since(now).mul_f32(0.75);
+            let time_limit = Duration::from_millis(download.time_limit_ms);
+            (now + available.min(time_limit), download.retries)
+        }
+        _ => (deadline, HTTPS_RETRIES),
+    };
+    let mut backoff = Backoff::new(retries, deadline);
+    let error = loop {
+        let time_limit = match call.mode {
+            HttpMode::Download(_) => deadline.saturating_duration_since(Instant::now()),
+            _ => request_timeout(deadline),
         };
-        if error.was_sent || !backoff.wait().await {
-            let problem = error.problem;
-            tracing::warn!(problem, "request to an external system failed");
-            return ExternalResult::Unreachable;
+        let failure = match attempt(call, time_limit).await {
+            Ok(response) => return Ok(response),
+            Err(failure) => failure,
+        };
+        if !failure.allows_retry(call.mode) || !backoff.wait().await {
+            break failure.error;
+        }
+    };
+    let problem = error.problem.as_str();
+    match call.mode {
+        HttpMode::Download(download) => {
+            tracing::warn!(problem, "failed to download {}", download.description);
+        }
+        _ => tracing::warn!(problem, "request to an external system failed"),
+    }
+    Err(error)
+}
+
+/// Makes one attempt to send a request.
+pub(super) async fn attempt(
+    call: &OutboundCall,
+    time_limit: Duration,
+) -> Result<HttpResponse, Failure> {
+    let (policy, delivery) = match call.mode {
+        HttpMode::Repeatable => (EgressPolicy::HttpsOnly, Delivery::Repeatable),
+        HttpMode::AtMostOnce => (EgressPolicy::AllowHttp, Delivery::AtMostOnce),
+        HttpMode::Download(_) | HttpMode::Document(_) => {
+            (EgressPolicy::AllowHttp, Delivery::Repeatable)
+        }
+    };
+    let bytes_max = match call.mode {
+        HttpMode::Download(download) => download.bytes_max,
+        _ => OUTBOUND_RESPONSE_BYTES_MAX,
+    };
+    match request_up_to(&call.request, policy, delivery, bytes_max, time_limit).await {
+        Ok(response) => accept(call, response).map_err(|error| Failure {
+            error,
+            was_sent: true,
+        }),
+        Err(SendError {
+            problem,
+            was_sent,
+            is_too_large,
+        }) => {
+            let is_outage = !is_too_large;
+            let error = HttpError { problem, is_outage };
+            Err(Failure { error, was_sent })
         }
     }
+}
+
+/// Returns a response as the handler receives it, unless the call's mode counts it as a failure.
+fn accept(call: &OutboundCall, (status, body): StatusAndBody) -> HttpResult {
+    let is_outage = matches!(status, 408 | 429 | 500..);
+    let body = match (call.mode, status) {
+        (HttpMode::Repeatable, _) if !is_outage => body,
+        (HttpMode::AtMostOnce, _) => decompress(body).map_err(HttpError::unusable)?,
+        (HttpMode::Download(_), 200) => body,
+        (HttpMode::Document(options), 200) => {
+            let text = decompress(body).map_err(HttpError::unusable)?;
+            let checked = options.kind.check_body(&text, &call.request.url);
+            checked.map_err(HttpError::unusable)?;
+            // The document may be cached, so do not keep the spare capacity of its buffer.
+            Zeroizing::new(text.to_vec())
+        }
+        (HttpMode::Document(_), 300..400) => {
+            let problem = "the server responded with a redirect, which is not followed";
+            return Err(HttpError::unusable(problem));
+        }
+        _ => {
+            let problem = format!("the server responded {status}");
+            return Err(HttpError { problem, is_outage });
+        }
+    };
+    Ok(HttpResponse::new(status, body))
 }
 
 /// Returns a text body, decompressed if it is gzip. Some servers compress without being asked to.
-pub(super) fn decompress(body: Zeroizing<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, String> {
+fn decompress(body: Zeroizing<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, String> {
     if !body.starts_with(&[0x1f, 0x8b]) {
         return Ok(body);
     }
@@ -84,8 +159,107 @@ mod tests {
     use std::io::Write;
 
     use flate2::{Compression, write::GzEncoder};
+    use tenure_backends::{
+        document::{DocumentKind, DocumentOptions},
+        external_call::Download,
+    };
 
     use super::*;
+    use crate::effects::mock_server::mock_server;
+
+    const DOWNLOAD: Download = Download {
+        description: "a CRL",
+        bytes_max: 32,
+        retries: 1,
+        time_limit_ms: 60_000,
+    };
+    const DOCUMENT: DocumentOptions = DocumentOptions {
+        kind: DocumentKind {
+            name: "any",
+            check: |_, _| Ok(()),
+        },
+        cache: None,
+        refresh: false,
+    };
+    const MODES: [HttpMode; 4] = [
+        HttpMode::Repeatable,
+        HttpMode::AtMostOnce,
+        HttpMode::Download(DOWNLOAD),
+        HttpMode::Document(DOCUMENT),
+    ];
+
+    fn call(url: &str, mode: HttpMode) -> OutboundCall {
+        let request = OutboundCall::download(url.to_owned(), None, DOWNLOAD).request;
+        OutboundCall { request, mode }
+    }
+
+    #[test]
+    fn mode_decides_which_responses_reach_the_handler() {
+        let outcomes = |status, body: &[u8]| {
+            MODES.map(
+                |mode| match accept(&call("", mode), (status, body.to_vec().into())) {
+                    Ok(response) if response.body.as_slice() == body => "as is",
+                    Ok(_) => "unzipped",
+                    Err(error) if error.is_outage => "outage",
+                    Err(_) => "unusable",
+                },
+            )
+        };
+        assert_eq!(outcomes(200, b"{}"), ["as is"; 4]);
+        assert_eq!(outcomes(200, b"<"), ["as is", "as is", "as is", "unusable"]);
+        assert_eq!(
+            outcomes(200, &gzip(b"{}")),
+            ["as is", "unzipped", "as is", "unzipped"]
+        );
+        for status in [204, 302, 404] {
+            assert_eq!(
+                outcomes(status, b"{}"),
+                ["as is", "as is", "unusable", "unusable"]
+            );
+        }
+        for status in [408, 429, 503] {
+            assert_eq!(
+                outcomes(status, b"{}"),
+                ["outage", "as is", "outage", "outage"]
+            );
+        }
+    }
+
+    #[test]
+    fn mode_decides_which_failures_are_retried() {
+        let retries = |error, was_sent| {
+            let failure = Failure { error, was_sent };
+            MODES.map(|mode| failure.allows_retry(mode))
+        };
+        assert_eq!(
+            retries(HttpError::outage(""), false),
+            [true, true, true, false]
+        );
+        assert_eq!(
+            retries(HttpError::outage(""), true),
+            [true, false, true, false]
+        );
+        assert_eq!(
+            retries(HttpError::unusable(""), true),
+            [true, false, false, false]
+        );
+    }
+
+    #[tokio::test]
+    async fn repeatable_request_needs_https_and_download_has_its_own_size_limit() {
+        let (url, received) = mock_server(|_| r#""a JSON string of more than 32 bytes""#).await;
+        let mut problems = Vec::new();
+        for mode in MODES {
+            let result = attempt(&call(&url, mode), Duration::from_secs(60)).await;
+            problems.push(result.err().map(|failure| failure.error));
+        }
+        let [Some(plain_http), None, Some(too_large), None] = &problems[..] else {
+            panic!("{problems:?}");
+        };
+        assert_eq!(plain_http.problem, "the URL must start with https://");
+        assert!(too_large.problem.contains("up to 32 bytes") && !too_large.is_outage);
+        assert_eq!(received.lock().await.len(), 3);
+    }
 
     fn gzip(text: &[u8]) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

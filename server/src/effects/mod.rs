@@ -6,7 +6,6 @@ pub mod client_certificate;
 mod cloud_driver;
 pub mod credentials;
 mod documents;
-mod download;
 pub mod driver;
 #[doc(hidden)]
 pub mod fuzz;

@@ -2,7 +2,7 @@
 //! plans it (computes its writes and response), and spends a token use. Nothing here writes or
 //! waits. A `Scope` is the caller and the state that the call reads.
 
-use tenure_backends::external_call::{ExternalCall, ExternalCalls};
+use tenure_backends::external_call::{ExternalCall, ExternalCalls, Planning};
 use tenure_core::{
     dedupe::{DedupeError, PendingRequest, RequestKey, SavedResponse},
     policy::Operation,
@@ -54,8 +54,7 @@ pub(super) struct Commit {
 }
 
 impl Pipeline {
-    /// Decides what to do next with a call. A pending external call takes precedence over whatever
-    /// the plan returned, so the placeholder error that stops a handler never leaves this function.
+    /// Decides what to do next with a call.
     pub(super) fn decide(
         &self,
         call: &dyn AnyCall,
@@ -63,15 +62,13 @@ impl Pipeline {
         (pinned, keys): (&Pinned, &Unsealed),
         calls: &mut ExternalCalls,
     ) -> Result<Decision, Error> {
-        // Discard the follow-up (external work to run after the commit) and the log warnings from
-        // the previous planning attempt.
-        calls.take_follow_up();
-        calls.take_log_warnings();
         let view = View::new(&pinned.state, &keys.barrier);
-        let decision = self.authenticate_and_plan(call, context, (pinned, &view, keys), calls);
-        if let Some(pending) = calls.take_pending() {
-            return Ok(Decision::CallExternal(pending));
-        }
+        let state = (pinned, &view, keys);
+        let decision =
+            match calls.plan(|calls| self.authenticate_and_plan(call, context, state, calls)) {
+                Planning::Finished(decision) => decision,
+                Planning::Suspended(pending) => return Ok(Decision::CallExternal(pending)),
+            };
         // A commit makes an expiry final by itself, because it conflicts with any renewal of what it
         // read. That does not hold for the rows of a list.
         let is_final = matches!(decision, Ok(Decision::Commit(_))) && !call.kind().is_list;

@@ -89,28 +89,20 @@ pub async fn request(
     client.request(outgoing, delivery, time_limit).await
 }
 
-/// Downloads a public document of at most `bytes_max` bytes, over HTTP or HTTPS, and returns the
-/// response's status and body. `post` is the content type and body of a POST request.
+/// Like [`request`], with another limit on the size of the response.
 ///
 /// # Errors
-/// The URL is invalid or is a cloud metadata address, or no complete response arrived.
-pub async fn download(
-    url: &str,
-    post: Option<(&str, &[u8])>,
-    bytes_max: usize,
+/// See [`request`].
+pub async fn request_up_to(
+    outgoing: &HttpsRequest,
+    policy: EgressPolicy,
+    delivery: Delivery,
+    body_max: usize,
     time_limit: Duration,
-) -> Result<(u16, Vec<u8>), SendError> {
-    let client = HttpClient::shared(url, "", EgressPolicy::AllowHttp)?;
-    let request = match post {
-        None => build_request("GET", url, &[], Bytes::new())?,
-        Some((content_type, body)) => {
-            let header = ("content-type".to_owned(), content_type.to_owned().into());
-            build_request("POST", url, &[header], Bytes::copy_from_slice(body))?
-        }
-    };
-    let response = client.send(request, Delivery::Repeatable, bytes_max, time_limit);
-    let (head, body) = response.await?.into_parts();
-    Ok((head.status.as_u16(), body.to_bytes().into()))
+) -> Result<StatusAndBody, SendError> {
+    let client = HttpClient::shared(&outgoing.url, &outgoing.ca_certs, policy)?;
+    let response = client.request_up_to(outgoing, delivery, body_max, time_limit);
+    response.await
 }
 
 /// A client for one server.

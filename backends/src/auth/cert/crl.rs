@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     backend::Reply,
-    external_call::Download,
+    external_call::{Download, OutboundCall},
     fields::{Field, FieldKind},
     limits::{
         CERT_CRL_BUCKET_BYTES, CERT_CRL_DOWNLOAD_MS_MAX, CERT_CRL_FILE_BYTES_MAX,
@@ -297,16 +297,14 @@ fn merge(
 
 /// Downloads and parses a CRL. The inner error says why it is unusable.
 fn download(request: &Request<'_>, url: &str) -> Result<Result<ParsedCrl, String>, RequestError> {
-    let downloaded = request.download(Download {
+    let limits = Download {
         description: "a CRL",
-        url: url.to_owned(),
-        post: None,
         bytes_max: CERT_CRL_FILE_BYTES_MAX,
         retries: 1,
         time_limit_ms: CERT_CRL_DOWNLOAD_MS_MAX,
-    });
-    match downloaded? {
-        Ok(file) => parse(request, file),
+    };
+    match request.call_http(OutboundCall::download(url.to_owned(), None, limits))? {
+        Ok(file) => parse(request, &file.body),
         Err(error) => Ok(Err(format!(
             "failed to download the CRL: {}",
             error.problem

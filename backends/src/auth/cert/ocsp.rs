@@ -11,7 +11,7 @@ use super::{
     role::check_certificates,
 };
 use crate::{
-    external_call::Download,
+    external_call::{Download, OutboundCall},
     fields::{Field, FieldKind},
     limits::{
         CERT_OCSP_BYTES_MAX, CERT_OCSP_MS_MAX, CERT_OCSP_RETRIES_DEFAULT, CERT_OCSP_SERVERS_MAX,
@@ -200,16 +200,15 @@ impl OcspSettings {
         };
         let mut worst = Status::Good;
         for url in urls {
-            let response = request.download(Download {
+            let limits = Download {
                 description: "an OCSP response",
-                url,
-                post: Some(("application/ocsp-request", body.clone())),
                 bytes_max: CERT_OCSP_BYTES_MAX,
                 retries: self.retries(),
                 time_limit_ms: CERT_OCSP_MS_MAX,
-            });
-            let status = match response? {
-                Ok(response) => query.read(response),
+            };
+            let post = Some(("application/ocsp-request", body.clone()));
+            let status = match request.call_http(OutboundCall::download(url, post, limits))? {
+                Ok(response) => query.read(&response.body),
                 Err(error) if error.is_outage => Status::Outage,
                 Err(_) => Status::Unverified(
                     "the responder rejected the request, or its response is too large",

@@ -10,8 +10,9 @@ use super::{
 };
 use crate::{
     auth::jws::{PublicKey, UnverifiedToken, invalid_token},
-    document::{CacheScope, DocumentKind, DocumentRequest},
+    document::{CacheScope, DocumentKind, DocumentOptions},
     errors::{external_rejection, external_unreachable},
+    external_call::OutboundCall,
     request::Request,
 };
 
@@ -127,19 +128,18 @@ impl<'r, 'a> Provider<'r, 'a> {
         ca_certs: &str,
         refresh: bool,
     ) -> Result<Checked<(Value, bool)>, RequestError> {
-        let result = self.request.fetch_document(DocumentRequest {
+        let options = DocumentOptions {
             kind,
-            url,
-            ca_certs: ca_certs.to_owned(),
             cache: self.cache,
             refresh,
-        })?;
-        Ok(match result {
+        };
+        let call = OutboundCall::document(url, ca_certs, options);
+        Ok(match self.request.call_http(call)? {
             Ok(document) => {
                 let json = serde_json::from_slice(&document.body).unwrap_or_default();
                 Ok((json, document.is_cached))
             }
-            Err(problem) if self.cache.is_none() => Err(problem.clone()),
+            Err(error) if self.cache.is_none() => Err(error.problem),
             // The cause can name internal hosts, and a login has no authorized caller.
             Err(_) => Err(format!(
                 "failed to fetch the identity provider's {}; see the server log",

@@ -8,7 +8,7 @@ use tenure_core::{
 use super::*;
 use crate::{
     Target,
-    external_call::{ExternalCall, ExternalCalls},
+    external_call::{ExternalCall, ExternalCalls, Planning},
     limits::{LOGIN_FAILURES_MAX, LOGIN_LOCK_SECONDS},
     testing::*,
 };
@@ -112,18 +112,20 @@ fn unknown_user_causes_same_hash_work() {
     let mut cluster = new_cluster(2);
     let mut computation_for = |name: &str| {
         let (path, mut calls) = (format!("auth/up/login/{name}"), ExternalCalls::default());
-        let run = cluster.commit(|context, random| {
-            let data = br#"{"password":"pw"}"#;
-            let target = Target::find_unauthenticated(context, &path, Verb::Write, data).unwrap();
-            let run = target.run_unauthenticated(context, random, &calls)?;
-            Ok::<_, RequestError>(tenure_core::token::Plan {
-                txn: run.txn,
-                response: (),
+        let planning = calls.plan(|calls| {
+            cluster.commit(|context, random| {
+                let data = br#"{"password":"pw"}"#;
+                let target =
+                    Target::find_unauthenticated(context, &path, Verb::Write, data).unwrap();
+                let run = target.run_unauthenticated(context, random, calls)?;
+                Ok::<_, RequestError>(tenure_core::token::Plan {
+                    txn: run.txn,
+                    response: (),
+                })
             })
         });
-        assert!(run.is_err());
-        match calls.take_pending() {
-            Some(ExternalCall::Compute {
+        match planning {
+            Planning::Suspended(ExternalCall::Compute {
                 computation: work,
                 input,
             }) => (work.name, input.len()),

@@ -13,7 +13,7 @@ use crate::{
     CredentialRevocation, begin_rotation, credential_revocation,
     database::DatabaseOutcome,
     due_passwords,
-    external_call::{ExternalCalls, ExternalResult},
+    external_call::{ExternalCalls, ExternalResult, Planning},
     finish_rotation,
     follow_up::{Rotation, RotationOutcome, RotationTarget},
     renew_credential,
@@ -169,19 +169,22 @@ fn longer_renewal_covers_shorter_one() {
     creds(&mut cluster, "app").unwrap();
     let record = cluster.rows::<Credentials>()[0].value.clone();
     let mut calls = ExternalCalls::default();
-    let renew = |cluster: &mut TestCluster, calls: &ExternalCalls, seconds| {
+    let mut renew = |calls: &mut ExternalCalls, seconds| {
         let ttl = Ttl::from_seconds(seconds).unwrap();
-        cluster.commit(|context, _| {
-            renew_credential(context, &record, ttl, calls)?;
-            let txn = Default::default();
-            Ok::<_, RequestError>(Plan { txn, response: () })
+        calls.plan(|calls| {
+            cluster.commit(|context, _| {
+                renew_credential(context, &record, ttl, calls)?;
+                let txn = Default::default();
+                Ok::<_, RequestError>(Plan { txn, response: () })
+            })
         })
     };
-    assert_eq!(reason(renew(&mut cluster, &calls, 60)), "UNANSWERED");
-    let call = calls.take_pending().unwrap();
+    let Planning::Suspended(call) = renew(&mut calls, 60) else {
+        panic!("expected a database call");
+    };
     calls.add(call, ExternalResult::Database(DatabaseOutcome::Done));
-    renew(&mut cluster, &calls, 59).unwrap();
-    assert_eq!(reason(renew(&mut cluster, &calls, 61)), "UNANSWERED");
+    assert!(matches!(renew(&mut calls, 59), Planning::Finished(Ok(()))));
+    assert!(matches!(renew(&mut calls, 61), Planning::Suspended(_)));
 }
 
 #[test]

@@ -20,23 +20,25 @@ struct Fixture {
     delay_ms: Arc<AtomicU64>,
 }
 
-fn request(mount: u8, generation: u64, refresh: bool) -> DocumentRequest {
+fn options(mount: u8, generation: u64, refresh: bool) -> DocumentOptions {
     let mount = MountId::from_slice(&[mount; 16]).unwrap();
-    DocumentRequest {
+    DocumentOptions {
         kind: DocumentKind {
             name: "number",
             check: |json, _| json.as_u64().map(drop).ok_or("not a number".to_owned()),
         },
-        url: "https://issuer.test/keys".to_owned(),
-        ca_certs: String::new(),
         cache: Some(CacheScope { mount, generation }),
         refresh,
     }
 }
 
 impl Fixture {
+    async fn send(&self, options: DocumentOptions) -> String {
+        self.send_to("https://issuer.test/keys", options).await
+    }
+
     /// Returns the document or the error.
-    async fn send(&self, request: &DocumentRequest) -> String {
+    async fn send_to(&self, url: &str, options: DocumentOptions) -> String {
         let requests = Arc::clone(&self.requests);
         let (is_down, delay_ms) = (Arc::clone(&self.is_down), Arc::clone(&self.delay_ms));
         let fetch = Box::new(move || {
@@ -45,21 +47,21 @@ impl Fixture {
             let response = async move {
                 sleep(Duration::from_millis(delay_ms)).await;
                 match is_down {
-                    true => Err("down".to_owned()),
-                    false => Ok(Arc::from(number.to_string().as_bytes())),
+                    true => Err(HttpError::outage("down")),
+                    false => Ok(HttpResponse::new(200, number.to_string().into_bytes())),
                 }
             };
             response.boxed()
         });
         let deadline = Instant::now() + 10 * SECOND;
-        match self.cache.get_with(request, deadline, fetch).await {
+        match self.cache.get_with(url, options, deadline, fetch).await {
             Ok(document) => String::from_utf8_lossy(&document.body).into_owned(),
-            Err(problem) => problem,
+            Err(error) => error.problem,
         }
     }
 
     async fn get(&self) -> String {
-        self.send(&request(1, 1, false)).await
+        self.send(options(1, 1, false)).await
     }
 
     /// Like `get`, but fails if it has to wait.
@@ -71,7 +73,7 @@ impl Fixture {
     }
 
     async fn refresh(&self) -> String {
-        self.send(&request(1, 1, true)).await
+        self.send(options(1, 1, true)).await
     }
 }
 
@@ -142,14 +144,14 @@ async fn a_document_that_nobody_reads_is_no_longer_fetched() {
 async fn a_response_of_another_kind_does_not_replace_the_copy() {
     let mut responses = ["1", r#"{"message":"down"}"#, "<html>"].into_iter();
     let (url, received) = mock_server(move |_| responses.next().unwrap_or("2")).await;
-    let refresh = DocumentRequest {
-        url,
-        ..request(1, 1, true)
-    };
+    let refresh = options(1, 1, true);
+    let call = OutboundCall::document(url, "", refresh);
     let cache = DocumentCache::default();
     for _ in 0..3 {
-        let document = cache.get(&refresh, Instant::now() + 60 * SECOND).await;
-        assert_eq!(*document.unwrap().body, *b"1");
+        let document = cache
+            .get(&call, refresh, Instant::now() + 60 * SECOND)
+            .await;
+        assert_eq!(document.unwrap().body.as_slice(), b"1");
     }
     assert_eq!(received.lock().await.len(), 3);
 }
@@ -212,18 +214,17 @@ async fn a_slow_fetch_outlives_its_caller_and_does_not_delay_others() {
 async fn entries_belong_to_one_configuration_and_are_bounded() {
     let fixture = Fixture::default();
     let entries = || lock(&fixture.cache.entries).len();
-    assert_eq!(fixture.send(&request(1, 1, false)).await, "1");
-    assert_eq!(fixture.send(&request(2, 1, false)).await, "2");
-    assert_eq!(fixture.send(&request(1, 2, false)).await, "3");
+    assert_eq!(fixture.send(options(1, 1, false)).await, "1");
+    assert_eq!(fixture.send(options(2, 1, false)).await, "2");
+    assert_eq!(fixture.send(options(1, 2, false)).await, "3");
     assert_eq!(entries(), 2);
     for index in 0..100 {
-        let mut other = request(1, 2, false);
-        other.url.push_str(&index.to_string());
-        fixture.send(&other).await;
+        let url = format!("https://issuer.test/keys{index}");
+        fixture.send_to(&url, options(1, 2, false)).await;
     }
     assert_eq!(entries(), DOCUMENTS_PER_MOUNT_MAX + 1);
-    assert_eq!(fixture.send(&request(2, 1, false)).await, "2");
+    assert_eq!(fixture.send(options(2, 1, false)).await, "2");
     sleep(2 * USABLE).await;
-    fixture.send(&request(3, 1, false)).await;
+    fixture.send(options(3, 1, false)).await;
     assert_eq!(entries(), 1);
 }

@@ -20,7 +20,7 @@ use x509_ocsp::{
 use super::*;
 use crate::{
     Target, Verb,
-    external_call::DownloadError,
+    external_call::HttpError,
     x509::asn1::{self, element, sequence},
 };
 
@@ -108,7 +108,7 @@ fn set_responders(cluster: &mut TestCluster, responders: [Option<&Responder>; 2]
         let responder = responders[usize::from(request.url == "http://b.test")].as_ref();
         Ok(responder
             .ok_or_else(connection_refused)?
-            .respond(&request.post.as_ref().unwrap().1))
+            .respond(&request.body))
     });
 }
 
@@ -252,7 +252,7 @@ fn only_an_outage_fails_open() {
         }
     }
     let error = |status| Ok(vec![0x30, 3, 0x0a, 1, status]);
-    let rejected = DownloadError {
+    let rejected = HttpError {
         is_outage: false,
         ..connection_refused()
     };
@@ -321,7 +321,7 @@ fn a_query_hashes_the_name_as_the_issuer_encodes_it() {
     let responder = Responder::new(&ca, CertStatus::good());
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &unsorted);
     cluster.downloads = Box::new(move |download| {
-        let body = &download.post.as_ref().unwrap().1;
+        let body = &download.body;
         let requests = OcspRequest::from_der(body)
             .unwrap()
             .tbs_request
@@ -356,7 +356,7 @@ fn the_pki_engine_serves_as_a_responder() {
     // The mock cannot call the cluster, so a first login only records the query.
     let (sender, queries) = mpsc::channel();
     cluster.downloads = Box::new(move |download| {
-        sender.send(download.post.clone().unwrap().1).unwrap();
+        sender.send(download.body.to_vec()).unwrap();
         Err(connection_refused())
     });
     assert_fails(cluster.log_in("auth/cert/login", json!({})), "unreachable");

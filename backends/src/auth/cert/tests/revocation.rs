@@ -7,7 +7,7 @@ use rcgen::{
 use tenure_core::token::identify;
 
 use super::*;
-use crate::external_call::DownloadError;
+use crate::external_call::HttpError;
 
 const CRL: &str = "auth/cert/crls/prod";
 
@@ -51,7 +51,7 @@ fn crl_params(
 }
 
 /// Serves a file at every URL, and lets the mount refresh its CRLs.
-fn serve(cluster: &mut TestCluster, file: Result<Vec<u8>, DownloadError>) {
+fn serve(cluster: &mut TestCluster, file: Result<Vec<u8>, HttpError>) {
     cluster.downloads = Box::new(move |_| file.clone());
     cluster.advance_seconds(300);
     cluster.run_periodic("auth/cert");

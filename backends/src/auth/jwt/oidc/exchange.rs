@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     errors::external_unreachable,
-    external_call::{ExternalCall, ExternalResult, HttpsRequest},
+    external_call::{HttpMode, HttpsRequest, OutboundCall, Pending},
     request::Request,
 };
 
@@ -48,14 +48,13 @@ fn header(name: &str, value: impl Into<String>) -> (String, Zeroizing<String>) {
 fn send<'a>(
     request: &Request<'a>,
     mut outgoing: HttpsRequest,
-) -> Result<Option<(u16, &'a [u8])>, RequestError> {
+) -> Result<Option<(u16, &'a [u8])>, Pending> {
     outgoing.headers.push(header("user-agent", "tenure"));
-    Ok(
-        match request.call_external(ExternalCall::HttpOnce(outgoing))? {
-            ExternalResult::Https(status, body) => Some((*status, body.as_slice())),
-            _ => None,
-        },
-    )
+    let response = request.call_http(OutboundCall {
+        request: outgoing,
+        mode: HttpMode::AtMostOnce,
+    })?;
+    Ok((response.ok()).map(|response| (response.status, response.body.as_slice())))
 }
 
 /// Exchanges an authorization code for tokens.

@@ -1,7 +1,7 @@
 use tenure_core::state::{BackendRows, Store};
 
 use super::*;
-use crate::external_call::{ExternalCall, ExternalCalls};
+use crate::external_call::{ExternalCall, ExternalCalls, Planning};
 
 /// Plans a fetch of the default CRL once, and commits what it writes.
 fn plan_fetch(cluster: &mut TestCluster, calls: &ExternalCalls) -> Result<Crl, RequestError> {
@@ -17,9 +17,9 @@ fn plan_fetch(cluster: &mut TestCluster, calls: &ExternalCalls) -> Result<Crl, R
 
 fn fetch_is_slow_plan(cluster: &mut TestCluster) -> bool {
     let mut calls = ExternalCalls::default();
-    let has_stopped = plan_fetch(cluster, &calls).is_err();
+    let planning = calls.plan(|calls| plan_fetch(cluster, calls));
     assert!(calls.is_unauthenticated());
-    has_stopped && calls.take_pending() == Some(ExternalCall::SlowPlan)
+    matches!(planning, Planning::Suspended(ExternalCall::SlowPlan))
 }
 
 #[test]

@@ -2,6 +2,11 @@
 //! an external system's response. A handler only plans a request: it computes the writes and
 //! response without committing them. It stops at the first call without a result. The pipeline
 //! executes that call while it holds no snapshot of the state, then runs the handler again.
+//!
+//! A stopped plan has no result. [`ExternalCalls::plan`] discards whatever its handler returns, so
+//! the handler can neither turn [`Pending`] into a failure nor continue without the call.
+
+mod http;
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,10 +20,10 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
+pub use self::http::{Download, HttpError, HttpMode, HttpResponse, HttpResult, OutboundCall};
 use super::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
-    document::{DocumentRequest, DocumentResult},
     errors::UNREACHABLE,
     failed_logins::{FailedLogins, LoginAttempt},
     follow_up::FollowUp,
@@ -46,16 +51,8 @@ pub enum ExternalCall {
     /// Announces that the handler itself is slow. The request's later plans wait for a worker, and
     /// do not block other requests.
     SlowPlan,
-    /// An HTTPS request to an external system. It is retried, so it must be harmless to repeat.
-    Https(HttpsRequest),
-    /// Downloads a public document.
-    Download(Download),
-    /// A request that must not be repeated, such as one that redeems a code. It may use plain HTTP.
-    /// Runs only on the active node, because a standby's result is lost when it forwards the call.
-    HttpOnce(HttpsRequest),
-    /// Reads a JSON document through the node's cache. Runs only on the active node, so that a
-    /// standby forwards a login before it has audited any part of it.
-    Document(DocumentRequest),
+    /// An HTTP request.
+    Http(Box<OutboundCall>),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
@@ -71,14 +68,14 @@ impl ExternalCall {
     /// Returns whether only the active node may execute this call, because it acts for the whole
     /// cluster.
     pub fn is_for_active_node(&self) -> bool {
-        matches!(
-            self,
-            Self::Database(_)
-                | Self::Aws(_)
-                | Self::HttpOnce(_)
-                | Self::Document(_)
-                | Self::WriteIntent(_)
-        )
+        match self {
+            Self::Database(_) | Self::Aws(_) | Self::WriteIntent(_) => true,
+            Self::Http(call) => matches!(call.mode, HttpMode::AtMostOnce | HttpMode::Document(_)),
+            Self::Compute { .. }
+            | Self::ComputeParts { .. }
+            | Self::SlowPlan
+            | Self::ServiceAccount => false,
+        }
     }
 
     /// Returns whether this call's result also serves as the result of `other`.
@@ -90,34 +87,6 @@ impl ExternalCall {
             _ => self == other,
         }
     }
-}
-
-/// A request for a public document, such as a CRL. It carries no credentials, so it may use plain
-/// HTTP.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Download {
-    /// Names the document in logs, such as "a CRL".
-    pub description: &'static str,
-    /// The HTTP or HTTPS URL.
-    pub url: String,
-    /// The content type and body of a POST request, or `None` for a GET request.
-    pub post: Option<(&'static str, Vec<u8>)>,
-    /// The maximum size of the document.
-    pub bytes_max: usize,
-    /// The maximum number of retries.
-    pub retries: u32,
-    /// The time limit for all attempts together.
-    pub time_limit_ms: u64,
-}
-
-/// Why a download failed.
-#[derive(Clone, Debug)]
-pub struct DownloadError {
-    /// The error message.
-    pub problem: String,
-    /// Whether the server is unreachable, overloaded or failing. Otherwise it works, but rejected
-    /// the request or sent too large a document.
-    pub is_outage: bool,
 }
 
 /// A named function. The name lets two external calls be compared.
@@ -158,12 +127,8 @@ pub enum ExternalResult {
     ComputedParts(Vec<Output>),
     /// The handler may do its slow work.
     SlowPlanAllowed,
-    /// The status and body of an HTTPS response.
-    Https(u16, Zeroizing<Vec<u8>>),
-    /// The downloaded document, or why the download failed.
-    Downloaded(Result<Vec<u8>, DownloadError>),
-    /// A JSON document, or why it is unavailable.
-    Document(DocumentResult),
+    /// The response to an HTTP request, or why there is none.
+    Http(HttpResult),
     /// The result of a database call.
     Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.
@@ -172,8 +137,6 @@ pub enum ExternalResult {
     Aws(AwsOutcome),
     /// The intent record's data, as committed.
     IntentWritten(Secret<Vec<u8>>),
-    /// The external system is currently unreachable.
-    Unreachable,
 }
 
 impl IntentRecord {
@@ -181,6 +144,31 @@ impl IntentRecord {
     pub fn committed_result(&self) -> ExternalResult {
         ExternalResult::IntentWritten(self.data.clone())
     }
+}
+
+/// An external call has not run yet. This is not a failure: the handler returns it with `?`, and runs
+/// again once the result is available.
+#[derive(Debug)]
+#[must_use]
+pub struct Pending(());
+
+/// Lets `?` unwind a handler. [`ExternalCalls::plan`] discards the value, so it is visible only if a
+/// handler is run where no external call can be executed.
+impl From<Pending> for RequestError {
+    fn from(_: Pending) -> Self {
+        let message = "the request needs an external call, which is not possible here";
+        Self::new(ErrorKind::Unavailable, "INTERNAL", message)
+    }
+}
+
+/// How far a plan got.
+#[must_use]
+pub enum Planning<T> {
+    /// The plan had every external result that it needed, and returned this.
+    Finished(T),
+    /// The plan stopped at this call. Execute it, [add](ExternalCalls::add) its result, and plan
+    /// again.
+    Suspended(ExternalCall),
 }
 
 /// The name and content of a value that a request computes only once.
@@ -218,12 +206,25 @@ impl ExternalCalls {
         }
     }
 
+    /// Plans the request once, with the results obtained so far. Returns the plan's value only if it
+    /// did not stop at an external call.
+    pub fn plan<T>(&mut self, plan: impl FnOnce(&Self) -> T) -> Planning<T> {
+        // These belong to the previous plan.
+        *self.pending.get_mut() = None;
+        *self.follow_up.get_mut() = None;
+        self.log_warnings.get_mut().clear();
+        let value = plan(self);
+        match self.pending.get_mut().take() {
+            Some(call) => Planning::Suspended(call),
+            None => Planning::Finished(value),
+        }
+    }
+
     /// Returns the result of an external call.
     ///
     /// # Errors
-    /// Fails if the call has not run yet. The handler must return the error, and is run again once
-    /// the result is available.
-    pub fn call(&self, call: ExternalCall) -> Result<&ExternalResult, RequestError> {
+    /// The call has not run yet.
+    pub fn call(&self, call: ExternalCall) -> Result<&ExternalResult, Pending> {
         if let Some((_, result)) = self
             .completed
             .iter()
@@ -231,12 +232,10 @@ impl ExternalCalls {
         {
             return Ok(result);
         }
-        *self.pending.borrow_mut() = Some(call);
-        Err(RequestError::new(
-            ErrorKind::Unavailable,
-            "UNANSWERED",
-            "an external call is still pending",
-        ))
+        // A handler that continues past a pending call acts on a result that it does not have, so
+        // its later calls must not be executed.
+        self.pending.borrow_mut().get_or_insert(call);
+        Err(Pending(()))
     }
 
     /// Returns the result of a database call.
@@ -315,12 +314,6 @@ impl ExternalCalls {
         }
     }
 
-    /// Removes and returns the call at which the last plan stopped, regardless of what the handler
-    /// returned.
-    pub fn take_pending(&mut self) -> Option<ExternalCall> {
-        self.pending.get_mut().take()
-    }
-
     /// Returns whether the request is a login with guessable credentials.
     pub fn is_login_attempt(&self) -> bool {
         self.login_attempt.borrow().is_some()
@@ -346,5 +339,65 @@ impl ExternalCalls {
     /// Stores the result of an external call.
     pub fn add(&mut self, call: ExternalCall, result: ExternalResult) {
         self.completed.push((call, result));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        document::{DocumentKind, DocumentOptions},
+        errors::LOGIN_DENIED,
+    };
+
+    #[test]
+    fn handler_cannot_replace_or_ignore_a_pending_call() {
+        type Handler = fn(&ExternalCalls) -> Result<(), RequestError>;
+        const CALL: ExternalCall = ExternalCall::ServiceAccount;
+        let returns: Handler = |calls| Ok(calls.call(CALL).map(drop)?);
+        let replaces: Handler = |calls| calls.call(CALL).map(drop).map_err(|_| LOGIN_DENIED);
+        let ignores: Handler = |calls| calls.call(CALL).map(drop).or(Ok(()));
+        let falls_back: Handler = |calls| {
+            let result = calls.call(CALL);
+            result.or_else(|_| calls.call(ExternalCall::SlowPlan))?;
+            Ok(())
+        };
+        for handler in [returns, replaces, ignores, falls_back] {
+            let mut calls = ExternalCalls::default();
+            assert!(matches!(
+                calls.plan(handler),
+                Planning::Suspended(ExternalCall::ServiceAccount)
+            ));
+            calls.add(CALL, ExternalResult::ServiceAccount(None));
+            assert!(matches!(calls.plan(handler), Planning::Finished(Ok(()))));
+        }
+    }
+
+    #[test]
+    fn standby_sends_only_repeatable_requests_and_downloads() {
+        let document = DocumentOptions {
+            kind: DocumentKind {
+                name: "any",
+                check: |_, _| Ok(()),
+            },
+            cache: None,
+            refresh: false,
+        };
+        let download = Download {
+            description: "a CRL",
+            bytes_max: 1,
+            retries: 0,
+            time_limit_ms: 1,
+        };
+        for (mode, is_for_active_node) in [
+            (HttpMode::Repeatable, false),
+            (HttpMode::Download(download), false),
+            (HttpMode::AtMostOnce, true),
+            (HttpMode::Document(document), true),
+        ] {
+            let request = OutboundCall::document(String::new(), "", document).request;
+            let call = ExternalCall::Http(Box::new(OutboundCall { request, mode }));
+            assert_eq!(call.is_for_active_node(), is_for_active_node);
+        }
     }
 }
