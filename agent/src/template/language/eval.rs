@@ -28,7 +28,7 @@ struct Evaluator<'a> {
 
 /// Renders the template that is defined as `name`.
 pub(super) fn execute(pass: &RenderPass<'_>, name: &str, data: &Value) -> Result<String, String> {
-    let body = pass.program.bodies.get(name);
+    let body = pass.bodies.get(name);
     let body = body.ok_or_else(|| format!("template {name:?} is not defined"))?;
     let mut evaluator = Evaluator {
         pass,
@@ -263,7 +263,7 @@ impl Evaluator<'_> {
         };
         // As in Go, a chain that starts at a missing value is missing too, but a missing value in
         // the middle of a chain is an error. A secret that is not fetched yet is the former case.
-        if matches!(receiver, Value::Nil) && !self.pass.program.options.strict {
+        if matches!(receiver, Value::Nil) && !self.pass.options.strict {
             return Ok(Value::Nil);
         }
         let receiver = path
@@ -282,7 +282,7 @@ impl Evaluator<'_> {
         match (receiver.field(name), &receiver) {
             _ if !arguments.is_empty() => Err(format!("{name} is not a method but has arguments")),
             (Some(value), _) => Ok(value),
-            (None, Value::Map(_)) if self.pass.program.options.strict => {
+            (None, Value::Map(_)) if self.pass.options.strict => {
                 Err(format!("map has no entry for key: {name}"))
             }
             (None, Value::Map(map)) => Ok(map.zero_value()),

@@ -4,7 +4,7 @@
 use std::path::{Component, Path, PathBuf, absolute};
 
 use super::call::{Args, Function, FunctionResult, check_length, function, text};
-use super::pass::RenderPass;
+use super::pass::{ExtraFile, RenderPass};
 use super::{bytes, sources::is_within};
 
 pub(super) const FUNCTIONS: &[Function] = &[function(
@@ -15,22 +15,6 @@ pub(super) const FUNCTIONS: &[Function] = &[function(
      holds the flags `append` and `newline`, separated by a comma.",
     write_to_file,
 )];
-
-/// A file that a rendering writes besides its destination.
-pub struct ExtraFile {
-    /// The file.
-    pub path: PathBuf,
-    /// The owner's name or ID, or empty to keep the owner.
-    pub user: String,
-    /// The group's name or ID, or empty to keep the group.
-    pub group: String,
-    /// The permission bits.
-    pub mode: u32,
-    /// The text to write.
-    pub content: Vec<u8>,
-    /// Whether the text is added to the file's current content.
-    pub appends: bool,
-}
 
 /// Returns whether writing `path`, and creating its missing directories, touches nothing outside of
 /// `dir`.
@@ -50,7 +34,7 @@ fn stays_within(path: &Path, dir: &Path) -> bool {
 
 fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     let path = PathBuf::from(&*args.text(0)?);
-    let options = &pass.program.options;
+    let options = pass.options;
     if path.file_name().is_none() || Some(&path) == options.destination.as_ref() {
         return Err("the path must name a file other than the template's destination".to_owned());
     }

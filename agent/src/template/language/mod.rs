@@ -13,6 +13,7 @@ pub mod json;
 mod lists;
 mod names;
 mod numbers;
+mod options;
 mod pass;
 mod printf;
 mod regexes;
@@ -20,6 +21,7 @@ mod scratch;
 mod sources;
 mod sprig;
 mod strings;
+mod time;
 mod toml;
 mod value;
 mod yaml;
@@ -35,31 +37,14 @@ use gotmpl::parse::{ListNode, Pos};
 use tenure_core::types::UnixMillis;
 
 pub use self::bytes::to_text;
-pub use self::files::ExtraFile;
+pub use self::options::TemplateOptions;
 use self::pass::RenderPass;
-pub use self::pass::{FetchedValues, Query};
+pub use self::pass::{ExtraFile, FetchedValues, Query};
 pub(super) use self::sources::pem_encoded;
-pub use self::sprig::Time;
 pub(super) use self::sprig::clean_path;
+pub use self::time::Time;
 pub use self::value::{Entries, Map, Struct, Value};
 use crate::limits::TEMPLATE_BYTES_MAX;
-
-/// Options for parsing and evaluating a template.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TemplateOptions {
-    /// `left_delimiter`, replacing `{{`.
-    pub left: Option<String>,
-    /// `right_delimiter`.
-    pub right: Option<String>,
-    /// `error_on_missing_key`: a missing key is an error instead of `<no value>`.
-    pub strict: bool,
-    /// `function_denylist`: functions that it may not call. `*` matches any characters.
-    pub denied: Vec<String>,
-    /// `sandbox_path`: the only directory that `file` and `writeToFile` may use.
-    pub sandbox: Option<PathBuf>,
-    /// The file that the output goes to, if any.
-    pub destination: Option<PathBuf>,
-}
 
 /// A parsed template.
 pub struct Program {
@@ -113,8 +98,14 @@ impl Program {
 
     /// Renders the template with the values fetched so far.
     pub fn render(&self, fetched_values: &FetchedValues, now: UnixMillis) -> Rendering {
-        let pass = RenderPass::new(self, fetched_values, now);
-        let output = match eval::execute(&pass, &self.name, &Value::Nil) {
+        let pass = RenderPass::new(
+            &self.bodies,
+            &self.options,
+            eval::execute,
+            fetched_values,
+            now,
+        );
+        let output = match pass.execute(&self.name, &Value::Nil) {
             Ok(text) => Ok(bytes::from_text(&text)),
             Err(problem) => Err(format!(
                 "template: {}:{}: {problem}",

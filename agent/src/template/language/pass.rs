@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
+use gotmpl::parse::ListNode;
 use tenure_core::types::UnixMillis;
 
-use super::Program;
-use super::files::ExtraFile;
+use super::options::TemplateOptions;
 use super::value::{Entries, Map, Value};
 
 /// A value that a template requests. Identical queries are fetched once for all templates.
@@ -62,9 +62,31 @@ impl fmt::Debug for Query {
 /// The fetched values, by query.
 pub type FetchedValues = BTreeMap<Query, Value>;
 
+/// A file that a rendering writes besides its destination.
+pub struct ExtraFile {
+    /// The file.
+    pub path: PathBuf,
+    /// The owner's name or ID, or empty to keep the owner.
+    pub user: String,
+    /// The group's name or ID, or empty to keep the group.
+    pub group: String,
+    /// The permission bits.
+    pub mode: u32,
+    /// The text to write.
+    pub content: Vec<u8>,
+    /// Whether the text is added to the file's current content.
+    pub appends: bool,
+}
+
+/// Renders the template with a name. Functions reach the evaluator through this pointer, because the
+/// evaluator itself depends on the functions.
+type Execute = fn(&RenderPass<'_>, &str, &Value) -> Result<String, String>;
+
 /// One rendering of a template.
 pub(super) struct RenderPass<'a> {
-    pub program: &'a Program,
+    /// The main template and those that it defines, by name.
+    pub bodies: &'a BTreeMap<String, ListNode>,
+    pub options: &'a TemplateOptions,
     pub now: UnixMillis,
     pub scratch: Map,
     /// The line that is being executed.
@@ -77,14 +99,22 @@ pub(super) struct RenderPass<'a> {
     pub queries: RefCell<FetchedValues>,
     /// The files that `writeToFile` has requested.
     pub extra_files: RefCell<Vec<ExtraFile>>,
+    execute: Execute,
     fetched_values: &'a FetchedValues,
     modified_maps: RefCell<Vec<Map>>,
 }
 
 impl<'a> RenderPass<'a> {
-    pub fn new(program: &'a Program, fetched_values: &'a FetchedValues, now: UnixMillis) -> Self {
+    pub fn new(
+        bodies: &'a BTreeMap<String, ListNode>,
+        options: &'a TemplateOptions,
+        execute: Execute,
+        fetched_values: &'a FetchedValues,
+        now: UnixMillis,
+    ) -> Self {
         Self {
-            program,
+            bodies,
+            options,
             now,
             scratch: Map::default(),
             line: Cell::new(1),
@@ -93,9 +123,15 @@ impl<'a> RenderPass<'a> {
             missing_value_lines: RefCell::default(),
             queries: RefCell::default(),
             extra_files: RefCell::default(),
+            execute,
             fetched_values,
             modified_maps: RefCell::default(),
         }
+    }
+
+    /// Renders the template that is defined as `name`, as part of this rendering.
+    pub fn execute(&self, name: &str, data: &Value) -> Result<String, String> {
+        (self.execute)(self, name, data)
     }
 
     /// Records a query and returns its value, or nil if it has not been fetched yet. The value is a

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use tenure_core::go_time;
 use tenure_edge::config::expand_address_templates;
 
+use super::bytes;
 use super::call::{ANY, Args, Function, FunctionResult, function, list, text};
 use super::pass::{Query, RenderPass};
 use super::value::Value;
-use super::{bytes, eval};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -32,7 +32,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
             Ok(pass.query(Query::Certificate {
                 path: secret_path(args)?,
                 parameters: parameters(args)?,
-                destination: pass.program.options.destination.clone(),
+                destination: pass.options.destination.clone(),
             }))
         },
     ),
@@ -113,7 +113,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 2),
         "`executeTemplate \"name\" .`: renders a template created with `define`, and \
          returns the result as a string.",
-        |pass, args| text(eval::execute(pass, &args.text(0)?, args.value(1))?),
+        |pass, args| text(pass.execute(&args.text(0)?, args.value(1))?),
     ),
 ];
 
@@ -172,7 +172,7 @@ fn file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     if path.as_os_str().is_empty() {
         return text("");
     }
-    match &pass.program.options.sandbox {
+    match &pass.options.sandbox {
         Some(dir) if !is_within(&path, dir) => {
             Err(format!("{} is outside of sandbox_path", path.display()))
         }

@@ -10,9 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use base64::{Engine as _, alphabet};
 use data_encoding::BASE32;
 
+use crate::template::language::bytes::to_text;
 use crate::template::language::call::{Function, function, integer, text};
 use crate::template::language::encodings::decode_base64;
-use crate::template::language::to_text;
 
 /// Go's default cost.
 const BCRYPT_COST: u32 = 10;

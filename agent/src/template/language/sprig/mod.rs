@@ -13,4 +13,3 @@ pub(super) mod versions;
 pub(super) mod words;
 
 pub use self::paths::clean_path;
-pub use self::times::Time;

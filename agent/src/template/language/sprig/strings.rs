@@ -2,12 +2,12 @@
 
 use super::lists::element_strings;
 use crate::limits::TEMPLATE_BYTES_MAX;
+use crate::template::language::bytes::to_text;
 use crate::template::language::call::{
     ANY, Function, FunctionResult, check_length, function, list, text,
 };
 use crate::template::language::printf::quote;
 use crate::template::language::strings::{indented, join, split, to_strings};
-use crate::template::language::to_text;
 use crate::template::language::value::{Map, Value};
 
 pub(crate) const FUNCTIONS: &[Function] = &[

@@ -1,40 +1,13 @@
 //! Sprig functions for times and durations.
 
-use std::fmt;
-
 use tenure_core::go_time;
 use tenure_core::types::duration;
 use time::{Duration, OffsetDateTime, UtcOffset};
 
 use crate::template::language::call::{Args, Function, FunctionResult, function, integer, text};
 use crate::template::language::pass::RenderPass;
+use crate::template::language::time::Time;
 use crate::template::language::value::Value;
-
-/// A point in time, with the offset that it was written in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Time(OffsetDateTime);
-
-const RFC_3339: &str = "2006-01-02T15:04:05.999999999Z07:00";
-
-impl Time {
-    /// Parses an RFC 3339 timestamp.
-    pub fn from_rfc3339(text: &str) -> Option<Self> {
-        go_time::parse(text, RFC_3339).map(Self)
-    }
-
-    pub(crate) fn to_rfc3339(self) -> String {
-        go_time::format_time(self.0, RFC_3339)
-    }
-}
-
-impl fmt::Display for Time {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&go_time::format_time(
-            self.0,
-            "2006-01-02 15:04:05.999999999 -0700 MST",
-        ))
-    }
-}
 
 pub(crate) const FUNCTIONS: &[Function] = &[
     function("sprig_toDate", (2, 2), "`. | sprig_toDate \"2006-01-02\"`: parses a time with a Go layout. A time without an offset is in UTC.", |_, args| {
