@@ -27,9 +27,9 @@ const OVERDUE: Duration = Duration::from_millis(REVOCATION_BACKLOG_MS);
 
 #[derive(Default)]
 pub(super) struct BacklogCheck {
-    /// A revision, and the time at which this node had applied it. Tombstones (the records of
-    /// revocations that await cleanup) have a revision but no time. One at or below this revision
-    /// is at least as old as this mark.
+    /// A revision, and the time at which this node observed it as applied. A tombstone (a revocation
+    /// that awaits cleanup) records its revision but not its creation time. If its revision is not
+    /// greater than this one, it already existed at that time, which gives a minimum for its age.
     mark: Option<(u64, Instant)>,
     /// The last known number of irrevocable credentials. It is still reported while a recount is in
     /// progress.

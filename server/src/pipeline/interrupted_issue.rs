@@ -1,8 +1,9 @@
 //! Retries of a credential request whose first attempt was interrupted by a change of leader.
 //!
 //! The retry's transaction also revokes the first attempt's lease, so that attempt can no longer
-//! deliver its credential. The first attempt's request to the external system may still create the
-//! credential, so revoking it there keeps waiting for the creation deadline.
+//! deliver its credential. However, its request to the external system may still be in flight, and
+//! may create the credential after Tenure has tried to delete it. The revocation is therefore
+//! complete only once the first attempt's creation deadline has passed.
 
 use tenure_core::{
     dedupe::DedupeError,
