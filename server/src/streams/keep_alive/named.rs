@@ -173,15 +173,16 @@ where
     let request = Request::from_parts(metadata.clone(), extensions, call);
     match pipeline.call(request, CallOptions::default()).await {
         Ok(response) => Ok(Ok(response.into_inner().into_message()?)),
-        Err(error) if error.code() == Code::Unavailable && !affects_only_one(&error) => Err(error),
+        Err(error) if is_node_unavailable(&error) => Err(error),
         Err(error) => Ok(Err(error)),
     }
 }
 
-/// Returns whether the error affects only one token or lease: its external system is unreachable,
-/// or its expiry is not final yet.
-fn affects_only_one(error: &Status) -> bool {
-    [reason::SYSTEM_UNREACHABLE, reason::EXPIRY_PENDING].contains(&reason(error).as_str())
+/// Returns whether the error means that this node cannot serve the message. An unreachable external
+/// system and an expiry that is not final yet affect only one token or lease.
+fn is_node_unavailable(error: &Status) -> bool {
+    let affects_only_one = [reason::SYSTEM_UNREACHABLE, reason::EXPIRY_PENDING];
+    error.code() == Code::Unavailable && !affects_only_one.contains(&reason(error).as_str())
 }
 
 fn reason(error: &Status) -> String {
@@ -221,6 +222,25 @@ fn with_token(metadata: &MetadataMap, token: &str) -> Option<MetadataMap> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A renewal may still commit, so the client must keep the token and its leases and try again.
+    #[test]
+    fn pending_expiry_is_reported_per_token_and_lease_and_not_as_invalid() {
+        let pending = || Status::from(Error::expiry_pending());
+        assert_eq!(pending().code(), Code::Unavailable);
+        assert!(!is_node_unavailable(&pending()));
+        assert!(is_node_unavailable(&Error::no_active_node().into()));
+
+        let named = failed_renewal(&pending(), vec!["a".into()]);
+        assert_eq!(named.reason, "EXPIRY_PENDING");
+        let own = handle_stream_lease_error(pending(), vec!["a".into()]).unwrap();
+        for leases in [named.results, own] {
+            let results: Vec<_> = (leases.iter())
+                .map(|lease| (lease.lease_id.as_str(), lease.reason.as_str()))
+                .collect();
+            assert_eq!(results, [("a", "EXPIRY_PENDING")]);
+        }
+    }
 
     #[test]
     fn own_lease_errors_close_the_stream_only_for_invalid_token_or_message() {
