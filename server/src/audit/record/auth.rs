@@ -12,7 +12,7 @@ use super::{
     hashes::DeviceHasher,
     input::{AuditedRequest, ROOT},
 };
-use crate::operations::timestamp;
+use crate::operations::convert::timestamp;
 
 /// The token type recorded when there is no authenticated caller.
 pub(super) const DEFAULT_TOKEN_TYPE: &str = "default";
