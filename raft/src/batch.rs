@@ -224,6 +224,7 @@ impl Sequencer {
                     break queue.push(proposal, reply, now, time_ms)?;
                 }
             }
+            tenure_platform::reached("write waits for the backlog");
             progress.await;
         };
         if wakes_task {

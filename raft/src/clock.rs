@@ -22,8 +22,6 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rustix::time::{ClockId, clock_gettime};
-
 /// Differences up to this size are slewed. Beyond it, cluster time may jump forward.
 pub const SLEW_MAX_MS: u64 = 1_000;
 /// Differences up to this size are ignored as measurement noise.
@@ -44,7 +42,7 @@ pub trait WallClock: Send + Sync + 'static {
 
     /// Returns a monotonic time that includes suspend (`CLOCK_BOOTTIME`).
     fn boottime(&self) -> Duration {
-        read_clock(ClockId::Boottime)
+        tenure_platform::clock::boottime()
     }
 }
 
@@ -58,20 +56,6 @@ impl WallClock for SystemClock {
             .unwrap_or_default();
         millis(since)
     }
-}
-
-/// Returns the machine's total suspend time (`CLOCK_BOOTTIME` minus `CLOCK_MONOTONIC`). If it grows
-/// during a lease read, the leader lease may have expired unnoticed.
-pub fn total_suspend_time() -> Duration {
-    read_clock(ClockId::Boottime).saturating_sub(read_clock(ClockId::Monotonic))
-}
-
-fn read_clock(id: ClockId) -> Duration {
-    let time = clock_gettime(id);
-    Duration::new(
-        u64::try_from(time.tv_sec).unwrap_or(0),
-        u32::try_from(time.tv_nsec).unwrap_or(0),
-    )
 }
 
 fn millis(duration: Duration) -> u64 {

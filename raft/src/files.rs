@@ -6,8 +6,9 @@ use std::{
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
     path::Path,
-    thread::JoinHandle,
 };
+
+use tenure_platform::blocking::{Thread, spawn_thread};
 
 /// The mode of new directories: accessible only to the owner.
 const DIR_MODE: u32 = 0o700;
@@ -31,6 +32,11 @@ pub struct DiskSpace {
 
 /// Returns the space on a path's file system. May block.
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
+    // The real figures would differ between two runs of a simulation.
+    if tenure_platform::is_simulated() {
+        let (free, total) = (1 << 39, 1 << 40);
+        return Ok(DiskSpace { free, total });
+    }
     let stat = rustix::fs::statvfs(path)?;
     Ok(DiskSpace {
         free: stat.f_bavail.saturating_mul(stat.f_frsize),
@@ -133,13 +139,11 @@ pub fn remove_dir_if_exists(path: &Path) -> io::Result<()> {
 /// task that dropped the last handle. After a failure, the next start removes the leftover files.
 pub fn clean_up_in_background(
     cleanup: impl FnOnce() -> io::Result<()> + Send + 'static,
-) -> Option<JoinHandle<()>> {
+) -> Option<Thread> {
     let report = |error: io::Error| {
         tracing::warn!(%error, "failed to remove obsolete files; the next start removes them");
     };
-    let spawned = std::thread::Builder::new()
-        .name("raft-clean-up".into())
-        .spawn(move || cleanup().unwrap_or_else(report));
+    let spawned = spawn_thread("raft-clean-up", move || cleanup().unwrap_or_else(report));
     spawned.map_err(report).ok()
 }
 

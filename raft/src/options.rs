@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy, raft::linearizable_read::LinearizerOption};
+use tenure_platform::is_simulated;
 
 /// Default log growth, in bytes, that triggers a snapshot. A restart replays at most about this
 /// much (roughly one second of work), and small records do not cause constant checkpoints.
@@ -112,7 +113,8 @@ pub fn raft_config(
         // Entries differ in size by orders of magnitude: `Node` triggers snapshots by bytes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: trailing_entries,
-        purge_batch_size: 256,
+        // A simulation writes too few entries to fill a batch.
+        purge_batch_size: if is_simulated() { 1 } else { 256 },
         // openraft uses this only to decide when a new learner has caught up. `LOG_BYTES_MAX`
         // bounds the lag of a follower.
         replication_lag_threshold: 50_000,

@@ -10,13 +10,14 @@ use std::{
 };
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver};
+use tenure_platform::{clock::total_suspend_time, pause_point, reached};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
 };
 
 use crate::{
-    clock::{ClusterClock, total_suspend_time},
+    clock::ClusterClock,
     options::{Timing, lease_read, quorum_read},
     peers::Peers,
     state::{State, StateError, StateMachine},
@@ -180,7 +181,9 @@ impl Reads {
             return Err(ReadError::NoLeader);
         }
         self.clock.advance_to(point.time_ms);
+        pause_point("read confirmed").await;
         if self.state.applied().index < point.index {
+            reached("read waits for apply");
             let mut applied = self.state.watch_applied();
             timeout_at(deadline, applied.wait_for(|now| now.index >= point.index))
                 .await

@@ -4,6 +4,7 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, FlushOptions,
     InfoLogger, LogLevel, Options, WriteOptions,
 };
+use tenure_platform::is_simulated;
 
 const MIB: usize = 1 << 20;
 /// Default size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
@@ -25,6 +26,10 @@ const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
 /// table file that has a dense run of deleted rows. Otherwise scans of a prefix would stay slow
 /// after many keys under it were written and deleted.
 const TOMBSTONES_MAX: usize = 2_048;
+/// Makes a simulation's databases cheap to open and close, and their files equally long on every
+/// machine.
+const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdown=true;\
+                                 max_file_opening_threads=1;db_host_id=simulation";
 
 /// Returns the options for the log database.
 pub fn log_options() -> Result<Options, rocksdb::Error> {
@@ -51,7 +56,7 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     // No bloom filter: entries are read in order, and lookups rarely miss.
     table.set_block_size(32 << 10);
     options.set_block_based_table_factory(&table);
-    Ok(options)
+    Ok(adapt_to_simulation(options))
 }
 
 /// Returns the options for the state database. All generations share `cache`, so that a snapshot
@@ -83,7 +88,7 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
     options.set_block_based_table_factory(&table);
-    Ok(options)
+    Ok(adapt_to_simulation(options))
 }
 
 /// Returns the options for inspecting a snapshot directory, read-only.
@@ -132,20 +137,23 @@ pub fn flush_now() -> FlushOptions {
     flush
 }
 
-/// Returns options for a flush that runs in the background.
+/// Returns options for a flush that runs in the background, except in a simulation.
 pub fn flush_in_background() -> FlushOptions {
     let mut flush = FlushOptions::default();
-    flush.set_wait(false);
+    flush.set_wait(is_simulated());
     flush
 }
 
 fn common_options() -> Result<Options, rocksdb::Error> {
     // The crate has no setters for these options. Parse them before setting any other: parsing
     // returns a copy of the options, which would not keep an already set logger or cache alive.
-    let mut options = Options::default().get_options_from_string(format!(
-        "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX};\
-         memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
-    ))?;
+    let mut options = Options::default().get_options_from_string(match is_simulated() {
+        true => SIMULATED_OPTIONS.to_owned(),
+        false => format!(
+            "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX};\
+             memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
+        ),
+    })?;
     options.create_if_missing(true);
     // Verify checksums on every read, and stop writes after a background error.
     options.set_paranoid_checks(true);
@@ -174,6 +182,17 @@ fn common_options() -> Result<Options, rocksdb::Error> {
         },
     ));
     Ok(options)
+}
+
+/// In a simulation, keeps RocksDB from flushing or compacting by itself. Its threads would otherwise
+/// decide what a crash loses and how large a snapshot is.
+fn adapt_to_simulation(mut options: Options) -> Options {
+    if is_simulated() {
+        options.set_disable_auto_compactions(true);
+        options.set_write_buffer_size(1024 * MIB);
+        options.set_memtable_prefix_bloom_ratio(0.0);
+    }
+    options
 }
 
 fn table_options(cache: &Cache) -> BlockBasedOptions {

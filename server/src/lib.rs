@@ -29,4 +29,4 @@ pub mod state;
 pub mod streams;
 pub mod telemetry;
 
-pub use run::{Dev, DevReady, RunError, dev, serve};
+pub use run::{Dev, DevReady, RunError, dev, serve, serve_until};

@@ -9,7 +9,7 @@ impl Random for SystemRandom {
     fn fill(&mut self, bytes: &mut [u8]) {
         // Returning without random bytes would make keys and tokens guessable. aws-lc fails only if
         // the operating system's source does.
-        if aws_lc_rs::rand::fill(bytes).is_err() {
+        if tenure_platform::fill_random(bytes).is_err() {
             tracing::error!("failed to get random bytes from the operating system; aborting");
             std::process::abort();
         }

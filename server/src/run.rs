@@ -16,11 +16,11 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use futures_util::future::LocalBoxFuture;
 use tenure_edge::{
     config::Environment,
     process,
-    signals::Signals,
-    telemetry::{LogHandle, Metrics, install_logs},
+    telemetry::{Metrics, install_logs},
 };
 use tenure_raft::node::Node;
 use tokio::{task::JoinSet, time::timeout};
@@ -32,7 +32,7 @@ use self::{
     listen::listen,
     reload::Reloader,
     settings::{cap_connections, node_config, ttl_config},
-    signals::until_stopped,
+    signals::{Control, Listening, until_stopped},
 };
 pub use self::{
     dev::{Dev, DevReady},
@@ -91,6 +91,17 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
     with_runtime(temporary_data, run(config, Vec::new(), Some(dev)))
 }
 
+/// Runs a server on the caller's runtime until `stop` is cancelled. It installs no signal handlers
+/// or logger, so several can share a process, as in the simulator. The future is boxed so that it is
+/// compiled once, in this crate.
+pub fn serve_until(
+    config: Config,
+    stop: CancellationToken,
+) -> LocalBoxFuture<'static, Result<(), RunError>> {
+    let metrics = Arc::new(Metrics::new());
+    Box::pin(run_server(config, None, metrics, Control::Token(stop)))
+}
+
 /// Runs `main` on a new runtime. `data` is dropped last, because a store that is still closing
 /// would report its files as missing.
 fn with_runtime(
@@ -122,7 +133,11 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
         tracing::warn!("{warning}");
     }
     let logs = Arc::new(logs);
-    let result = run_server(config, paths, dev, metrics, Arc::clone(&logs)).await;
+    let control = Control::Signals {
+        paths,
+        logs: Arc::clone(&logs),
+    };
+    let result = run_server(config, dev, metrics, control).await;
     if let Err(error) = &result {
         tracing::error!(%error, "server is exiting with an error");
     }
@@ -132,10 +147,9 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
 
 async fn run_server(
     config: Config,
-    paths: Vec<PathBuf>,
     dev: Option<Dev>,
     metrics: Arc<Metrics>,
-    logs: Arc<LogHandle>,
+    control: Control,
 ) -> Result<(), RunError> {
     let ttl = ttl_config(&config)?;
     let keys = Arc::new(Keys::default());
@@ -226,10 +240,7 @@ async fn run_server(
     });
 
     // From here on, a signal triggers a graceful shutdown.
-    let signals = Signals::listen().map_err(|source| RunError::Io {
-        what: "install signal handlers",
-        source,
-    })?;
+    let control = control.listen()?;
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let listeners = listen(&config, &services, &node, &metrics, &stop, &mut tasks).await?;
@@ -325,20 +336,32 @@ async fn run_server(
         dev::set_up(&sealer, &pipeline, &config, dev).await?;
     }
 
-    let mut reload = Reloader {
-        paths,
-        config,
-        logs,
-        state,
-        listeners,
-        audit,
+    let (result, listeners) = match control {
+        Listening::Signals(signals, paths, logs) => {
+            let mut reload = Reloader {
+                paths,
+                config,
+                logs,
+                state,
+                listeners,
+                audit,
+            };
+            let result = until_stopped(signals, &node, &mut reload).await;
+            (result, reload.listeners)
+        }
+        Listening::Token(token) => {
+            let failed = token.run_until_cancelled(node.stopped()).await;
+            (
+                failed.map_or(Ok(()), |()| Err(RunError::Stopped)),
+                listeners,
+            )
+        }
     };
-    let result = until_stopped(signals, &node, &mut reload).await;
     tracing::info!("server is shutting down");
     // Transfer leadership first, while peers and clients are still served. Then drain requests.
     let _ = timeout(LEADERSHIP_TRANSFER_TIMEOUT, node.transfer_leadership(None)).await;
     services.streams.close();
-    let listeners = reload.listeners.into_iter().map(RunningListener::close);
+    let listeners = listeners.into_iter().map(RunningListener::close);
     let listeners: Vec<_> = listeners.collect();
     stop.cancel();
     for listener in listeners {

@@ -231,7 +231,7 @@ where
         };
         if let Either::Left(tcp) = &stream {
             // Disable Nagle's algorithm for small messages. A failure affects only latency.
-            let _ = tcp.set_nodelay(true);
+            let _ = tcp.os_socket().map(|socket| socket.set_nodelay(true));
             info.local = tcp.local_addr().ok();
         }
         if self.proxies.protocol != ProxyProtocol::Off

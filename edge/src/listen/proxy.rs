@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use proxy_header::{ParseConfig, ProxyHeader};
+use tenure_platform::net::TcpStream;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
 use crate::config::{ForwardedFor, ProxyProtocol, ProxyTrust};
 use crate::limits::{PROXY_HEADER_BYTES_MAX, PROXY_HEADER_POLL_MS};

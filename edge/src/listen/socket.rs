@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::io::Errno;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixSocket, UnixStream};
+use tenure_platform::net::{TcpListener, TcpStream};
+use tokio::net::{TcpSocket, UnixListener, UnixSocket, UnixStream};
 use tokio_util::either::Either;
 
 use crate::config::{ListenAddress, UnixAddress};
@@ -42,7 +43,7 @@ impl Socket {
     pub async fn bind(address: &ListenAddress) -> Result<(Self, ListenAddress)> {
         match address {
             ListenAddress::Tcp(address) => {
-                let tcp = bind_tcp(*address)?;
+                let tcp = TcpListener::bind_with(*address, bind_tcp)?;
                 let bound = ListenAddress::Tcp(tcp.local_addr()?);
                 Ok((Self::Tcp(tcp), bound))
             }
@@ -69,10 +70,7 @@ impl Socket {
     /// Duplicates the socket's file descriptor.
     pub fn try_clone(&self) -> Result<Self> {
         Ok(match self {
-            Self::Tcp(tcp) => {
-                let fd = tcp.as_fd().try_clone_to_owned()?;
-                Self::Tcp(TcpListener::from_std(fd.into())?)
-            }
+            Self::Tcp(tcp) => Self::Tcp(tcp.try_clone()?),
             Self::Unix(unix, file) => {
                 let fd = unix.as_fd().try_clone_to_owned()?;
                 Self::Unix(UnixListener::from_std(fd.into())?, Arc::clone(file))
@@ -99,7 +97,7 @@ fn with_ipv4_fallback(address: SocketAddr, open_ipv6: impl FnOnce() -> Result<()
     (Ipv4Addr::UNSPECIFIED, address.port()).into()
 }
 
-fn bind_tcp(address: SocketAddr) -> Result<TcpListener> {
+fn bind_tcp(address: SocketAddr) -> Result<tokio::net::TcpListener> {
     let address = bindable_address(address);
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
+use tenure_platform::blocking::{self, BlockingSender, spawn_blocking};
 use tenure_proto::internal::{BackupHeader, BackupRecord};
-use tokio::{runtime::Handle, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::format::{Encoder, RECORDS_TAG};
@@ -26,7 +26,7 @@ pub enum SaveError {
     Interrupted,
 }
 
-type FrameSender = mpsc::Sender<Bytes>;
+type FrameSender = BlockingSender<Bytes>;
 
 /// Streams a view's records as a backup file, one frame at a time. An interrupted backup is
 /// detectable because it lacks the end frame. `guard` is dropped together with the view, even if
@@ -51,11 +51,10 @@ pub fn save_with_idle_timeout<T: Send + 'static>(
     cluster_id: [u8; 16],
     guard: T,
 ) -> impl Stream<Item = Result<Bytes, SaveError>> + Send + Unpin + use<T> {
-    let (frames, queue) = mpsc::channel(BACKUP_FRAMES_QUEUED);
-    let runtime = Handle::current();
-    let sending = tokio::task::spawn_blocking(move || {
+    let (frames, queue) = blocking::channel(BACKUP_FRAMES_QUEUED);
+    let sending = spawn_blocking(move || {
         let _guard = guard;
-        send_all(&view, cluster_id, idle_timeout, &frames, &runtime)
+        send_all(&view, cluster_id, idle_timeout, &frames)
     });
     // Append the error after the frames instead of queuing it. A full queue would drop it, and the
     // stream would appear to end normally.
@@ -87,14 +86,10 @@ fn send_all(
     cluster_id: [u8; 16],
     idle_timeout: Duration,
     frames: &FrameSender,
-    runtime: &Handle,
 ) -> Result<(), StopReason> {
     let send = |frame: Bytes| {
-        let sent = timeout(idle_timeout, frames.send(frame));
-        match runtime.block_on(sent) {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(StopReason::ReceiverGone),
-        }
+        let sent = frames.send(frame, Some(idle_timeout));
+        sent.map_err(|_| StopReason::ReceiverGone)
     };
     let header = BackupHeader {
         cluster_id: Bytes::copy_from_slice(&cluster_id),

@@ -11,6 +11,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use tenure_platform::{reached, report_queue_size};
 use tenure_proto::internal as wire;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -226,6 +227,7 @@ impl Queue {
         batch.time_ms = self.time_ms;
         batch.load.add(txn.lane, bytes);
         self.load.add(txn.lane, bytes);
+        report_queue_size("sequencer backlog bytes", || self.load.bytes());
         batch.is_dependent |= basis.is_some_and(|basis| basis.depends_on.is_some());
         batch.transactions.push(Queued {
             ops,
@@ -255,6 +257,7 @@ impl Queue {
             return Err(SubmitError::Expired.into());
         }
         if (txn.valid_until_ms).is_some_and(|until| until <= self.time_ms) {
+            reached("transaction sequenced after an expiry that it depends on");
             return Err(Rejection::Conflict(Conflict {
                 newest: self.applied,
                 key: None,

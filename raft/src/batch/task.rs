@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesOrdered};
 use openraft::{Raft, impls::ProgressResponder};
 use prost::Message;
+use tenure_platform::{pause_point, reached};
 use tenure_proto::internal as wire;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -40,6 +41,7 @@ impl SequencerTask {
             let due = match step {
                 Step::Propose(batch) => {
                     self.queue.progress.notify_waiters();
+                    pause_point("sequencer took a batch").await;
                     if !self.propose(batch).await {
                         stop.cancel();
                     }
@@ -51,13 +53,16 @@ impl SequencerTask {
                 biased;
                 () = stop.cancelled() => {}
                 Some(applied) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                    pause_point("sequencer sent replies").await;
                     if applied {
                         let rows = self.queue.lock().mark_applied();
                         self.queue.progress.notify_waiters();
                         drop(rows);
+                        pause_point("sequencer released uncommitted rows").await;
                     } else {
                         // The next revision is unknown, and queued transactions may have read the
                         // entry's writes.
+                        reached("proposed entry failed");
                         stop.cancel();
                     }
                 }
@@ -66,6 +71,7 @@ impl SequencerTask {
             }
         }
         drop(quiesced);
+        pause_point("sequencer stopped").await;
         self.queue.lock().close();
         self.queue.progress.notify_waiters();
         while self.in_flight.next().await.is_some() {}
@@ -90,6 +96,7 @@ impl SequencerTask {
             proposed.entries += 1;
             for (queued, revision) in batch.transactions.into_iter().zip(batch.first_revision..) {
                 if queued.is_abandoned(now) {
+                    reached("abandoned transaction dropped");
                     let _ = queued.reply.send(Err(SubmitError::Expired));
                     // An empty transaction keeps the revisions of the following ones.
                     command.transactions.push(wire::Transaction::default());
@@ -124,7 +131,7 @@ impl SequencerTask {
 /// source fails.
 pub(crate) fn first_restored_revision(revision: Revision) -> Option<Revision> {
     let mut random = [0; 8];
-    aws_lc_rs::rand::fill(&mut random).ok()?;
+    tenure_platform::fill_random(&mut random).ok()?;
     let random_offset = u64::from_le_bytes(random) % RESTORE_REVISION_GAP;
     Some(revision.saturating_add(RESTORE_REVISION_GAP + random_offset))
 }

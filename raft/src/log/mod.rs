@@ -22,13 +22,13 @@ mod tests;
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering, mpsc},
-    thread::JoinHandle,
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use rocksdb::WriteBatch;
+use tenure_platform::blocking::{JobSender, Thread};
 use tokio::sync::oneshot;
 
 use self::{inner::Inner, sync::Job};
@@ -40,8 +40,8 @@ use crate::{
 
 /// A handle to the sync thread. The thread exits when this is stopped or dropped.
 struct SyncHandle {
-    jobs: mpsc::Sender<Job>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    jobs: JobSender<Job>,
+    thread: Mutex<Option<Thread>>,
 }
 
 impl SyncHandle {
@@ -239,7 +239,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: openraft::OptionalSend,
     {
         let last = self.write_entries(entries.into_iter().collect())?;
-        if let Err(mpsc::SendError(job)) = self.sync.jobs.send(Job::Append {
+        if let Err(job) = self.sync.jobs.send(Job::Append {
             last,
             done: callback,
         }) {

@@ -4,10 +4,11 @@
 use std::{
     io,
     path::Path,
-    sync::{Arc, Mutex, atomic::AtomicU64, mpsc},
+    sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
 use rocksdb::DB;
+use tenure_platform::blocking::{job_queue, spawn_worker};
 use tenure_proto::internal;
 use thiserror::Error;
 
@@ -114,11 +115,9 @@ impl LogStore {
             appended_bytes: AtomicU64::new(bytes),
             sync_timer: SyncTimer::default(),
         });
-        let (jobs, queue) = mpsc::channel();
+        let (jobs, queue) = job_queue();
         let worker = SyncThread::new(Arc::clone(&inner), marker, queue);
-        let thread = std::thread::Builder::new()
-            .name("raft-log-sync".into())
-            .spawn(move || worker.run())?;
+        let thread = spawn_worker("raft-log-sync", worker.run())?;
         Ok(Self {
             inner,
             sync: Arc::new(SyncHandle {

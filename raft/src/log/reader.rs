@@ -16,6 +16,7 @@ use openraft::{
     storage::{LeaderBoundedStreamError, RaftLogReader},
     type_config::alias::LeaderIdOf,
 };
+use tenure_platform::blocking::spawn_blocking;
 
 use super::{Inner, keys};
 use crate::{
@@ -48,7 +49,7 @@ impl LogReader {
             }
         }
         let inner = Arc::clone(&self.inner);
-        tokio::task::spawn_blocking(move || read_disk(&inner, range, bytes_max))
+        spawn_blocking(move || read_disk(&inner, range, bytes_max))
             .await
             .map_err(io::Error::other)?
     }

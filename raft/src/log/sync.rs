@@ -4,16 +4,19 @@
 //!
 //! After a failed fsync it rejects every job: the disk's content is unknown, and a retry could
 //! report success for bytes that were dropped.
+//!
+//! The functions are `async` only so that the simulator can run them as a task. On the real thread
+//! they block and never suspend.
 
-use std::{
-    io,
-    sync::{Arc, mpsc},
-    time::Instant,
-};
+use std::{io, sync::Arc, time::Instant};
 
 use openraft::storage::IOFlushed;
 use prost::Message;
 use rocksdb::WriteBatch;
+use tenure_platform::{
+    blocking::{JobReceiver, simulated_fsync},
+    reached,
+};
 use tokio::sync::oneshot;
 
 use super::{Inner, keys};
@@ -71,7 +74,7 @@ impl Job {
 pub(super) struct SyncThread {
     inner: Arc<Inner>,
     marker: Marker,
-    queue: mpsc::Receiver<Job>,
+    queue: JobReceiver<Job>,
     /// The first failure. Never cleared.
     failed: Option<String>,
 }
@@ -86,7 +89,7 @@ struct SyncBatch {
 }
 
 impl SyncThread {
-    pub fn new(inner: Arc<Inner>, marker: Marker, queue: mpsc::Receiver<Job>) -> Self {
+    pub fn new(inner: Arc<Inner>, marker: Marker, queue: JobReceiver<Job>) -> Self {
         Self {
             inner,
             marker,
@@ -95,20 +98,20 @@ impl SyncThread {
         }
     }
 
-    pub fn run(mut self) {
-        while let Ok(first) = self.queue.recv() {
+    pub async fn run(mut self) {
+        while let Some(first) = self.queue.recv().await {
             let (batch, exclusive_job) = self.collect_batch(first);
-            self.sync_batch(batch);
+            self.sync_batch(batch).await;
             match exclusive_job {
                 None => {}
                 Some(Job::Stop) => return,
-                Some(job) => self.run_exclusive(job),
+                Some(job) => self.run_exclusive(job).await,
             }
         }
     }
 
     /// Drains the queue up to the first job that cannot share an fsync.
-    fn collect_batch(&self, first: Job) -> (SyncBatch, Option<Job>) {
+    fn collect_batch(&mut self, first: Job) -> (SyncBatch, Option<Job>) {
         let mut batch = SyncBatch::default();
         let mut next = Some(first);
         while let Some(job) = next.take() {
@@ -124,18 +127,20 @@ impl SyncThread {
                 other => return (batch, Some(other)),
             }
             if batch.appends.len() + batch.votes.len() < LOG_SYNC_JOBS_MAX {
-                next = self.queue.try_recv().ok();
+                next = self.queue.try_recv();
             }
         }
         (batch, None)
     }
 
     /// Fsyncs once, updates the marker, and then replies.
-    fn sync_batch(&mut self, batch: SyncBatch) {
+    async fn sync_batch(&mut self, batch: SyncBatch) {
         if batch.appends.is_empty() && batch.votes.is_empty() {
             return;
         }
-        let result = self.run_unless_failed(|thread| thread.make_durable(&batch));
+        let result = self
+            .run_unless_failed(async |thread| thread.make_durable(&batch).await)
+            .await;
         for done in batch.appends {
             done.io_completed(clone_result(&result));
         }
@@ -144,7 +149,7 @@ impl SyncThread {
         }
     }
 
-    fn make_durable(&mut self, batch: &SyncBatch) -> io::Result<()> {
+    async fn make_durable(&mut self, batch: &SyncBatch) -> io::Result<()> {
         if let Some(vote) = &batch.vote {
             let bytes = codec::vote_to_proto(vote).encode_to_vec();
             self.inner
@@ -160,7 +165,8 @@ impl SyncThread {
         self.sync(Mark {
             last: batch.last.or(mark.last),
             vote: batch.vote.or(mark.vote),
-        })?;
+        })
+        .await?;
         if !batch.appends.is_empty() {
             fail::fail_point!("append::after_sync");
         }
@@ -183,22 +189,28 @@ impl SyncThread {
     }
 
     /// Fsyncs the log before the marker, so that the marker is never ahead.
-    fn sync(&mut self, mark: Mark) -> io::Result<()> {
+    async fn sync(&mut self, mark: Mark) -> io::Result<()> {
         self.inner.sync_timer.set(Some(Instant::now()));
-        let result = self
-            .inner
-            .db
-            .flush_wal(true)
-            .map_err(io::Error::other)
-            .and_then(|()| self.marker.set(mark));
+        simulated_fsync().await;
+        let result = match self.inner.db.flush_wal(true) {
+            Ok(()) => self.set_marker(mark).await,
+            Err(error) => Err(io::Error::other(error)),
+        };
         self.inner.sync_timer.set(None);
         result
     }
 
-    fn run_exclusive(&mut self, job: Job) {
+    async fn set_marker(&mut self, mark: Mark) -> io::Result<()> {
+        simulated_fsync().await;
+        self.marker.set(mark)
+    }
+
+    async fn run_exclusive(&mut self, job: Job) {
         match job {
             Job::Truncate { keep, done } => {
-                let result = self.run_unless_failed(|thread| thread.truncate(keep));
+                let result = self
+                    .run_unless_failed(async |thread| thread.truncate(keep).await)
+                    .await;
                 reply(done, result);
             }
             Job::Purge {
@@ -206,7 +218,9 @@ impl SyncThread {
                 beyond_end,
                 done,
             } => {
-                let result = self.run_unless_failed(|thread| thread.purge(upto, beyond_end));
+                let result = self
+                    .run_unless_failed(async |thread| thread.purge(upto, beyond_end).await)
+                    .await;
                 reply(done, result);
             }
             Job::MarkReverted { acknowledged, done } => {
@@ -214,7 +228,9 @@ impl SyncThread {
                     last: Some(acknowledged),
                     ..self.marker.mark()
                 };
-                let result = self.run_unless_failed(|thread| thread.sync(mark));
+                let result = self
+                    .run_unless_failed(async |thread| thread.sync(mark).await)
+                    .await;
                 self.failed = Some("the log has lost acknowledged entries".to_owned());
                 reply(done, result);
             }
@@ -225,7 +241,7 @@ impl SyncThread {
     /// Truncates the log. The marker is lowered first, so a crash in between leaves a log that is
     /// ahead of the marker, which is safe. The truncation needs no fsync, because the write-ahead
     /// log orders it before later appends.
-    fn truncate(&mut self, keep: Option<LogId>) -> io::Result<()> {
+    async fn truncate(&mut self, keep: Option<LogId>) -> io::Result<()> {
         let next = keep.map_or(0, |keep| keep.index() + 1);
         if self
             .inner
@@ -236,9 +252,10 @@ impl SyncThread {
             return Ok(());
         }
         fail::fail_point!("truncate::before");
+        reached("log truncated");
         let mark = self.marker.mark();
         if mark.last.is_some_and(|last| last.index() >= next) {
-            self.marker.set(Mark { last: keep, ..mark })?;
+            self.set_marker(Mark { last: keep, ..mark }).await?;
         }
         let mut batch = WriteBatch::default();
         batch.delete_range(keys::entry(next).as_slice(), keys::ENTRIES_END);
@@ -254,11 +271,11 @@ impl SyncThread {
 
     /// Completes a purge. If the purge point is beyond the end of the log (after a snapshot
     /// install), the marker advances to it.
-    fn purge(&mut self, upto: LogId, beyond_end: bool) -> io::Result<()> {
+    async fn purge(&mut self, upto: LogId, beyond_end: bool) -> io::Result<()> {
         // Deleting files is immediate and permanent, so the purge point must be durable first.
         let mark = self.marker.mark();
         let last = if beyond_end { Some(upto) } else { mark.last };
-        self.sync(Mark { last, ..mark })?;
+        self.sync(Mark { last, ..mark }).await?;
         // Drop whole files without waiting for a compaction. Unlike `delete_range`, this call
         // includes its end key.
         self.inner
@@ -270,18 +287,19 @@ impl SyncThread {
         let flushed = self.inner.db.flush_opt(&rocks::flush_in_background());
         flushed.map_err(io::Error::other)?;
         fail::fail_point!("purge::after");
+        reached("log purged");
         Ok(())
     }
 
     /// Runs `operation` unless an earlier job failed. Any failure is permanent.
-    fn run_unless_failed(
+    async fn run_unless_failed(
         &mut self,
-        operation: impl FnOnce(&mut Self) -> io::Result<()>,
+        operation: impl AsyncFnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         if let Some(failure) = &self.failed {
             return Err(io::Error::other(failure.clone()));
         }
-        let result = operation(self);
+        let result = operation(self).await;
         if let Err(error) = &result {
             tracing::error!(%error, "failed to write the Raft log; this node must be restarted");
             self.failed = Some(format!("an earlier log write failed: {error}"));

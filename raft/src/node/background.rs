@@ -5,6 +5,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{ServerState, async_runtime::watch::WatchReceiver};
+use tenure_platform::pause_point;
 use tenure_proto::internal as wire;
 use tokio::{
     sync::broadcast::error::RecvError,
@@ -89,11 +90,13 @@ impl Node {
             if active_term.is_some_and(|term| !leadership.is_leader || term != leadership.term) {
                 self.deactivate();
             }
+            pause_point("leadership change seen").await;
             self.shared.leadership.send_if_modified(|known| {
                 let changed = *known != leadership;
                 *known = leadership;
                 changed
             });
+            pause_point("leadership published").await;
             if metrics.changed().await.is_err() {
                 // During shutdown, Raft may stop before this task does.
                 if !self.shared.stop.is_cancelled() {

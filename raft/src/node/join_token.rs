@@ -77,7 +77,7 @@ impl Node {
     ) -> Result<Zeroizing<String>, SubmitError> {
         let core = self.core().ok_or(SubmitError::NotActive)?;
         let mut secret = Zeroizing::new([0; SECRET_BYTES]);
-        aws_lc_rs::rand::fill(secret.as_mut()).map_err(|_| SubmitError::NotActive)?;
+        tenure_platform::fill_random(secret.as_mut()).map_err(|_| SubmitError::NotActive)?;
         let now_ms = core.clock.now_ms();
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let record = wire::JoinToken {

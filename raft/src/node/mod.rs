@@ -40,6 +40,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use openraft::Raft;
+use tenure_platform::blocking::spawn_blocking;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -357,7 +358,7 @@ impl Node {
         if let Some(core) = self.core() {
             let _ = core.raft.shutdown().await;
             let state = core.state.clone();
-            let _ = tokio::task::spawn_blocking(move || state.flush()).await;
+            let _ = spawn_blocking(move || state.flush()).await;
         }
     }
 

@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tenure_platform::blocking::spawn_blocking;
 use tenure_proto::internal as wire;
 use tokio::{
     sync::OwnedMutexGuard,
@@ -137,7 +138,7 @@ impl Node {
         )
         .await;
         let mut id = RestoreId::default();
-        aws_lc_rs::rand::fill(&mut id)
+        tenure_platform::fill_random(&mut id)
             .map_err(|_| RestoreError::Failed("failed to generate random bytes".to_owned()))?;
         let restore = Restore {
             node: self.clone(),
@@ -270,7 +271,7 @@ impl Restore {
             .view()
             .map_err(|error| failed(error.to_string()))?;
         let (id, chunks) = (self.id, self.chunks);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = spawn_blocking(move || {
             let summary = staging::read::<StagedError>(&view, &id, chunks, |frame| {
                 inspect(&frame);
                 Ok(())

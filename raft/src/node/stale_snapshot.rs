@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use tokio::{task::spawn_blocking, time::sleep};
+use tenure_platform::blocking::spawn_blocking;
+use tokio::time::sleep;
 
 use super::Node;
 

@@ -8,6 +8,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::Raft;
+use tenure_platform::{blocking::spawn_blocking, net::TcpListener};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -44,7 +45,7 @@ impl Node {
         let key = Arc::new(NodeKey::open(&config.data_dir, &config.tls)?);
         let peers = Peers::new(Arc::clone(&key), config.tls.clone())
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        let listener = tokio::net::TcpListener::bind(config.peer_listen)
+        let listener = TcpListener::bind(config.peer_listen)
             .await
             .map_err(|source| StartError::Io {
                 what: format!("failed to listen for peers on {}", config.peer_listen),
@@ -100,7 +101,7 @@ impl Node {
             let dir = shared.config.data_dir.clone();
             let observer = Arc::clone(&shared.observer);
             let (cluster_id, cache_bytes) = (identity.cluster_id, shared.config.cache_bytes);
-            let opened = tokio::task::spawn_blocking(move || {
+            let opened = spawn_blocking(move || {
                 let log = LogStore::open(&dir)?;
                 let state = State::open(&dir, cluster_id, observer)?;
                 state.set_cache_size(cache_bytes);
@@ -177,7 +178,7 @@ impl Node {
             Some(_) => return Err(StartError::Initialized),
             None => {
                 let mut cluster_id = [0; 16];
-                aws_lc_rs::rand::fill(&mut cluster_id)
+                tenure_platform::fill_random(&mut cluster_id)
                     .map_err(|_| failed(&"failed to generate random bytes"))?;
                 let identity = NodeIdentity {
                     cluster_id,
@@ -197,7 +198,7 @@ impl Node {
         Ok(())
     }
 
-    fn serve_peers(&self, listener: tokio::net::TcpListener, extra_routes: tonic::service::Routes) {
+    fn serve_peers(&self, listener: TcpListener, extra_routes: tonic::service::Routes) {
         let handler: Arc<dyn PeerHandler> = Arc::new(self.clone());
         let peers = self.shared.peers.clone();
         let stop = self.shared.stop.clone();

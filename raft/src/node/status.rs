@@ -7,6 +7,7 @@ use std::{
 };
 
 use openraft::async_runtime::watch::WatchReceiver;
+use tenure_platform::blocking::spawn_blocking;
 
 use super::{
     Core, Node, Quorum,
@@ -179,7 +180,7 @@ impl Node {
     pub(super) async fn sample_disk_space(self) {
         loop {
             let dir = self.shared.config.data_dir.clone();
-            let disk = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
+            let disk = spawn_blocking(move || files::disk_space(&dir)).await;
             let disk = disk.ok().and_then(Result::ok);
             *self.lock_disk() = disk;
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -201,7 +202,7 @@ impl Node {
     /// recently.
     pub(super) async fn free_space_by_member(&self) -> io::Result<Vec<(String, u64)>> {
         let dir = self.shared.config.data_dir.clone();
-        let local_space = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
+        let local_space = spawn_blocking(move || files::disk_space(&dir)).await;
         let mut free = vec![(
             "this node".to_owned(),
             local_space.map_err(io::Error::other)??.free,

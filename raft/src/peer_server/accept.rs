@@ -21,9 +21,9 @@ use tenure_admission::{
     ClientNetwork, FairLimiter, Preemptible, PreemptionPriority, PreemptionSignal, Slot, SlotClass,
     SlotLimits,
 };
+use tenure_platform::net::{TcpListener, TcpStream};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
     sync::mpsc,
     time::{sleep, timeout},
 };
@@ -151,7 +151,7 @@ struct Handshake {
 impl Handshake {
     async fn admit(
         self,
-        tcp: TcpStream,
+        mut tcp: TcpStream,
         from: ClientNetwork,
         pending: &PendingConnection,
     ) -> io::Result<PeerStream> {

@@ -5,11 +5,11 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
+use tenure_platform::net::TcpListener;
 use tenure_proto::internal::{
     join_service_server::JoinServiceServer, raft_service_server::RaftServiceServer,
 };
 use thiserror::Error;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{service::Routes, transport::Server};
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use openraft::{Snapshot, type_config::alias::SnapshotOf};
+use tenure_platform::blocking::spawn_blocking;
 use tenure_proto::internal::{SnapshotChunk, SnapshotHeader, snapshot_chunk::Part};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -180,9 +181,7 @@ async fn stage(
     caller: &CallingMember,
 ) -> Result<StagedSnapshot, Status> {
     let data_dir = data_dir.to_owned();
-    let begun =
-        tokio::task::spawn_blocking(move || SnapshotImport::begin(&data_dir, cluster_id, &header))
-            .await;
+    let begun = spawn_blocking(move || SnapshotImport::begin(&data_dir, cluster_id, &header)).await;
     let import = begun
         .map_err(|_| Status::internal("the snapshot import task failed"))?
         .map_err(import_error_status)?;
@@ -218,7 +217,7 @@ impl Incoming {
 impl Drop for Incoming {
     fn drop(&mut self) {
         if let Some(import) = self.0.take() {
-            tokio::task::spawn_blocking(move || drop(import));
+            spawn_blocking(move || drop(import));
         }
     }
 }

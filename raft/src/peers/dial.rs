@@ -7,10 +7,8 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
-use tokio::{
-    net::TcpStream,
-    time::{sleep, timeout},
-};
+use tenure_platform::net::TcpStream;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
@@ -149,6 +147,9 @@ async fn connect(address: &str, config: Arc<ClientConfig>) -> io::Result<TlsStre
 
 /// Disables Nagle's algorithm, and sets a short timeout for unacknowledged data.
 pub(crate) fn configure_socket(tcp: &TcpStream) -> io::Result<()> {
+    let Some(tcp) = tcp.os_socket() else {
+        return Ok(());
+    };
     tcp.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(tcp, limits::PEER_KEEPALIVE_TIMEOUT_MS as u32)?;

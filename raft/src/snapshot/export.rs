@@ -9,20 +9,20 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
+use tenure_platform::blocking::{self, BlockingSender, spawn_blocking};
 use tenure_proto::internal::{
     Blank, SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, snapshot_chunk::Part,
 };
-use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{SnapshotDir, list_files};
+use super::{SnapshotDir, list_files, wire_checksum};
 use crate::{
     codec,
     limits::{FORMAT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNKS_QUEUED},
     types::Vote,
 };
 
-type ChunkSender = mpsc::Sender<io::Result<SnapshotChunk>>;
+type ChunkSender = BlockingSender<io::Result<SnapshotChunk>>;
 
 /// Returns a snapshot's header. [`export`] fills in the file and byte counts.
 pub fn header(snapshot: &SnapshotDir, cluster_id: [u8; 16], vote: &Vote) -> SnapshotHeader {
@@ -45,11 +45,11 @@ pub fn export(
     snapshot: SnapshotDir,
     header: SnapshotHeader,
 ) -> impl Stream<Item = io::Result<SnapshotChunk>> + Send + Unpin + use<> {
-    let (chunks, queue) = mpsc::channel(SNAPSHOT_CHUNKS_QUEUED);
-    tokio::task::spawn_blocking(move || {
+    let (chunks, queue) = blocking::channel(SNAPSHOT_CHUNKS_QUEUED);
+    spawn_blocking(move || {
         if let Err(StopReason::Failed(error)) = send_all(snapshot.path(), header, &chunks) {
             // The receiver may already have been dropped.
-            let _ = chunks.blocking_send(Err(error));
+            let _ = chunks.send(Err(error), None);
         }
     });
     ReceiverStream::new(queue)
@@ -100,17 +100,20 @@ fn send_file(dir: &Path, file: SnapshotFile, chunks: &ChunkSender) -> Result<(),
         send(
             chunks,
             Part::Data(SnapshotData {
-                crc32: crc32fast::hash(&bytes),
+                crc32: wire_checksum(crc32fast::hash(&bytes)),
                 bytes: bytes.freeze(),
             }),
         )?;
         remaining -= size;
     }
-    send(chunks, Part::FileEnd(file_checksum.finalize()))
+    send(
+        chunks,
+        Part::FileEnd(wire_checksum(file_checksum.finalize())),
+    )
 }
 
 fn send(chunks: &ChunkSender, part: Part) -> Result<(), StopReason> {
     chunks
-        .blocking_send(Ok(SnapshotChunk { part: Some(part) }))
+        .send(Ok(SnapshotChunk { part: Some(part) }), None)
         .map_err(|_| StopReason::ReceiverGone)
 }

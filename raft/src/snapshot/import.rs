@@ -8,12 +8,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tenure_platform::blocking::spawn_blocking;
 use tenure_proto::internal::{
     SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, snapshot_chunk::Part,
 };
 use thiserror::Error;
 
-use super::{INCOMING_DIR, SnapshotDir, is_snapshot_file, next_dir_number, read_meta};
+use super::{
+    INCOMING_DIR, SnapshotDir, is_snapshot_file, next_dir_number, read_meta, wire_checksum,
+};
 use crate::{
     codec::{self, CodecError},
     files,
@@ -101,9 +104,7 @@ impl SnapshotImport {
 async fn blocking<T: Send + 'static>(
     operation: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, io::Error> {
-    tokio::task::spawn_blocking(operation)
-        .await
-        .map_err(io::Error::other)
+    spawn_blocking(operation).await.map_err(io::Error::other)
 }
 
 /// The file that is being received.
@@ -219,7 +220,7 @@ impl Staging {
         if data.bytes.is_empty() || data.bytes.len() > SNAPSHOT_CHUNK_BYTES {
             return Err(ImportError::Size("an empty or oversized chunk"));
         }
-        if crc32fast::hash(&data.bytes) != data.crc32 {
+        if wire_checksum(crc32fast::hash(&data.bytes)) != data.crc32 {
             return Err(ImportError::Checksum);
         }
         receiving.left_bytes = receiving
@@ -238,7 +239,7 @@ impl Staging {
         if receiving.left_bytes != 0 {
             return Err(ImportError::Size("a file is shorter than declared"));
         }
-        if receiving.checksum.finalize() != checksum {
+        if wire_checksum(receiving.checksum.finalize()) != checksum {
             return Err(ImportError::Checksum);
         }
         receiving.file.sync_all()?;

@@ -48,6 +48,12 @@ fn next_dir_number() -> u64 {
     NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed)
 }
 
+/// Returns a CRC-32 as it is sent. RocksDB puts random IDs into its files, so a simulation sets the
+/// top bit, which gives every checksum the same encoded length.
+fn wire_checksum(crc32: u32) -> u32 {
+    crc32 | u32::from(tenure_platform::is_simulated()) << 31
+}
+
 /// A shared handle to a complete snapshot directory. The directory is deleted once it is superseded
 /// and the last handle is dropped.
 #[derive(Clone)]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use prost::Message;
 use rocksdb::{ErrorKind, WriteBatch};
+use tenure_platform::{blocking::spawn_blocking, pause_point, reached};
 use tenure_proto::internal;
 
 use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, restore};
@@ -45,7 +46,7 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
         let version = group.after.cluster_version;
         if version > before.cluster_version {
             let dir = inner.dirs.data.clone();
-            tokio::task::spawn_blocking(move || identity::require_cluster_version(&dir, version))
+            spawn_blocking(move || identity::require_cluster_version(&dir, version))
                 .await
                 .map_err(io::Error::other)?
                 .map_err(io::Error::other)?;
@@ -77,8 +78,9 @@ async fn apply_restore_entry(
         .checked_add(1)
         .ok_or_else(|| invalid("the restore epoch overflowed".to_owned()))?;
     batch.put(keys::APPLIED, after.encode());
+    reached("restore applied");
     let inner = Arc::clone(inner);
-    tokio::task::spawn_blocking(move || restore::replace_state(&inner, &activation, batch, &after))
+    spawn_blocking(move || restore::replace_state(&inner, &activation, batch, &after))
         .await
         .map_err(io::Error::other)?
         .map_err(StateError::into)
@@ -87,6 +89,9 @@ async fn apply_restore_entry(
 /// Writes a group of entries atomically and publishes the resulting state.
 async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::Result<()> {
     fail::fail_point!("apply::before");
+    if entries.len() > 1 {
+        reached("several entries applied in one write");
+    }
     let current = View::clone(&inner.current.load());
     let generation = Arc::clone(current.generation());
     let WritePlan {
@@ -104,7 +109,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         Err(error) if error.kind() == ErrorKind::Incomplete => {
             let batch = plan(current.applied_record(), entries)?.0.batch;
             let generation = Arc::clone(&generation);
-            tokio::task::spawn_blocking(move || -> Result<(), StateError> {
+            spawn_blocking(move || -> Result<(), StateError> {
                 Ok(generation
                     .db()?
                     .write_opt(batch, &rocks::state_write_blocking())?)
@@ -131,13 +136,16 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         };
         inner.observer.applied(applied, &mut derived);
     }
+    pause_point("apply notified the observer").await;
     view.set_derived(derived);
     if let Some(membership) = membership {
         *inner.membership() = membership;
     }
     let applied = view.applied();
     inner.current.store(Arc::new(view));
+    pause_point("apply published the view").await;
     inner.applied.send_replace(applied);
+    pause_point("apply published the applied index").await;
     fail::fail_point!("apply::after");
     Ok(())
 }

@@ -3,8 +3,9 @@
 use std::{
     io,
     sync::{Arc, Mutex, PoisonError},
-    thread::JoinHandle,
 };
+
+use tenure_platform::blocking::Thread;
 
 use crate::files;
 
@@ -14,7 +15,7 @@ use crate::files;
 pub(crate) struct Closer(Arc<Mutex<Threads>>);
 
 #[derive(Default)]
-struct Threads(Vec<JoinHandle<()>>);
+struct Threads(Vec<Thread>);
 
 impl Closer {
     /// Runs `close` on a new thread.

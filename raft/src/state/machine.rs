@@ -8,6 +8,7 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine, Snapshot},
     type_config::alias::SnapshotOf,
 };
+use tenure_platform::{blocking::spawn_blocking, reached};
 
 use super::{Inner, State, apply, install};
 use crate::{
@@ -75,8 +76,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotDir,
     ) -> io::Result<()> {
+        reached("snapshot installed");
         let (inner, meta) = (Arc::clone(&self.inner), meta.clone());
-        tokio::task::spawn_blocking(move || install::install(&inner, &meta, snapshot))
+        spawn_blocking(move || install::install(&inner, &meta, snapshot))
             .await
             .map_err(io::Error::other)??;
         Ok(())
@@ -98,8 +100,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotDir;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotDir>> {
+        reached("snapshot built");
         let inner = Arc::clone(&self.inner);
-        let built = tokio::task::spawn_blocking(move || {
+        let built = spawn_blocking(move || {
             let generation = Arc::clone(inner.current.load().generation());
             let built = snapshot::build(&generation, &inner.dirs.snapshots, &inner.cluster_id)?;
             let mut current = inner.snapshot();

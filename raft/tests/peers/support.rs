@@ -170,7 +170,7 @@ impl TestNode {
         });
         let (stop, stopped) = oneshot::channel::<()>();
         let serving = serve(
-            listener,
+            tenure_platform::net::TcpListener::Os(listener),
             peers.clone(),
             handler.clone(),
             Routes::default(),

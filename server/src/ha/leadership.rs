@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tenure_platform::pause_point;
 use tenure_raft::node::Node;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,7 @@ pub async fn run(
             match node.activate().await {
                 Ok(()) => {
                     tracing::info!(term = current.term, "this node is active");
+                    pause_point("node activated").await;
                     let deactivated = stop.child_token();
                     start_tasks(deactivated.clone());
                     tokio::select! {

@@ -11,7 +11,8 @@ mod write_backlog;
 use std::{sync::Arc, time::Duration};
 
 use tenure_edge::listen::TlsReload;
-use tokio::{task::spawn_blocking, time::sleep};
+use tenure_platform::blocking::spawn_blocking;
+use tokio::time::sleep;
 
 use self::{
     backlog::BacklogCheck, certificates::CertificateCheck, quotas::QuotaGauges,

@@ -10,11 +10,12 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use prometheus_client::metrics::counter::Counter;
 use tenure_core::state::{StoreError, successor};
 use tenure_edge::telemetry::Metrics;
+use tenure_platform::blocking::spawn_blocking;
 use tenure_raft::{
     node::Node,
     view::{View, ViewError},
 };
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
     limits::{RECORD_COUNT_PAGE_ROWS, RECORD_COUNT_RETRY_MS},

@@ -1,12 +1,48 @@
 //! The main wait loop, which handles signals and an unexpected stop of the store.
 
+use std::{path::PathBuf, sync::Arc};
+
 use tenure_edge::{
     signals::{Signal, Signals},
     systemd,
+    telemetry::LogHandle,
 };
 use tenure_raft::node::Node;
+use tokio_util::sync::CancellationToken;
 
 use super::{RunError, reload::Reloader};
+
+/// How a running server is stopped or reloaded.
+pub(super) enum Control {
+    /// By the process's signals. SIGHUP reads `paths` again.
+    Signals {
+        paths: Vec<PathBuf>,
+        logs: Arc<LogHandle>,
+    },
+    /// By cancelling a token. There is no reload.
+    Token(CancellationToken),
+}
+
+/// A [`Control`] whose signal handlers, if it has any, are installed.
+pub(super) enum Listening {
+    Signals(Signals, Vec<PathBuf>, Arc<LogHandle>),
+    Token(CancellationToken),
+}
+
+impl Control {
+    pub(super) fn listen(self) -> Result<Listening, RunError> {
+        match self {
+            Self::Signals { paths, logs } => {
+                let signals = Signals::listen().map_err(|source| RunError::Io {
+                    what: "install signal handlers",
+                    source,
+                })?;
+                Ok(Listening::Signals(signals, paths, logs))
+            }
+            Self::Token(token) => Ok(Listening::Token(token)),
+        }
+    }
+}
 
 /// Waits for a stop signal or for the store to stop. SIGHUP reloads the configuration and
 /// certificates.

@@ -48,6 +48,7 @@ impl ExpiryWait {
         pending: PendingExpiry,
         deadline: Instant,
     ) -> Result<(), Error> {
+        tenure_platform::reached("request waits until an expiry is final");
         let wait_max = Duration::from_millis(EXPIRY_WAIT_MS_MAX);
         let give_up_at = *(self.give_up_at).get_or_insert_with(|| Instant::now() + wait_max);
         self.repeats = Some(pending.now);

@@ -27,6 +27,7 @@ use tenure_core::{
     types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
+use tenure_platform::pause_point;
 use tenure_raft::{
     node::{Node, Quorum},
     reads::{Consistency, ReadError},
@@ -190,7 +191,11 @@ impl State {
             }
             match self.node.view() {
                 Err(ReadError::Replacing) if confirm && active_node.wait().await => {}
-                view => return self.pin_view(view?, confirmed_ms),
+                view => {
+                    let pinned = self.pin_view(view?, confirmed_ms);
+                    pause_point("view pinned").await;
+                    return pinned;
+                }
             }
         }
     }

@@ -12,6 +12,7 @@ use tenure_core::{
     barrier::Barrier,
     state::{Txn, ViewReadSet},
 };
+use tenure_platform::{pause_point, reached};
 use tenure_raft::{
     batch::{Rejection, SubmitError},
     node::Writer,
@@ -113,6 +114,7 @@ impl<'a> Submitter<'a> {
         }
         self.writer = self.state.node.writer();
         let uncommitted = self.writer.as_ref().and_then(Writer::uncommitted);
+        pause_point("uncommitted rows taken").await;
         let mut pinned = self.state.pin_local(self.deadline).await?;
         if let Some(uncommitted) = uncommitted {
             pinned.state = StateView(pinned.state.0.with(uncommitted));
@@ -140,6 +142,7 @@ impl<'a> Submitter<'a> {
         let Some(revision) = basis.and_then(|basis| basis.depends_on) else {
             return false;
         };
+        reached("plan on uncommitted rows discarded");
         self.wait_until_applied(revision).await;
         true
     }
@@ -172,6 +175,7 @@ impl<'a> Submitter<'a> {
         let writer = self.writer.as_ref().ok_or(SubmitError::NotActive)?;
         let conflict = match writer.sequence(txn, basis, visibility, self.deadline).await {
             Ok(sequenced) => {
+                pause_point("transaction sequenced").await;
                 self.turn = None;
                 return sequenced.committed().await;
             }
@@ -181,6 +185,7 @@ impl<'a> Submitter<'a> {
                 return Err(rejection.into());
             }
         };
+        reached("transaction conflicted");
         conflict_counter().inc();
         self.contended = conflict.key;
         self.must_be_applied = conflict.newest_hidden;

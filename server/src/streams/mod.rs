@@ -23,6 +23,7 @@ use tenure_edge::{
     limits::streams_max,
     listen::{Applied, Reservation, ResponseBudget},
 };
+use tenure_platform::pause_point;
 use tokio::{
     sync::mpsc::{OwnedPermit, Receiver, Sender, channel},
     time::timeout,
@@ -114,6 +115,7 @@ impl Streams {
 /// Waits until a revision is readable on this node. The watch index reports each revision slightly
 /// before that.
 async fn wait_until_readable(pipeline: &Pipeline, revision: u64) -> Result<(), Error> {
+    pause_point("stream woken").await;
     let mut applied = pipeline.state.node.watch_applied()?;
     let reached = applied.wait_for(|applied| applied.revision >= revision);
     reached.await.map(drop).map_err(|_| Error::stopping())

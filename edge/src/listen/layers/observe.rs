@@ -42,7 +42,7 @@ impl RequestId {
         let random = || {
             let mut bytes = [0; 8];
             // The ID only correlates log lines, so a failure of the random source is tolerable.
-            let _ = aws_lc_rs::rand::fill(&mut bytes);
+            let _ = tenure_platform::fill_random(&mut bytes);
             u64::from_be_bytes(bytes)
         };
         Self {
