@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-services test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -52,6 +52,7 @@ test-scripts:
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
+	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check && tests/sdk/services --guides && tests/sdk/run "$$0"' $(TENURE)
 
 # A workspace build enables the features of every crate and test, which hides a missing one.
 test-features:
@@ -98,6 +99,13 @@ test-dist: dist #: S=dist the quick start from the tarball, the Debian package a
 test-clients: build #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)
 
+test-services: build test-setup #: S=services the services of the SDK guides, through leader kills, max TTLs and a CA renewal
+	.ci/isolated tests/sdk/services $(TENURE)
+
+test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO
+	export TENURE_TEST_GO="$${TENURE_TEST_GO:-$$(.ci/go-latest)}"; [ -n "$$TENURE_TEST_GO" ] && \
+	  .ci/isolated sh -c 'sdk/go/check && tests/sdk/run "$$0" go' $(TENURE)
+
 test-migrate: build test-setup #: S=migrate `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
 	tests/migrate/run $(TENURE)
 
@@ -139,7 +147,7 @@ test-deploy: ## the manifests of deploy/ against the Kubernetes schemas
 test-proto: ## lint the proto files, and check for breaking changes
 	.ci/buf
 
-docs: ## regenerate the generated pages in docs/
+docs: ## regenerate the generated pages in docs/, and the Go stubs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-proto --test reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-backends --test docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test template_docs
@@ -147,6 +155,7 @@ docs: ## regenerate the generated pages in docs/
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-cli --lib reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs
 	TENURE_WRITE_DOCS=1 tests/guides/versions
+	sdk/go/generate
 
 lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings

@@ -1,25 +1,53 @@
-// Logs in, writes and reads a secret, and encrypts and decrypts a message.
+// Serves mutual TLS with a certificate from pki, and queries PostgreSQL as a leased user.
 package main
 
 import (
+	"context"
+	"database/sql/driver"
 	"fmt"
+	"log"
+	"net/http"
+	"net/url"
+	"os"
 
-	tenurev1 "example.com/app/tenure/v1"
+	"github.com/lib/pq"
+	"tenure.example/sdk/go/tenure"
 )
 
 func main() {
-	conn, ctx := connect()
-	defer conn.Close()
+	ctx := context.Background()
+	client := must(tenure.New(tenure.FromEnv())) // TENURE_ADDR and TENURE_CACERT
+	defer client.Close()
+	session := must(client.NewSession(ctx, tenure.AppRole(os.Getenv("ROLE_ID"), os.Getenv("SECRET_ID"))))
 
-	kv := tenurev1.NewKvServiceClient(conn)
-	must(kv.PutSecret(ctx, &tenurev1.PutSecretRequest{
-		Path: "example/go", Data: map[string]string{"password": "abc"}, RequestId: requestID(),
+	users := must(session.MaintainDatabaseCredential(ctx, "database", "orders"))
+	db := must(tenure.OpenDB(users, func(user tenure.DatabaseCredential) (driver.Connector, error) {
+		login := url.UserPassword(user.Username, user.Password.Expose())
+		return pq.NewConnector("postgres://" + login.String() + "@") // PGHOST and PGDATABASE
 	}))
-	secret := must(kv.GetSecret(ctx, &tenurev1.GetSecretRequest{Path: "example/go"})).Secret
-	fmt.Printf("version %d: %s\n", secret.Version, secret.Data["password"])
+	defer db.Close()
 
-	transit := tenurev1.NewTransitServiceClient(conn)
-	encrypted := must(transit.Encrypt(ctx, &tenurev1.EncryptRequest{Key: "example", Plaintext: []byte("hello")}))
-	decrypted := must(transit.Decrypt(ctx, &tenurev1.DecryptRequest{Key: "example", Ciphertext: encrypted.Ciphertext}))
-	fmt.Printf("decrypted: %s\n", decrypted.Plaintext)
+	http.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		var user string
+		var count int
+		row := db.QueryRowContext(r.Context(), "SELECT current_user, count(*) FROM orders")
+		if err := row.Scan(&user, &count); err != nil {
+			log.Print(err)
+			http.Error(w, "the query failed", http.StatusInternalServerError)
+			return
+		}
+		fmt.Fprintln(w, user, "sees", count, "orders")
+	})
+
+	request := tenure.CertificateRequest{Role: "orders", CommonName: "orders.svc.internal"}
+	identity := must(session.NewTLSSource(ctx, request))
+	server := http.Server{Addr: os.Getenv("LISTEN_ADDR"), TLSConfig: identity.ServerConfig()}
+	log.Print(server.ListenAndServeTLS("", ""))
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
 }

@@ -6,9 +6,9 @@ import json
 import os
 import shutil
 import signal
-import socket
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.error
@@ -16,6 +16,9 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import free_ports, spawn  # noqa: E402
 
 T = TypeVar("T")
 
@@ -32,14 +35,6 @@ def wait_until(what: str, attempt: Callable[[], T | None], timeout: float = TIME
             raise AssertionError(f"timed out after {timeout:g} s waiting until {what}")
         time.sleep(0.1)
     return result
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
-        ]
-        return [listener.getsockname()[1] for listener in sockets]
 
 
 def create_certificate(directory: Path, name: str, *options: str) -> Path:
@@ -108,11 +103,8 @@ class Cluster:
             "cluster_addr": f"https://{peer_address}",
         }
         (self.home / f"{name}.json").write_text(json.dumps(config))
-        with (self.home / f"{name}.log").open("a") as log:
-            command = [self.binary, "server", f"-config={name}.json"]
-            self._processes[address] = subprocess.Popen(
-                command, cwd=self.home, stdout=log, stderr=log
-            )
+        command = [self.binary, "server", f"-config={name}.json"]
+        self._processes[address] = spawn(command, self.home / f"{name}.log", None, self.home)
 
     def request(self, address: str, method: str, path: str, body: bytes = b"") -> tuple[int, bytes]:
         """Returns the status and the body of one node's response."""
@@ -246,7 +238,7 @@ def _find_postgres() -> Path:
 
 @contextlib.contextmanager
 def servers(binary: str) -> Iterator[tuple[Cluster, Postgres]]:
-    """Runs both, with kv at `secret` and the database engine at `db`."""
+    """Runs both, with kv at `secret`."""
     with contextlib.ExitStack() as stack:
         homes = [Path(stack.enter_context(tempfile.TemporaryDirectory())) for _ in range(2)]
         postgres = Postgres(homes[0])
@@ -257,7 +249,6 @@ def servers(binary: str) -> Iterator[tuple[Cluster, Postgres]]:
             cluster.start()
             postgres.prepare()
             cluster.call("POST", "sys/mounts/secret", type="kv", options={"version": "2"})
-            cluster.call("POST", "sys/mounts/db", type="database")
             yield cluster, postgres
         except Exception:
             for log in sorted(cluster.home.glob("node*.log")):

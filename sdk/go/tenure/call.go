@@ -1,0 +1,72 @@
+package tenure
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	"tenure.example/sdk/go/tenurev1"
+)
+
+// call is a unary call, and whether it can be resent.
+type call struct {
+	method  string
+	request proto.Message
+	reply   any
+	options []grpc.CallOption
+	// idempotent is set if resending is harmless with any token.
+	idempotent bool
+	// repeatable is set if resending is harmless with the same token, to which a request ID is scoped.
+	repeatable bool
+}
+
+// newCall adds a request ID where one is accepted. It does not modify the caller's request.
+func newCall(method string, request proto.Message, reply any, options []grpc.CallOption) (*call, error) {
+	c := &call{method: method, request: request, reply: reply, options: options, idempotent: isIdempotent(method)}
+	message := request.ProtoReflect()
+	id := message.Descriptor().Fields().ByName("request_id")
+	switch {
+	case c.idempotent || (id != nil && message.Has(id)):
+		c.repeatable = true
+	case id == nil || !message.IsValid():
+	case isSystemPath(method, request):
+		_, c.idempotent = request.(*tenurev1.ReadRequest)
+		c.repeatable = c.idempotent
+	default:
+		var random [16]byte
+		if _, err := rand.Read(random[:]); err != nil {
+			return nil, fmt.Errorf("tenure: failed to generate a request ID: %w", err)
+		}
+		c.request, c.repeatable = proto.Clone(request), true
+		c.request.ProtoReflect().Set(id, protoreflect.ValueOfString(hex.EncodeToString(random[:])))
+	}
+	return c, nil
+}
+
+// isIdempotent reports whether a method, such as /tenure.v1.KvService/GetSecret, is marked as such.
+func isIdempotent(method string) bool {
+	name := strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", ".")
+	descriptor, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name))
+	if err != nil {
+		return false
+	}
+	options, _ := descriptor.Options().(*descriptorpb.MethodOptions)
+	return options.GetIdempotencyLevel() != descriptorpb.MethodOptions_IDEMPOTENCY_UNKNOWN
+}
+
+// isSystemPath reports whether this is a generic call to a path that accepts no request ID.
+func isSystemPath(method string, request proto.Message) bool {
+	generic, ok := request.(interface{ GetPath() string })
+	if !ok || !strings.HasPrefix(method, "/tenure.v1.SecretsService/") {
+		return false
+	}
+	path := strings.TrimLeft(generic.GetPath(), "/")
+	return strings.HasPrefix(path, "sys/") || strings.HasPrefix(path, "auth/")
+}

@@ -1,0 +1,127 @@
+package tenure
+
+// The renewal schedule of one token or lease. It never relies on the server's clock. A TTL counts
+// from before the request was sent, so the expiry on the server is never earlier than the local one.
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+const (
+	// forever is the TTL of a token that never expires.
+	forever = 100 * 365 * 24 * time.Hour
+	// failoverMargin is the time that a renewal leaves before expiry, if the TTL is long enough.
+	failoverMargin = 5 * time.Second
+	// renewalCutoff is the TTL below which a capped token or lease is no longer renewed.
+	renewalCutoff = 2 * time.Second
+	// minAge keeps tokens and leases that are invalid from the start from causing a busy loop.
+	minAge = time.Second
+)
+
+// lifetime tracks when a token or lease expires, and when it needs a replacement.
+type lifetime struct {
+	requestedAt time.Time
+	ttl         time.Duration
+	renewable   bool
+	// due is closed when the replacement should start.
+	due     chan struct{}
+	dueOnce sync.Once
+
+	mu        sync.Mutex
+	expiresAt time.Time
+	revoked   bool
+}
+
+func newLifetime(requestedAt time.Time, ttl time.Duration, renewable bool) *lifetime {
+	return &lifetime{
+		requestedAt: requestedAt, ttl: ttl, renewable: renewable,
+		due: make(chan struct{}), expiresAt: requestedAt.Add(ttl),
+	}
+}
+
+// remaining returns the time until expiry without a further renewal, or zero.
+func (l *lifetime) remaining() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.revoked {
+		return 0
+	}
+	return clamp(time.Until(l.expiresAt), 0, forever)
+}
+
+func (l *lifetime) valid() bool { return l.remaining() > 0 }
+
+func (l *lifetime) isRevoked() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.revoked
+}
+
+func (l *lifetime) invalidate() {
+	l.mu.Lock()
+	l.revoked = true
+	l.mu.Unlock()
+	l.markDue()
+}
+
+func (l *lifetime) markDue() { l.dueOnce.Do(func() { close(l.due) }) }
+
+// awaitReplacement waits until a replacement is due or early, which may be nil, is closed. It
+// returns false if ctx has ended.
+func (l *lifetime) awaitReplacement(ctx context.Context, early <-chan struct{}) bool {
+	select {
+	case <-l.due:
+		return sleep(ctx, time.Until(l.requestedAt.Add(minAge)), early)
+	case <-early:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// renewalDelay returns two thirds of the TTL, or as little as one third if the TTL is short.
+func renewalDelay(ttl time.Duration) time.Duration {
+	delay := ttl - clamp(failoverMargin, ttl/3, ttl/3*2)
+	return delay - jitter(delay/10)
+}
+
+// keepRenewed calls renew, which returns the new TTL, for as long as that extends the lifetime.
+func (l *lifetime) keepRenewed(ctx context.Context, log Logger, renew func(context.Context) (time.Duration, error)) {
+	defer l.markDue()
+	ttl, final, delays := l.ttl, false, backoff{100 * time.Millisecond}
+	next := l.requestedAt.Add(renewalDelay(ttl))
+	for sleep(ctx, time.Until(next), nil) && l.renewable && l.valid() {
+		sentAt := time.Now()
+		attempt, cancel := context.WithTimeout(ctx, clamp(l.remaining()/3, time.Second, 10*time.Second))
+		granted, err := renew(attempt)
+		cancel()
+		var e *Error
+		switch {
+		case ctx.Err() != nil:
+			return
+		case errors.As(err, &e) && (e.Reason == "INVALID_TOKEN" || e.Reason == "LEASE_NOT_FOUND"):
+			l.invalidate()
+			return
+		case err != nil:
+			log.Warn("failed to renew a token or lease", "error", err)
+			// The server may keep rejecting renewals, for example because a policy denies them.
+			final = final || !IsTransient(err)
+			next = time.Now().Add(delays.next(clamp(l.remaining()/8, 250*time.Millisecond, 30*time.Second)))
+		default:
+			// A shorter TTL than before means that the max TTL capped it.
+			final, ttl, delays = final || granted < ttl, granted, backoff{100 * time.Millisecond}
+			l.mu.Lock()
+			l.expiresAt = sentAt.Add(ttl)
+			l.mu.Unlock()
+			next = sentAt.Add(renewalDelay(ttl))
+			if final && ttl <= renewalCutoff {
+				return
+			}
+		}
+		if final {
+			l.markDue()
+		}
+	}
+}

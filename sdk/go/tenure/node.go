@@ -1,0 +1,161 @@
+package tenure
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/protobuf/types/known/emptypb"
+)
+
+const maxResponseBytes = 16 << 20
+
+// node is one server address and its connection.
+type node struct {
+	address  string
+	hostPort string
+	usesTLS  bool
+	settings *settings
+	// untrusted is why the last handshake failed to verify the server, if it did. grpc-go reports
+	// only a message.
+	untrusted atomic.Pointer[error]
+
+	mu     sync.Mutex
+	conn   *grpc.ClientConn
+	closed bool
+}
+
+func newNode(address string, s *settings) (*node, error) {
+	if strings.Contains(address, "@") {
+		return nil, errors.New("tenure: invalid address: must not contain credentials")
+	}
+	parsed, err := url.Parse(address)
+	if err != nil || parsed.Hostname() == "" || (parsed.Scheme != "https" && parsed.Scheme != "http") {
+		return nil, fmt.Errorf("tenure: invalid address %q: must be a URL such as https://host:8200", address)
+	}
+	if strings.Trim(parsed.Path, "/") != "" || parsed.RawQuery != "" || parsed.Fragment != "" {
+		return nil, fmt.Errorf("tenure: invalid address %q: must not have a path", address)
+	}
+	port := parsed.Port()
+	if port == "" {
+		port = map[string]string{"https": "443", "http": "80"}[parsed.Scheme]
+	}
+	hostPort := net.JoinHostPort(parsed.Hostname(), port)
+	return &node{address: address, hostPort: hostPort, usesTLS: parsed.Scheme == "https", settings: s}, nil
+}
+
+// connection returns the node's connection, which is created on first use.
+func (n *node) connection() (*grpc.ClientConn, *Error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return nil, clientClosed()
+	}
+	if n.conn != nil {
+		return n.conn, nil
+	}
+	// Dial and WithInsecure are deprecated, but Debian's grpc-go lacks their successors.
+	security := grpc.WithInsecure()
+	if n.usesTLS {
+		security = grpc.WithTransportCredentials(handshaker{credentials.NewTLS(nil), n})
+	}
+	conn, err := grpc.Dial("passthrough:///"+n.hostPort, security,
+		grpc.WithContextDialer(n.dial),
+		grpc.WithUserAgent("tenure-go"),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
+		// Pings find a frozen node or a broken link while a watch is idle.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
+		// By default, a restarted node would be ignored for up to two minutes.
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           grpcbackoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
+			MinConnectTimeout: 5 * time.Second,
+		}),
+	)
+	if err != nil {
+		return nil, n.convert(err, false)
+	}
+	n.conn = conn
+	return conn, nil
+}
+
+// dial ignores proxy variables, as the other SDKs do.
+func (n *node) dial(ctx context.Context, _ string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.hostPort)
+	if err != nil {
+		n.untrusted.Store(nil)
+	}
+	return conn, err
+}
+
+// detach returns the connection, if any, for the caller to close. Unless this is final, the next
+// call creates another.
+func (n *node) detach(final bool) *grpc.ClientConn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	conn := n.conn
+	n.conn, n.closed = nil, n.closed || final
+	return conn
+}
+
+// probe returns an error that is safe to retry unless the node responds to a health check.
+func (n *node) probe(ctx context.Context, conn *grpc.ClientConn) *Error {
+	err := n.convert(conn.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{}), false)
+	if err != nil && (err.Code == codes.Unavailable || err.Code == codes.DeadlineExceeded) {
+		return err
+	}
+	// Any other error is a response.
+	return nil
+}
+
+// convert converts an error of grpc-go. sent specifies whether a request reached a connection.
+func (n *node) convert(err error, sent bool) *Error {
+	if err == nil {
+		return nil
+	}
+	e := fromStatus(err, n.address)
+	e.MaybeApplied = e.MaybeApplied && sent
+	if cause := n.untrusted.Load(); cause != nil && !sent && e.Code == codes.Unavailable && e.Reason == "" {
+		e.untrusted, e.cause, e.status = true, *cause, nil
+		e.Message = fmt.Sprintf("failed to verify the server's certificate: %v; check the address and "+
+			"the CA certificate (TENURE_CACERT)", *cause)
+	}
+	return e
+}
+
+// handshaker reads the TLS files for each connection, and records verification failures.
+type handshaker struct {
+	credentials.TransportCredentials
+	node *node
+}
+
+func (h handshaker) Clone() credentials.TransportCredentials { return h }
+
+func (h handshaker) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	config, err := h.node.settings.tlsConfig()
+	if err != nil {
+		return nil, nil, err
+	}
+	if config.ServerName != "" {
+		authority = config.ServerName
+	}
+	conn, info, err := credentials.NewTLS(config).ClientHandshake(ctx, authority, raw)
+	if errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(x509.CertificateInvalidError)) {
+		h.node.untrusted.Store(&err)
+	} else {
+		h.node.untrusted.Store(nil)
+	}
+	return conn, info, err
+}

@@ -1,0 +1,103 @@
+package tenure
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// TLSSource provides TLS configurations whose certificate is issued and renewed by a pki mount, and
+// that trust the certificates of that mount. It runs until it, its session or its client is closed.
+//
+// It follows the rotation of the mount's CAs. It does not check revocation lists.
+type TLSSource struct {
+	certificates *Handle[Certificate]
+	trust        *trustStore
+}
+
+// NewTLSSource issues a certificate, and reads the mount's CA certificates.
+func (s *Session) NewTLSSource(ctx context.Context, request CertificateRequest) (*TLSSource, error) {
+	certificates, err := s.MaintainCertificate(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	trust, err := newTrustStore(ctx, certificates.scope, s.anonymous, request.mount())
+	if err != nil {
+		_ = certificates.Close()
+		return nil, err
+	}
+	return &TLSSource{certificates, trust}, nil
+}
+
+// Close stops renewing the certificate. Later handshakes fail.
+func (s *TLSSource) Close() error { return s.certificates.Close() }
+
+// Certificates returns the handle of the certificate.
+func (s *TLSSource) Certificates() *Handle[Certificate] { return s.certificates }
+
+// GetCertificate is for the field of that name in a configuration of your own, such as that of a
+// server that does not authenticate its clients.
+func (s *TLSSource) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	certificate, err := s.certificates.Wait(context.Background())
+	return certificate.TLS(), err
+}
+
+// GetClientCertificate is for the field of that name in a configuration of your own.
+func (s *TLSSource) GetClientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	return s.GetCertificate(nil)
+}
+
+// ServerConfig returns a configuration that requires a client certificate from the mount. If names
+// are given, the certificate must have one of them as a DNS name, IP address or URI.
+//
+// The verified certificate is PeerCertificates[0] of the connection's state. VerifiedChains is empty.
+func (s *TLSSource) ServerConfig(clientNames ...string) *tls.Config {
+	return &tls.Config{
+		MinVersion:       tls.VersionTLS12,
+		GetCertificate:   s.GetCertificate,
+		ClientAuth:       tls.RequireAnyClientCert,
+		VerifyConnection: s.verifier(x509.ExtKeyUsageClientAuth, clientNames),
+	}
+}
+
+// ClientConfig returns a configuration that presents the certificate, and requires a server
+// certificate from the mount that has serverName as a DNS name, IP address or URI.
+func (s *TLSSource) ClientConfig(serverName string) *tls.Config {
+	return &tls.Config{
+		MinVersion:           tls.VersionTLS12,
+		GetClientCertificate: s.GetClientCertificate,
+		// RootCAs cannot change, so VerifyConnection replaces the built-in verification.
+		InsecureSkipVerify: true,
+		VerifyConnection:   s.verifier(x509.ExtKeyUsageServerAuth, []string{serverName}),
+	}
+}
+
+func (s *TLSSource) verifier(usage x509.ExtKeyUsage, names []string) func(tls.ConnectionState) error {
+	names = append([]string(nil), names...)
+	return func(state tls.ConnectionState) error {
+		if len(state.PeerCertificates) == 0 {
+			return errors.New("tenure: the peer presented no certificate")
+		}
+		if len(names) > 0 && !hasName(state.PeerCertificates[0], names) {
+			return fmt.Errorf("tenure: the peer's certificate has none of the names %q", names)
+		}
+		return s.trust.verify(state.PeerCertificates, usage)
+	}
+}
+
+func hasName(certificate *x509.Certificate, names []string) bool {
+	for _, name := range names {
+		for _, uri := range certificate.URIs {
+			if uri.String() == name && name != "" {
+				return true
+			}
+		}
+		if name != "" && !strings.Contains(name, "/") && certificate.VerifyHostname(name) == nil {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,114 @@
+package tenure
+
+// Handles of secrets. They read the secret after each change that a watch reports, or poll it while
+// no watch can be opened.
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+// maxPollInterval is the longest time between two reads of a secret that cannot be watched.
+const maxPollInterval = 10 * time.Second
+
+// TrackSecret reads a kv secret, and returns a handle that always holds its latest version. An empty
+// mount selects "secret". It fails if the first read does, for example if the secret does not exist.
+func (s *Session) TrackSecret(ctx context.Context, mount, path string) (*Handle[KVSecret], error) {
+	kv := s.Client().KV(mount)
+	return track(ctx, s, kv, path, func(ctx context.Context) (KVSecret, error) { return kv.Get(ctx, path) })
+}
+
+// TrackStaticCredential is like TrackSecret, for the password of a static database role. An empty
+// mount selects "database".
+func (s *Session) TrackStaticCredential(ctx context.Context, mount, role string) (*Handle[DatabaseCredential], error) {
+	c, mount := s.Client(), orDefault(mount, "database")
+	return track(ctx, s, c.KV(mount), role, func(ctx context.Context) (DatabaseCredential, error) {
+		return c.GetStaticCredential(ctx, mount, role)
+	})
+}
+
+type tracker[T any] struct {
+	handle *Handle[T]
+	read   func(context.Context) (T, error)
+}
+
+func track[T any](ctx context.Context, s *Session, kv KV, path string, read func(context.Context) (T, error)) (*Handle[T], error) {
+	first, err := read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := tracker[T]{newHandle(s, &entry[T]{value: first}), read}
+	t.handle.scope.spawn(func(ctx context.Context) {
+		for delays := (backoff{firstRetry}); ctx.Err() == nil; {
+			attempted, _, _ := s.state()
+			err := t.follow(ctx, kv.Watch(ctx, path, OmitData()), &delays)
+			s.log.Debug("stopped watching a secret", "path", path, "error", err)
+			t.refresh(ctx)
+			sleep(ctx, delays.next(maxPollInterval), attempted.replaced)
+		}
+	})
+	return t.handle, nil
+}
+
+// follow reads the secret after each change, until the watch fails.
+func (t tracker[T]) follow(ctx context.Context, watch *KVWatch, delays *backoff) error {
+	defer watch.Close()
+	watch.stream.timeout = attemptTimeout
+	for {
+		changes, err := watch.Next()
+		if err != nil {
+			return err
+		}
+		if changes.IsState || len(changes.Events) > 0 || t.handle.LastError() != nil {
+			t.refresh(ctx)
+		}
+		// Only a watch that stays open resets the backoff.
+		if !changes.IsState {
+			*delays = backoff{firstRetry}
+		}
+	}
+}
+
+// refresh reads the secret until the server returns or denies it. The value stays during an outage.
+func (t tracker[T]) refresh(ctx context.Context) {
+	h := t.handle
+	for delays := (backoff{firstRetry}); ctx.Err() == nil; {
+		value, err := t.read(ctx)
+		h.mu.Lock()
+		current, withdrawn := h.entry, h.withdrawn
+		h.mu.Unlock()
+		switch {
+		case ctx.Err() != nil:
+		case err == nil:
+			if withdrawn || !reflect.DeepEqual(value, current.value) {
+				current = &entry[T]{value: value}
+			}
+			h.publish(current, nil, false)
+			return
+		case isRejection(err):
+			h.publish(current, err, true)
+			return
+		default:
+			h.session.log.Warn("failed to read a secret", "error", err)
+			h.publish(current, err, withdrawn)
+			sleep(ctx, retryDelay(&delays, err, 0), nil)
+		}
+	}
+}
+
+// isRejection reports whether a request or login is unacceptable, as opposed to a fault of the cluster.
+func isRejection(err error) bool {
+	var e *Error
+	if !errors.As(err, &e) {
+		return !IsTransient(err)
+	}
+	switch e.Code {
+	case codes.NotFound, codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition, codes.Unauthenticated:
+		return true
+	}
+	return false
+}

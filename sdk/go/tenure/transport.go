@@ -1,0 +1,211 @@
+package tenure
+
+// Node selection, deadlines and retries. A call that may have been applied is resent only if it is
+// idempotent or has a request ID.
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+)
+
+const (
+	// attemptTimeout is how long a call first waits for one node before it tries another.
+	attemptTimeout = 3 * time.Second
+	firstBackoff   = 25 * time.Millisecond
+	maxBackoff     = time.Second
+	// maxCallTime is shorter than the time for which the server remembers a request ID.
+	maxCallTime = 9 * time.Minute
+	// drainTime is how long calls can finish on a connection that was replaced.
+	drainTime = time.Minute
+)
+
+// transport holds the connections, which a client shares with its copies and sessions.
+type transport struct {
+	settings
+	scope *scope
+	nodes []*node
+	// preferred is the index of the node that last responded.
+	preferred atomic.Int32
+}
+
+func newTransport(s settings) (*transport, error) {
+	switch {
+	case len(s.addresses) == 0:
+		return nil, errors.New("tenure: no server address is configured; set TENURE_ADDR and use FromEnv, or use WithAddresses")
+	case s.timeout <= 0:
+		return nil, errors.New("tenure: the timeout must be positive")
+	case s.log == nil:
+		return nil, errors.New("tenure: the logger must not be nil")
+	}
+	if _, err := s.tlsConfig(); err != nil {
+		return nil, err
+	}
+	t := &transport{settings: s, scope: newScope()}
+	for _, address := range s.addresses {
+		n, err := newNode(address, &t.settings)
+		if err != nil {
+			return nil, err
+		}
+		t.nodes = append(t.nodes, n)
+	}
+	return t, nil
+}
+
+func (t *transport) close() {
+	t.scope.close()
+	for _, n := range t.nodes {
+		if conn := n.detach(true); conn != nil {
+			_ = conn.Close()
+		}
+	}
+}
+
+// reconnect makes later calls use new connections, which present the current client certificate.
+func (t *transport) reconnect() {
+	for _, n := range t.nodes {
+		conn := n.detach(false)
+		if conn != nil && !t.scope.spawn(func(ctx context.Context) {
+			sleep(ctx, drainTime, nil)
+			_ = conn.Close()
+		}) {
+			_ = conn.Close()
+		}
+	}
+}
+
+// bound returns the context of one call, including its retries.
+func (t *transport) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok || t.timeout > maxCallTime {
+		return context.WithTimeout(ctx, maxCallTime)
+	}
+	return context.WithTimeout(ctx, t.timeout)
+}
+
+// outgoing adds Tenure's metadata, and replaces credentials that were meant for another service.
+func (t *transport) outgoing(ctx context.Context, token Secret) context.Context {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	md = md.Copy()
+	delete(md, "x-vault-token")
+	delete(md, "authorization")
+	if token.Expose() != "" {
+		md.Set("authorization", "Bearer "+token.Expose())
+	}
+	md.Set("x-vault-request", "true")
+	// A partitioned node would wait for an active node in vain, so it must fail fast if the client
+	// has another address.
+	wait := "election"
+	if len(t.nodes) > 1 {
+		wait = "false"
+	}
+	md.Set("x-tenure-wait-for-ready", wait)
+	return metadata.NewOutgoingContext(ctx, md)
+}
+
+func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
+	ctx = t.outgoing(ctx, token)
+	return t.retry(ctx, c.repeatable, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
+		if !c.repeatable {
+			// There is only one chance, so check the node first, and then allow all the time.
+			if err := n.probe(attempt, conn); err != nil {
+				return err
+			}
+			attempt = ctx
+		}
+		var server peer.Peer
+		var trailer metadata.MD
+		options := append([]grpc.CallOption{grpc.Peer(&server), grpc.Trailer(&trailer)}, c.options...)
+		failure := conn.Invoke(attempt, c.method, c.request, c.reply, options...)
+		err := n.convert(failure, server.Addr != nil)
+		if ids := trailer.Get("x-request-id"); err != nil && len(ids) > 0 {
+			err.RequestID = ids[0]
+		}
+		return err
+	})
+}
+
+// retry calls send for one node after another, until it succeeds, fails permanently or ctx ends.
+func (t *transport) retry(ctx context.Context, repeatable bool, send func(context.Context, *node, *grpc.ClientConn) *Error) error {
+	var (
+		first     = int(t.preferred.Load())
+		limit     = attemptTimeout
+		delays    = backoff{firstBackoff}
+		applied   bool
+		responded bool
+		// The last error that names a cause, and a verification failure in this round.
+		last, untrusted *Error
+	)
+	fail := func(err *Error) error {
+		// A rejected retry does not undo an earlier attempt.
+		err.MaybeApplied = applied
+		return err
+	}
+	for count := 1; ; count++ {
+		index := (first + count - 1) % len(t.nodes)
+		n := t.nodes[index]
+		conn, err := n.connection()
+		if err != nil {
+			return fail(err)
+		}
+		attempt, cancel := context.WithTimeout(ctx, limit)
+		err = send(attempt, n, conn)
+		cancel()
+		if err == nil {
+			t.preferred.Store(int32(index))
+			return nil
+		}
+		applied, responded = applied || err.MaybeApplied, responded || err.Reason != ""
+		switch {
+		case err.Reason == "" && t.scope.closed():
+			return fail(clientClosed())
+		case err.Reason == "" && ctx.Err() != nil:
+			return fail(explain(ctx, last))
+		case err.untrusted:
+			untrusted = err
+		case !err.mayRetry():
+			return fail(err)
+		case err.Code == codes.DeadlineExceeded:
+			// The call may be slow on every node.
+			limit = clamp(limit+limit/2, 0, maxCallTime)
+		default:
+			last = err
+		}
+		t.failOver(n)
+		if err.MaybeApplied && !repeatable {
+			return fail(err)
+		}
+		// Try the next address immediately, and back off only after a full round.
+		if count%len(t.nodes) != 0 {
+			continue
+		}
+		if untrusted != nil && !responded {
+			return fail(untrusted)
+		}
+		untrusted, responded = nil, false
+		if !sleep(ctx, delays.next(maxBackoff), t.scope.ctx.Done()) {
+			return fail(explain(ctx, last))
+		}
+	}
+}
+
+// explain returns the error of a call whose context ended, given the failure of an earlier attempt.
+func explain(ctx context.Context, last *Error) *Error {
+	if last == nil || errors.Is(ctx.Err(), context.Canceled) {
+		return interrupted(ctx, "waiting for a node")
+	}
+	last.cause = ctx.Err()
+	return last
+}
+
+// failOver moves to the next node, unless another goroutine already has.
+func (t *transport) failOver(failed *node) {
+	if index := t.preferred.Load(); t.nodes[index] == failed {
+		t.preferred.CompareAndSwap(index, (index+1)%int32(len(t.nodes)))
+	}
+}

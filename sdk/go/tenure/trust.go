@@ -1,0 +1,109 @@
+package tenure
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// trustRefreshInterval limits the time for which a deleted issuer is still trusted.
+	trustRefreshInterval = time.Minute
+	// minTrustRefreshInterval limits the reads that peers with unknown certificates can cause.
+	minTrustRefreshInterval = time.Second
+	// trustRefreshWait is how long a handshake waits for a refresh.
+	trustRefreshWait = 5 * time.Second
+)
+
+// trustStore holds the CA certificates of a pki mount. It trusts only issuers whose key the mount
+// has: an imported root would also admit the certificates of its other intermediates.
+type trustStore struct {
+	scope  *scope
+	client *Client
+	mount  string
+	roots  atomic.Pointer[x509.CertPool]
+	// wanted requests a refresh.
+	wanted chan struct{}
+	// next is closed when the next refresh to start has finished.
+	next atomic.Pointer[chan struct{}]
+}
+
+func newTrustStore(ctx context.Context, owner *scope, client *Client, mount string) (*trustStore, error) {
+	t := &trustStore{scope: owner, client: client, mount: mount, wanted: make(chan struct{}, 1)}
+	if err := t.load(ctx); err != nil {
+		return nil, err
+	}
+	first := make(chan struct{})
+	t.next.Store(&first)
+	owner.spawn(func(ctx context.Context) {
+		for sleep(ctx, trustRefreshInterval, t.wanted) {
+			next := make(chan struct{})
+			done := t.next.Swap(&next)
+			if err := t.load(ctx); err != nil && ctx.Err() == nil {
+				client.transport.log.Warn("failed to refresh the trusted CA certificates", "error", err)
+			}
+			close(*done)
+			sleep(ctx, minTrustRefreshInterval, nil)
+		}
+	})
+	return t, nil
+}
+
+// load reads the issuers, which needs no token. They stay unchanged during an outage.
+func (t *trustStore) load(ctx context.Context) error {
+	roots := x509.NewCertPool()
+	issuers, err := t.client.List(ctx, t.mount+"/issuers")
+	if err != nil {
+		if errors.Is(err, ErrNotFound) {
+			t.roots.Store(roots)
+		}
+		return fmt.Errorf("failed to list the issuers of %s: %w", t.mount, err)
+	}
+	for _, id := range issuers.Keys {
+		if key, _ := issuers.KeyInfo[id]["key_id"].(string); key == "" {
+			continue
+		}
+		issuer, err := t.client.Read(ctx, t.mount+"/issuer/"+id+"/json", nil)
+		if errors.Is(err, ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("failed to read the issuer %s of %s: %w", id, t.mount, err)
+		}
+		pem, _ := issuer.Data["certificate"].(string)
+		if !roots.AppendCertsFromPEM([]byte(pem)) {
+			t.client.transport.log.Warn("failed to parse a CA certificate", "mount", t.mount, "issuer", id)
+		}
+	}
+	t.roots.Store(roots)
+	return nil
+}
+
+// verify verifies a peer's chain. If that fails, the peer may have a certificate from a new issuer,
+// so it refreshes the issuers and tries again.
+func (t *trustStore) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {
+	if t.scope.closed() {
+		return ErrClosed
+	}
+	options := x509.VerifyOptions{Roots: t.roots.Load(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}}
+	for _, certificate := range chain[1:] {
+		options.Intermediates.AddCert(certificate)
+	}
+	if _, err := chain[0].Verify(options); err == nil {
+		return nil
+	}
+	done := *t.next.Load()
+	select {
+	case t.wanted <- struct{}{}:
+	default:
+	}
+	sleep(t.scope.ctx, trustRefreshWait, done)
+	options.Roots = t.roots.Load()
+	if _, err := chain[0].Verify(options); err != nil {
+		return fmt.Errorf("tenure: failed to verify the peer's certificate with the issuers of %s: %w", t.mount, err)
+	}
+	return nil
+}
