@@ -22,7 +22,7 @@ class Service(NamedTuple):
 def go(package: str) -> Build:
     def build(binary: Path) -> list[str]:
         program = binary.with_name(package.replace("/", "-"))
-        subprocess.run([ROOT / ".ci/go", "build", "-o", program, f"./{package}"], check=True)
+        subprocess.check_call([ROOT / ".ci/go", "build", "-race", "-o", program, f"./{package}"])
         return [str(program)]
 
     return build

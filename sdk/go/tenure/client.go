@@ -41,7 +41,7 @@ func New(options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{transport: transport, token: NewSecret(settings.token)}, nil
+	return &Client{transport: transport, token: settings.token}, nil
 }
 
 // WithToken returns a copy that shares the connections, and sends another token.

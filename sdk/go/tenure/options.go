@@ -18,7 +18,7 @@ type Option func(*settings)
 
 type settings struct {
 	addresses []string
-	token     string
+	token     Secret
 	timeout   time.Duration
 	log       Logger
 
@@ -36,9 +36,9 @@ type Logger interface {
 // TENURE_TOKEN, TENURE_CACERT, TENURE_CLIENT_CERT, TENURE_CLIENT_KEY and TENURE_TLS_SERVER_NAME.
 func FromEnv() Option {
 	return func(s *settings) {
-		var addresses string
+		var addresses, token string
 		for name, setting := range map[string]*string{
-			"ADDR": &addresses, "TOKEN": &s.token, "CACERT": &s.caFile,
+			"ADDR": &addresses, "TOKEN": &token, "CACERT": &s.caFile,
 			"CLIENT_CERT": &s.certFile, "CLIENT_KEY": &s.keyFile, "TLS_SERVER_NAME": &s.serverName,
 		} {
 			for _, prefix := range []string{"VAULT_", "TENURE_"} {
@@ -49,6 +49,9 @@ func FromEnv() Option {
 		}
 		if addresses != "" {
 			WithAddresses(addresses)(s)
+		}
+		if token != "" {
+			WithToken(token)(s)
 		}
 	}
 }
@@ -68,7 +71,7 @@ func WithAddresses(urls ...string) Option {
 
 // WithToken sets the token of calls outside a session.
 func WithToken(token string) Option {
-	return func(s *settings) { s.token = token }
+	return func(s *settings) { s.token = NewSecret(token) }
 }
 
 // WithTimeout sets the time limit, including retries, of calls whose context has no deadline. The

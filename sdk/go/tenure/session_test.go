@@ -1,0 +1,224 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"tenure.example/sdk/go/tenurev1"
+)
+
+func changes(path string, revision uint64, complete bool) *tenurev1.KvServiceWatchResponse {
+	return &tenurev1.KvServiceWatchResponse{Events: []*tenurev1.KvEvent{{Path: path}}, Revision: revision, StateComplete: complete}
+}
+
+func leasedUser(name string) script {
+	lease := &tenurev1.CredentialLease{LeaseId: name, LeaseDuration: durationpb.New(time.Hour), Renewable: true}
+	return script{&tenurev1.IssueDatabaseCredentialResponse{Username: name, Lease: lease}}
+}
+
+// maintainUsers returns a handle whose users are a and then b, and a function that revokes one.
+func maintainUsers(t *testing.T, f *fake) (*Handle[DatabaseCredential], func(string)) {
+	events := make(chan any, 1)
+	f.on("LeaseService/Watch", script{&tenurev1.WatchResponse{Revision: 1}, events})
+	f.on("CredentialService/IssueDatabaseCredential", leasedUser("a"), leasedUser("b"))
+	return must(newSession(t, f).MaintainDatabaseCredential(ctx, "", "role")), func(id string) {
+		event := &tenurev1.LeaseEvent{Subject: &tenurev1.LeaseEvent_LeaseId{LeaseId: id}}
+		events <- &tenurev1.WatchResponse{Revision: 2, Events: []*tenurev1.LeaseEvent{event}}
+	}
+}
+
+func TestAWatchNeitherRepeatsNorSkipsEvents(t *testing.T) {
+	f := newFake(t).on("KvService/Watch",
+		script{changes("stale", 0, false), sealed},
+		script{changes("a", 0, false), changes("b", 7, true), lost},
+		script{changes("c", 9, false)},
+		script{failure(codes.OutOfRange, "COMPACTED", "no")})
+	watch := newClient(t, deadAddress+","+f.address).KV("").Watch(ctx, "", Prefix())
+	state := must(watch.Next())
+	expect(t, []any{state.IsState, len(state.Events), state.Events[0].Path, state.Events[1].Path}, "[true 2 a b]")
+	expect(t, must(watch.Next()).Events[0].Path, "c")
+	expectError(t, errorOf(watch.Next()), ErrCompacted)
+	var starts []uint64
+	for _, call := range f.received("KvService/Watch") {
+		starts = append(starts, call.request.(*tenurev1.KvServiceWatchRequest).GetStartRevision())
+	}
+	expect(t, starts, "[0 0 8 10]")
+}
+
+func TestACallIsSentOnceMoreWithTheNextToken(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on("KvService/GetSecret", script{invalidToken})
+	expectError(t, errorOf(newSession(t, f).Client().KV("").Get(ctx, "a")), ErrInvalidToken)
+	expect(t, tokensOf(f.received("KvService/GetSecret")), "[first second]")
+}
+
+func TestAWriteThatMayHaveBeenAppliedIsNotSentWithAnotherToken(t *testing.T) {
+	f := newFake(t).on("KvService/PutSecret", script{lost}, script{invalidToken}, script{&tenurev1.PutSecretResponse{}})
+	err := errorOf(newSession(t, f).Client().KV("").Put(ctx, "a", nil))
+	expectError(t, err, ErrInvalidToken)
+	expect(t, maybeApplied(err), true)
+	expect(t, tokensOf(f.received("KvService/PutSecret")), "[first first]")
+}
+
+func TestACustomMethodDoesNotResendARejectedPassword(t *testing.T) {
+	t.Parallel()
+	accepted := script{&tenurev1.WriteResponse{Auth: &tenurev1.Auth{ClientToken: "token"}}}
+	f := newFake(t).on("SecretsService/Write", accepted, script{wrongLogin}, accepted)
+	f.on("KvService/GetSecret", script{invalidToken})
+	var attempts atomic.Int32
+	session := must(newClient(t, f.address).NewSession(ctx, AuthFunc(func(ctx context.Context, c *Client) (*TokenInfo, error) {
+		password := "old"
+		if attempts.Add(1) > 4 {
+			password = "new"
+		}
+		response, err := c.Write(ctx, "auth/userpass/login/ann", map[string]string{"password": password})
+		if err != nil {
+			return nil, err
+		}
+		return response.Auth, nil
+	})))
+	_, _ = session.Client().KV("").Get(ctx, "a")
+	eventually(t, "the new password is used", func() bool { return attempts.Load() > 4 && session.LastError() == nil })
+	expect(t, len(f.received("SecretsService/Write")), 3)
+}
+
+func TestUnusableTokensAreRejected(t *testing.T) {
+	limited := &tenurev1.Auth{ClientToken: "canary", NumUses: proto.Uint32(3)}
+	f := newFake(t).on("AuthService/LoginAppRole",
+		script{&tenurev1.LoginAppRoleResponse{Auth: limited}}, script{&tenurev1.LoginAppRoleResponse{}}, loginAs("canary", time.Hour))
+	f.on("LeaseService/Watch", script{invalidToken})
+	client := newClient(t, f.address)
+	for _, part := range []string{"token_num_uses", "returned no token", "token_bound_cidrs"} {
+		expectMessage(t, errorOf(client.NewSession(ctx, AppRole("role", "secret"))), part)
+	}
+}
+
+func TestAGivenTokenIsKeptUntilItExpires(t *testing.T) {
+	t.Parallel()
+	info := &tenurev1.TokenInfo{Id: "given", Ttl: durationpb.New(time.Hour)}
+	f := newFake(t).on("TokenService/LookupSelf", script{&tenurev1.LookupSelfResponse{Token: info}})
+	session := must(newClient(t, f.address).NewSession(ctx, Token("given")))
+	current, _, _ := session.state()
+	current.life.markDue()
+	eventually(t, "the session reports an error", func() bool { return session.LastError() != nil })
+	expectMessage(t, session.LastError(), "cannot be extended")
+	must(session.Client().LookupSelf(ctx))
+}
+
+func TestRenewalsLeaveTimeForAFailover(t *testing.T) {
+	for ttl, want := range map[time.Duration]time.Duration{
+		time.Hour: 40 * time.Minute, 9 * time.Second: 4 * time.Second, 3 * time.Second: time.Second, 0: 0,
+	} {
+		if delay := renewalDelay(ttl); delay > want || delay < want*9/10 {
+			t.Errorf("a TTL of %v is renewed after %v, want about %v", ttl, delay, want)
+		}
+	}
+}
+
+func TestARenewalDecidesOnTheReplacement(t *testing.T) {
+	for name, c := range map[string]struct {
+		granted time.Duration
+		err     error
+		valid   bool
+	}{
+		"capped":  {granted: 30 * time.Minute, valid: true},
+		"denied":  {err: fromStatus(denied, ""), valid: true},
+		"revoked": {err: fromStatus(failure(codes.NotFound, "LEASE_NOT_FOUND", "no"), "")},
+	} {
+		life, renewals, calls := newLifetime(time.Now().Add(-45*time.Minute), time.Hour, true), newScope(), 0
+		renewals.spawn(func(ctx context.Context) {
+			life.keepRenewed(ctx, quiet{}, func(context.Context) (time.Duration, error) {
+				if calls++; calls == 1 {
+					return 0, fromStatus(sealed, "")
+				}
+				return c.granted, c.err
+			})
+		})
+		<-life.due
+		renewals.close()
+		// An outage alone must not cause the replacement.
+		expect(t, []any{name, life.valid(), calls > 1}, []any{name, c.valid, true})
+	}
+}
+
+func TestARevokedCredentialIsUnavailableUntilItIsReplaced(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	users, revoke := maintainUsers(t, f)
+	updates := users.Updates(ctx)
+	expect(t, (<-updates).Username, "a")
+
+	f.on("CredentialService/IssueDatabaseCredential", script{denied})
+	revoke("a")
+	eventually(t, "the revocation arrives", func() bool { return errorOf(users.Current()) != nil })
+	err := errorOf(users.Wait(ctx))
+	expectError(t, err, ErrExpired)
+	expectError(t, err, ErrPermissionDenied)
+
+	f.on("CredentialService/IssueDatabaseCredential", leasedUser("b"))
+	expect(t, (<-updates).Username, "b")
+	expect(t, users.LastError(), nil)
+}
+
+func TestASecretIsPolledWithoutAWatchAndSurvivesAnOutage(t *testing.T) {
+	t.Parallel()
+	const get = "KvService/GetSecret"
+	f := newFake(t).on(get, secretVersion(1))
+	secret := must(newSession(t, f).TrackSecret(ctx, "", "a"))
+	f.on(get, script{failure(codes.Internal, "INTERNAL", "no")})
+	eventually(t, "a read fails", func() bool { return secret.LastError() != nil })
+	expect(t, must(secret.Current()).Version, 1)
+	f.on(get, script{denied})
+	eventually(t, "the secret is withdrawn", func() bool { return errors.Is(errorOf(secret.Current()), ErrPermissionDenied) })
+	f.on(get, secretVersion(2))
+	eventually(t, "the secret is back", func() bool { current, _ := secret.Current(); return current.Version == 2 })
+}
+
+func TestAnUnchangedSecretIsNoUpdate(t *testing.T) {
+	events := make(chan any, 1)
+	f := newFake(t).on("KvService/GetSecret", secretVersion(1)).on("KvService/Watch", script{changes("a", 1, true), events})
+	updates := must(newSession(t, f).TrackSecret(ctx, "", "a")).Updates(ctx)
+	expect(t, (<-updates).Version, 1)
+	eventually(t, "the secret is read again", func() bool { return len(f.received("KvService/GetSecret")) > 1 })
+	f.on("KvService/GetSecret", secretVersion(2))
+	events <- changes("a", 2, false)
+	expect(t, (<-updates).Version, 2)
+}
+
+// This test is not parallel, so no other test has goroutines in the SDK's tasks.
+func TestCloseEndsEveryGoroutine(t *testing.T) {
+	for _, closer := range []string{"client", "session"} {
+		f := newFake(t).on("KvService/GetSecret", secretVersion(1)).on("KvService/Watch", script{changes("a", 1, true), hang})
+		users, _ := maintainUsers(t, f)
+		session := users.session
+		secret := must(session.TrackSecret(ctx, "", "a"))
+		updates, watch := secret.Updates(ctx), session.Client().KV("").Watch(ctx, "a")
+		must(watch.Next())
+		next := make(chan error)
+		go func() { next <- errorOf(watch.Next()) }()
+
+		if closer == "client" {
+			_ = session.Client().Close()
+		} else {
+			_ = session.Close()
+		}
+		stacks := make([]byte, 1<<20)
+		for _, task := range []string{"Session).run", ").keepRenewed", ").watchRevocations", ").holdUntilReplaced", "tenure.track["} {
+			expect(t, []any{task, strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), task)}, []any{task, false})
+		}
+		_, isOpen := <-updates
+		expect(t, isOpen, false)
+		for _, err := range []error{<-next, errorOf(users.Current()), errorOf(secret.Wait(ctx)), errorOf(session.Client().LookupSelf(ctx))} {
+			expectError(t, err, ErrClosed)
+		}
+	}
+}
