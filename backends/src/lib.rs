@@ -51,6 +51,7 @@ pub use framework::{
     records::Record,
     request::{Page, Request, Scope},
     setting, unsupported,
+    values::Values,
 };
 use framework::{
     aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, values, watch,

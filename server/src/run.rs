@@ -228,6 +228,7 @@ async fn run_server(
         rates,
         external_work: ExternalWork::new(Arc::clone(&credentials)),
         render: http::render,
+        declared_field: http::declared_field,
         forwarder: Forwarder::default(),
         audit: Arc::clone(&audit),
     });

@@ -15,10 +15,11 @@ use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
     external_call::ExternalCalls,
+    parameters::parameters,
     pattern::Capture,
     request::{Page, Request, Scope},
     unsupported,
-    values::{self, Body},
+    values::Body,
 };
 
 /// A request to a path under a mount.
@@ -363,7 +364,7 @@ impl RequestParameters for Target<'_> {
             .map(|resolved| resolved.endpoint.fields);
         // Oversized data is rejected before the handler runs, so it need not be parsed.
         let data = self.checked_data().unwrap_or_default();
-        values::parameters(data, declared.unwrap_or_default())
+        parameters(data, declared.unwrap_or_default())
     }
 }
 

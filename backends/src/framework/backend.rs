@@ -15,7 +15,7 @@ use tenure_core::{
 use zeroize::Zeroizing;
 
 use super::{
-    errors::{NO_SUCH_PATH, UNSUPPORTED},
+    errors::{NO_SUCH_PATH, NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
     pattern::{Capture, match_pattern},
@@ -141,12 +141,16 @@ impl Backend {
             capture.check()?;
         }
         let is_complete = captures.iter().all(|capture| !capture.segments.is_empty());
-        let mut endpoints = self
-            .endpoints
-            .iter()
-            .filter(|endpoint| endpoint.path == path);
-        let found = endpoints.find(|endpoint| endpoint.verb == verb);
-        let found = found.filter(|_| is_complete || verb.is_list());
+        if !is_complete && !verb.is_list() {
+            // The path lacks a name.
+            return Err(match (relative_path, verb) {
+                ([], Verb::Read) => NOT_FOUND,
+                ([], _) => UNSUPPORTED,
+                _ => self.no_such_path.clone(),
+            });
+        }
+        let mut endpoints = self.endpoints.iter();
+        let found = endpoints.find(|endpoint| endpoint.path == path && endpoint.verb == verb);
         Ok((found.ok_or(UNSUPPORTED)?, captures))
     }
 

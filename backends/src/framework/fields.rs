@@ -1,6 +1,6 @@
 //! Declarations of request fields. `values` parses their values.
 
-use tenure_core::types::ClusterVersion;
+use tenure_core::{policy::Normalization, types::ClusterVersion};
 
 /// A request field of an endpoint.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,24 @@ pub struct Field {
     pub restricts: bool,
     /// The cluster version from which the field can be set.
     pub min_cluster_version: ClusterVersion,
+    /// The declared fields of a nested object.
+    pub members: &'static [Field],
     pub(super) blanks: BlankEntries,
+    pub(super) empty_values: EmptyValues,
+    pub(super) splits_entries: bool,
+    pub(super) compared_as: Option<Normalization>,
+}
+
+/// What `null` and an empty string mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EmptyValues {
+    /// An empty string is the type's empty value. `null` is false or 0 for a boolean or an integer,
+    /// and otherwise counts as omitted.
+    ByType,
+    /// Both are the type's empty value.
+    Clear,
+    /// Both count as omitted, and so does an empty list.
+    Ignored,
 }
 
 /// What happens to the blank entries of a list, such as those that unset variables leave behind.
@@ -87,6 +104,10 @@ impl Field {
             write_only: false,
             restricts: false,
             min_cluster_version: ClusterVersion::V1,
+            members: &[],
+            empty_values: EmptyValues::ByType,
+            splits_entries: false,
+            compared_as: None,
             blanks: match kind {
                 FieldKind::Networks => BlankEntries::RejectedIfAll,
                 _ => BlankEntries::Dropped,
@@ -97,6 +118,15 @@ impl Field {
     /// Creates a wildcard that accepts fields of any name.
     pub const fn others(help: &'static str) -> Self {
         Self::new("*", FieldKind::Others, help)
+    }
+
+    /// Creates an object whose members are declared too. Only routes use this; a backend reads an
+    /// object verbatim.
+    pub const fn nested(name: &'static str, members: &'static [Field], help: &'static str) -> Self {
+        Self {
+            members,
+            ..Self::new(name, FieldKind::Object, help)
+        }
     }
 
     /// Sets the field's name, for a row of `record!` whose Rust name differs.
@@ -170,6 +200,39 @@ impl Field {
     pub const fn restricts(self) -> Self {
         Self {
             restricts: true,
+            ..self
+        }
+    }
+
+    /// Makes `null` clear a string or a list, as an empty string does.
+    pub const fn cleared_by_null(self) -> Self {
+        Self {
+            empty_values: EmptyValues::Clear,
+            ..self
+        }
+    }
+
+    /// Makes `null`, an empty string and an empty list count as omitted, for a field that clients
+    /// send even when it is not set.
+    pub const fn ignored_if_empty(self) -> Self {
+        Self {
+            empty_values: EmptyValues::Ignored,
+            ..self
+        }
+    }
+
+    /// Splits the entries of a list at commas too, not only a single string.
+    pub const fn split_entries(self) -> Self {
+        Self {
+            splits_entries: true,
+            ..self
+        }
+    }
+
+    /// Sets how policies compare the value, if its type does not determine that.
+    pub const fn compared_as(self, normalization: Normalization) -> Self {
+        Self {
+            compared_as: Some(normalization),
             ..self
         }
     }

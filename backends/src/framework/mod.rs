@@ -4,6 +4,7 @@
 pub mod aws;
 pub(crate) mod aws_unsupported;
 pub mod backend;
+pub(crate) mod coercion;
 pub mod database;
 pub mod declare;
 pub mod document;
@@ -19,6 +20,7 @@ pub mod https_server;
 pub mod intent;
 pub(crate) mod lockout;
 pub(crate) mod name_template;
+pub(crate) mod parameters;
 pub(crate) mod pattern;
 pub mod postgres_url;
 pub(crate) mod records;

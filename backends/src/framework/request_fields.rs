@@ -8,11 +8,7 @@ use tenure_core::{
     types::{AsWritten, Cidrs, ClusterVersion, Secret, Ttl},
 };
 
-use super::{
-    fields::{Field, FieldKind},
-    request::Request,
-    values::is_negative,
-};
+use super::{coercion::is_negative, fields::Field, request::Request};
 
 impl<'a> Request<'a> {
     /// Returns the raw request body, a JSON object.
@@ -21,24 +17,15 @@ impl<'a> Request<'a> {
     }
 
     /// Returns the field under the name that supplies its value: the current name, or else a legacy
-    /// name. `null` supplies a value only for a boolean or an integer.
+    /// name.
     pub fn as_sent(&self, field: &Field) -> Field {
-        let null_is_a_value = matches!(
-            field.kind,
-            FieldKind::Bool | FieldKind::Number | FieldKind::SignedNumber
-        );
-        let sent = || {
-            let spellings = field.spellings();
-            spellings.filter_map(|field| Some((field, self.body.value(&field)?)))
-        };
-        let found = sent().find(|(_, value)| null_is_a_value || *value != "null");
-        let found = found.or_else(|| sent().next());
-        found.map_or(*field, |(field, _)| field)
+        let sent = self.body.values.sent(field);
+        sent.map_or(*field, |(field, _)| field)
     }
 
     /// Returns the raw JSON of a field, under any of its names.
     fn raw(&self, field: &Field) -> Option<&'a str> {
-        self.body.value(&self.as_sent(field))
+        self.body.values.sent(field).map(|(_, value)| value)
     }
 
     /// Checks that the cluster version allows the field to be set.
@@ -67,23 +54,12 @@ impl<'a> Request<'a> {
         self.raw(field).is_some_and(is_negative)
     }
 
-    /// Parses a field with `read`, treating `null` as absent.
-    fn field<T>(
-        &self,
-        field: &Field,
-        read: impl FnOnce(&Field, &'a str) -> Result<T, RequestError>,
-    ) -> Result<Option<T>, RequestError> {
-        let field = &self.as_sent(field);
-        let value = self.body.value(field).filter(|value| *value != "null");
-        value.map(|value| read(field, value)).transpose()
-    }
-
     /// Returns a string field.
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn text(&self, field: &Field) -> Result<Option<String>, RequestError> {
-        self.field(field, Field::text)
+        self.body.values.text(field)
     }
 
     /// Returns a secret string field.
@@ -99,9 +75,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn number(&self, field: &Field) -> Result<Option<u64>, RequestError> {
-        let field = &self.as_sent(field);
-        let value = self.body.value(field);
-        value.map(|value| field.number(value)).transpose()
+        self.body.values.number(field)
     }
 
     /// Returns an integer field that can be negative. `null` and an empty string are 0.
@@ -109,9 +83,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn signed_number(&self, field: &Field) -> Result<Option<i64>, RequestError> {
-        let field = &self.as_sent(field);
-        let value = self.body.value(field);
-        value.map(|value| field.signed_number(value)).transpose()
+        self.body.values.read(field, Field::signed_number)
     }
 
     /// Returns a list of integers.
@@ -119,7 +91,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, RequestError> {
-        self.field(field, Field::numbers)
+        self.body.values.read(field, Field::numbers)
     }
 
     /// Returns a boolean field. `null` and an empty string are false.
@@ -127,9 +99,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn boolean(&self, field: &Field) -> Result<Option<bool>, RequestError> {
-        let field = &self.as_sent(field);
-        let value = self.body.value(field);
-        value.map(|value| field.boolean(value)).transpose()
+        self.body.values.boolean(field)
     }
 
     /// Returns a duration field. An empty string is zero.
@@ -137,7 +107,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, RequestError> {
-        self.field(field, Field::duration)
+        self.body.values.duration(field)
     }
 
     /// Returns a list of strings, omitting empty ones.
@@ -145,7 +115,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn string_list(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
-        self.field(field, Field::string_list)
+        self.body.values.string_list(field)
     }
 
     /// Returns a list of strings that may contain commas, omitting empty ones.
@@ -153,7 +123,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
-        self.field(field, Field::statements)
+        self.body.values.read(field, Field::statements)
     }
 
     /// Returns a list of IP addresses and CIDR blocks.
@@ -161,7 +131,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type, or is too long for the cluster version.
     pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
-        let networks = self.field(field, Field::networks)?;
+        let networks = self.body.values.read(field, Field::networks)?;
         if let Some(networks) = &networks {
             cluster_version::require_for_cidrs(self.context.view, networks.items().len())?;
         }
@@ -176,7 +146,7 @@ impl<'a> Request<'a> {
         &self,
         field: &Field,
     ) -> Result<Option<BTreeMap<String, Option<String>>>, RequestError> {
-        self.field(field, Field::entries)
+        self.body.values.map(field)
     }
 
     /// Returns the raw JSON of an object field.
@@ -184,7 +154,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn object(&self, field: &Field) -> Result<Option<&'a str>, RequestError> {
-        self.field(field, Field::object)
+        self.body.values.object(field)
     }
 
     /// Returns the raw JSON of each object in a list.
@@ -192,6 +162,6 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the value has the wrong type.
     pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, RequestError> {
-        self.field(field, Field::objects)
+        self.body.values.read(field, Field::objects)
     }
 }

@@ -1,7 +1,6 @@
 //! JSON parsing, built on one bounded reader. Values that are stored or compared keep their
 //! original text: numbers keep their digits, and fields are slices of the input.
 
-mod fields;
 mod merge;
 mod reader;
 
@@ -9,16 +8,18 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use tenure_core::{
     policy::Parameters,
+    request_error::RequestError,
     types::{
         Ttl, UnixMillis,
         limits::{JSON_DEPTH_MAX, JSON_VALUES_MAX},
     },
 };
 
-pub use fields::Fields;
 pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
 pub use tenure_core::types::text::decode_base64 as base64;
+
+use crate::limits::{JSON_NUMBER_BYTES_MAX, JSON_STRINGS_MAX};
 
 /// The raw JSON of each field of an object. For duplicate names, the last wins.
 pub type Object<'a> = BTreeMap<String, &'a str>;
@@ -31,6 +32,48 @@ pub(crate) const DATA_BOUNDS: Bounds = Bounds {
     strings: usize::MAX,
     number_bytes: usize::MAX,
 };
+
+/// The limits for the body of a request under `sys/` or `auth/token/`.
+const ROUTE_BOUNDS: Bounds = Bounds {
+    levels: JSON_DEPTH_MAX,
+    values: JSON_VALUES_MAX,
+    strings: JSON_STRINGS_MAX,
+    number_bytes: JSON_NUMBER_BYTES_MAX,
+};
+
+/// Splits the body of a request under `sys/` or `auth/token/` into its fields. An empty body has
+/// none.
+///
+/// # Errors
+/// Fails if the body is malformed, exceeds a limit, or is not an object.
+pub fn route_body(body: &[u8]) -> Result<Object<'_>, RequestError> {
+    if body.is_empty() {
+        return Ok(Object::new());
+    }
+    let invalid = |problem: String| RequestError::invalid(format!("the body {problem}"));
+    let text = std::str::from_utf8(body);
+    let text = text.map_err(|_| invalid("is not valid JSON: it is not UTF-8".to_owned()))?;
+    match object(text, ROUTE_BOUNDS, Reader::skip) {
+        Ok(fields) => fields.ok_or_else(|| invalid("must be a JSON object".to_owned())),
+        Err(JsonError::LimitExceeded(what, max)) => {
+            Err(invalid(format!("has more than {max} {what}")))
+        }
+        Err(JsonError::Malformed | JsonError::InvalidValue) => {
+            let position = error_position(text, ROUTE_BOUNDS);
+            Err(invalid(format!(
+                "is not valid JSON; the error is near {position}"
+            )))
+        }
+    }
+}
+
+/// Returns the line and column at which reading a malformed document stops.
+pub(crate) fn error_position(text: &str, bounds: Bounds) -> String {
+    let before = Reader::readable_prefix(text, bounds);
+    let line = before.matches('\n').count() + 1;
+    let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+    format!("line {line}, column {column}")
+}
 
 /// Splits an object into its fields, or returns `None` for any other value. `read_value` consumes
 /// each value.
@@ -84,7 +127,7 @@ pub(crate) fn scalar(text: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Parses a boolean in any spelling that Vault accepts.
-pub(crate) fn boolean(text: &str) -> Option<bool> {
+pub fn boolean(text: &str) -> Option<bool> {
     match text.trim() {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
         "false" | "False" | "FALSE" | "f" | "F" | "0" => Some(false),
@@ -124,5 +167,44 @@ pub(crate) fn go_duration(ttl: Option<Ttl>) -> String {
         (0, 0) => format!("{seconds}s"),
         (0, _) => format!("{minutes}m{seconds}s"),
         _ => format!("{hours}h{minutes}m{seconds}s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn body_errors_name_the_problem_without_quoting_input() {
+        let error = |body: &str| route_body(body.as_bytes()).unwrap_err().to_string();
+        for (body, position) in [
+            ("x", "line 1, column 1"),
+            (r#"{"a":"#, "line 1, column 6"),
+            ("{} {}", "line 1, column 4"),
+            ("{\n  \"é\": 1,\n  \"é\" 2}", "line 3, column 7"),
+        ] {
+            let expected = format!("the body is not valid JSON; the error is near {position}");
+            assert_eq!(error(body), expected);
+        }
+        assert!(error(r#"{"a":"\ud800"}"#).starts_with("the body is not valid JSON"));
+        assert_eq!(error("[]"), "the body must be a JSON object");
+        let digits = "1".repeat(JSON_NUMBER_BYTES_MAX + 1);
+        let keys = Vec::from_iter((0..=JSON_STRINGS_MAX).map(|n| format!("\"{n}\":0")));
+        let many = vec!["[]"; JSON_VALUES_MAX].join(",");
+        for (body, expected) in [
+            (format!("{{\"a\":{digits}}}"), "256 bytes in a number"),
+            (format!("{{{}}}", keys.join(",")), "10000 strings"),
+            (format!("{{\"a\":[{many}]}}"), "20000 values"),
+            ("{\"a\":".repeat(65), "64 levels"),
+        ] {
+            assert_eq!(error(&body), format!("the body has more than {expected}"));
+        }
+        assert!(route_body(b"{\"a\":\"\xff\"}").is_err());
+    }
+
+    #[test]
+    fn last_duplicate_field_wins() {
+        let fields = route_body(br#"{"a":1,"a":"x","a":2}"#).unwrap();
+        assert_eq!(Vec::from_iter(fields), [("a".to_owned(), "2")]);
     }
 }

@@ -69,6 +69,19 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the part of a document that is read before the first error.
+    pub fn readable_prefix(text: &'a str, bounds: Bounds) -> &'a str {
+        let mut reader = Self {
+            rest: text,
+            bounds,
+            remaining: bounds,
+        };
+        if reader.skip().is_ok() {
+            reader.peek();
+        }
+        text.strip_suffix(reader.rest).unwrap_or_default()
+    }
+
     /// Skips whitespace and returns the next byte.
     pub fn peek(&mut self) -> Option<u8> {
         self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);

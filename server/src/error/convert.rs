@@ -41,10 +41,15 @@ impl From<ManagePolicyError> for Error {
 
 impl From<MountError> for Error {
     fn from(error: MountError) -> Self {
-        let mount = error.mount();
+        let converted = from_core_error(error.kind(), error.reason(), &error);
+        let Some(mount) = error.mount() else {
+            return converted;
+        };
+        let mount = format!("{}/", mount.as_str());
+        let named = converted.naming(&mount);
         Self {
-            metadata: mount.map(|path| (MOUNT, format!("{}/", path.as_str()))),
-            ..from_core_error(error.kind(), error.reason(), &error)
+            metadata: Some((MOUNT, mount)),
+            ..named
         }
     }
 }

@@ -6,7 +6,10 @@ mod convert;
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_core::{token::Denial, types::Accessor};
+use tenure_core::{
+    token::Denial,
+    types::{Accessor, TokenId, limits::DENIAL_PART_BYTES_MAX},
+};
 use tenure_edge::listen::{Applied, error_status_with_details};
 use tonic::{Code, Status};
 
@@ -17,6 +20,20 @@ pub const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
 
 /// Error metadata key: the path of the mount that the error concerns, with a trailing slash.
 pub const MOUNT: &str = "mount";
+
+/// The reasons of errors about a request's path, or about the object that the path names.
+const PATH_REASONS: [&str; 10] = [
+    "HEADER_NOT_FOUND",
+    "MOUNT_NOT_FOUND",
+    "NOT_A_VERSIONED_PATH",
+    "NO_ROUTE",
+    "POLICY_NOT_FOUND",
+    "QUOTA_NOT_FOUND",
+    "RESERVED_PATH",
+    "ROLE_NOT_FOUND",
+    reason::SECRET_NOT_FOUND,
+    "UNSUPPORTED_OPERATION",
+];
 
 /// An error in the form that is sent to clients.
 #[derive(Clone, Debug)]
@@ -63,6 +80,26 @@ impl Error {
             metadata: None,
             retry_after: None,
             denial: None,
+        }
+    }
+
+    /// Adds a path to the message. Tokens in it are redacted, because audit records contain the
+    /// message, and it is truncated, because errors are sent in headers.
+    pub fn naming(self, path: &str) -> Self {
+        let path = TokenId::redact(path, |_| "(a token)".to_owned());
+        let path = path.get(..path.floor_char_boundary(DENIAL_PART_BYTES_MAX));
+        Self {
+            message: format!("{} ({})", self.message, path.unwrap_or_default()),
+            ..self
+        }
+    }
+
+    /// Adds the request's path to an error about that path, unless it already names a mount. The
+    /// path follows from the request alone, so it reveals nothing.
+    pub fn at_path(self, path: &str) -> Self {
+        match PATH_REASONS.contains(&self.reason) && self.metadata.is_none() {
+            true => self.naming(path),
+            false => self,
         }
     }
 

@@ -35,11 +35,11 @@ impl Call for v1::LoginRequest {
         let target = Target::find_unauthenticated(scope.context, &path, Verb::Write, &self.data);
         let planned = match target {
             Some(target) => log_in(scope, &target, &path),
-            None => Err(not_a_login_path()),
+            None => Err(not_a_login_path(&path)),
         };
         Some(planned.and_then(|planned| {
             let response = planned.response;
-            let auth = response.auth.ok_or_else(not_a_login_path)?;
+            let auth = response.auth.ok_or_else(|| not_a_login_path(&path))?;
             Ok(Planned {
                 txn: planned.txn,
                 response: v1::LoginResponse {
@@ -110,7 +110,7 @@ fn login_path(call: &v1::LoginRequest) -> String {
     format!("auth/{}", call.path)
 }
 
-fn not_a_login_path() -> Error {
+fn not_a_login_path(path: &str) -> Error {
     let message = "path: not a login path; check that the auth method is enabled";
-    Error::new(Code::NotFound, "NOT_FOUND", message)
+    Error::new(Code::NotFound, "NOT_FOUND", message).naming(path)
 }

@@ -227,7 +227,7 @@ fn renew(
         lease_id: renewal.lease_id.clone(),
         increment: renewal.increment,
     };
-    let parameters = CallParameters::new(&request, None);
+    let parameters = CallParameters::for_stream(&request);
     let action = match request.action() {
         Ok(action) => action,
         Err(error) => {

@@ -145,9 +145,10 @@ impl<C: Call> AuthorizedCall for TypedAuthorizedCall<'_, C> {
 
     fn plan(&self, options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
         let planned = match C::IS_LIST {
-            true => lists::plan(self.call, &self.permit, &self.scope, options)?,
-            false => self.call.plan(&self.permit, &self.scope)?,
+            true => lists::plan(self.call, &self.permit, &self.scope, options),
+            false => self.call.plan(&self.permit, &self.scope),
         };
+        let planned = planned.map_err(|error| error.at_path(&AnyCall::path(self.call)))?;
         Ok(planned.into())
     }
 }
@@ -223,7 +224,8 @@ impl<C: Call> AnyCall for C {
         &self,
         scope: &UnauthenticatedScope<'_>,
     ) -> Option<Result<Planned<CallResponse>, Error>> {
-        Some(Call::plan_unauthenticated(self, scope)?.map(Planned::into))
+        let planned = Call::plan_unauthenticated(self, scope)?.map(Planned::into);
+        Some(planned.map_err(|error| error.at_path(&AnyCall::path(self))))
     }
 
     fn default_response(&self) -> CallResponse {

@@ -86,7 +86,8 @@ impl Pipeline {
         (pinned, view, keys): (&Pinned, &View<'_>, &Unsealed),
         external_results: &ExternalCalls,
     ) -> Result<Decision, Error> {
-        let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
+        let parameters =
+            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_field);
         let ttl_config = self.state.ttl.load();
         let token_context = token::Context {
             client_certificates: context.client_certificates(),

@@ -10,7 +10,7 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor,
     ReflectMessage, Value as Wire,
 };
-use tenure_backends::json::read_parameters;
+use tenure_backends::{fields::Field, json::read_parameters};
 use tenure_core::policy::{self, Normalization, Number, Parameters, Value};
 
 use super::AnyCall;
@@ -20,26 +20,40 @@ use super::AnyCall;
 #[derive(Clone, Default)]
 pub struct RawParameters(pub Bytes);
 
+/// Returns the declaration of a field, given a gRPC method and the name that policies use.
+pub type DeclaredField = fn(&str, &str) -> Option<&'static Field>;
+
 /// A call's parameters: its message and, for an HTTP request, the parameters as the client sent
 /// them.
 pub struct CallParameters<'a> {
     call: &'a dyn AnyCall,
     raw_parameters: Option<&'a RawParameters>,
+    declared_field: DeclaredField,
 }
 
 impl<'a> CallParameters<'a> {
     /// Creates the parameters of a call.
-    pub fn new(call: &'a dyn AnyCall, raw_parameters: Option<&'a RawParameters>) -> Self {
+    pub fn new(
+        call: &'a dyn AnyCall,
+        raw_parameters: Option<&'a RawParameters>,
+        declared_field: DeclaredField,
+    ) -> Self {
         Self {
             call,
             raw_parameters,
+            declared_field,
         }
+    }
+
+    /// Creates the parameters of a request on a stream. They are compared by their types alone.
+    pub fn for_stream(call: &'a dyn AnyCall) -> Self {
+        Self::new(call, None, |_, _| None)
     }
 }
 
 impl policy::RequestParameters for CallParameters<'_> {
     fn parameters(&self) -> Parameters<'_> {
-        let Some(parsed) = message_parameters(self.call) else {
+        let Some(parsed) = message_parameters(self.call, self.declared_field) else {
             return Parameters::unreadable();
         };
         match self.raw_parameters {
@@ -56,7 +70,10 @@ impl policy::RequestParameters for CallParameters<'_> {
 }
 
 /// Returns the fields that are set, or `None` if the message does not match its descriptor.
-fn message_parameters(call: &dyn AnyCall) -> Option<Parameters<'static>> {
+fn message_parameters(
+    call: &dyn AnyCall,
+    declared_field: DeclaredField,
+) -> Option<Parameters<'static>> {
     static POOL: LazyLock<Option<DescriptorPool>> =
         LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
     let mut parameters = Parameters::default();
@@ -66,15 +83,23 @@ fn message_parameters(call: &dyn AnyCall) -> Option<Parameters<'static>> {
     }
     let kind = POOL.as_ref()?.get_message_by_name(name)?;
     let message = DynamicMessage::decode(kind, call.encode().as_slice()).ok()?;
-    add_fields(&message, &mut parameters);
+    let declared = |name: &str| declared_field(call.kind().method, name);
+    add_fields(&message, &declared, &mut parameters);
     Some(parameters)
 }
 
-fn add_fields(message: &DynamicMessage, parameters: &mut Parameters<'static>) {
+/// Returns the declaration of one call's field, by the name that policies use.
+type Declarations<'a> = &'a dyn Fn(&str) -> Option<&'static Field>;
+
+fn add_fields(
+    message: &DynamicMessage,
+    declared: Declarations<'_>,
+    parameters: &mut Parameters<'static>,
+) {
     let kind = message.descriptor();
     for (field, value) in message.fields() {
         if let Some(name) = policy_name(kind.name(), field.name()) {
-            add_field(name, &field, value, parameters);
+            add_field(name, &field, value, declared, parameters);
         }
     }
 }
@@ -83,14 +108,15 @@ fn add_field(
     name: Cow<'static, str>,
     field: &FieldDescriptor,
     value: &Wire,
+    declared: Declarations<'_>,
     parameters: &mut Parameters<'static>,
 ) {
+    let normalization = declared(&name).map_or_else(|| by_type(field), Field::normalization);
     let Wire::Message(inner) = value else {
-        let field_normalization = normalization(field);
         return parameters.push_normalized(
             name,
             to_policy_value(&field.kind(), value),
-            field_normalization,
+            normalization,
         );
     };
     let kind = inner.descriptor();
@@ -107,7 +133,7 @@ fn add_field(
     if let Some(list) = sole_list_field(&kind) {
         // A wrapper for an optional list, where empty differs from absent.
         let items = to_policy_value(&list.kind(), &inner.get_field(&list));
-        return parameters.push_normalized(name, items, normalization(field));
+        return parameters.push_normalized(name, items, normalization);
     }
     if kind.package_name() == "google.protobuf" {
         return parameters.push(name, Value::Map(Default::default()));
@@ -116,14 +142,14 @@ fn add_field(
         // Clients send this as one object. Rules can refer to the object, and can deny the fields
         // inside it.
         let mut nested = Parameters::default();
-        add_fields(inner, &mut nested);
+        add_fields(inner, declared, &mut nested);
         if !nested.is_empty() {
             parameters.push(name, Value::Map(Default::default()));
             parameters.extend_nested(nested);
         }
         return;
     }
-    add_fields(inner, parameters);
+    add_fields(inner, declared, parameters);
 }
 
 fn sole_list_field(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
@@ -154,16 +180,12 @@ fn policy_name(message: &str, field: &str) -> Option<Cow<'static, str>> {
     })
 }
 
-/// Returns how a field's values are normalized, so that different spellings of one value compare
-/// equal.
-fn normalization(field: &FieldDescriptor) -> Normalization {
-    match (field.kind(), field.name()) {
-        (_, "bound_cidrs") => Normalization::Network,
-        (_, "path" | "paths" | "from" | "to" | "rate_limit_exempt_paths") => Normalization::Path,
-        (_, "policies") => Normalization::PolicyName,
-        (_, name) if name.contains("allowed_policies") => Normalization::PolicyName,
-        (Kind::Bool, _) => Normalization::Bool,
-        (Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Message(_), _) => Normalization::Text,
+/// Returns how the values of a field that only gRPC has are normalized, so that different spellings
+/// of one value compare equal.
+fn by_type(field: &FieldDescriptor) -> Normalization {
+    match field.kind() {
+        Kind::Bool => Normalization::Bool,
+        Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Message(_) => Normalization::Text,
         _ => Normalization::Number,
     }
 }

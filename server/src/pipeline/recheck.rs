@@ -99,7 +99,8 @@ impl Pipeline {
         call: &dyn AnyCall,
         context: &Context,
     ) -> Result<ViewReadSet, Error> {
-        let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
+        let parameters =
+            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_field);
         let authorize = |scope: &Scope<'_>| {
             call.authorize(*scope)?;
             Ok(scope.context.view.reads())

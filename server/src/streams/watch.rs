@@ -88,7 +88,7 @@ impl Streams {
         let tokens = Zeroizing::new(std::mem::take(&mut request.tokens));
         let tokens = tokens.iter().map(|token| TokenId::parse(token).ok());
         let tokens: Vec<Option<TokenId>> = tokens.collect();
-        let parameters = CallParameters::new(&request, None);
+        let parameters = CallParameters::for_stream(&request);
         let open = |scope: &Scope<'_>| {
             let permit = authorize(scope.context, scope.caller, action.clone())?;
             if pipeline.audit.is_enabled() {
@@ -236,7 +236,7 @@ impl WatchTask {
     /// rows that the result depends on.
     async fn recheck(&mut self) -> Result<(), Error> {
         let watch = &self.watch;
-        let parameters = CallParameters::new(&watch.request, None);
+        let parameters = CallParameters::for_stream(&watch.request);
         let check = |scope: &Scope<'_>, is_confirmed| {
             watch.authorize(scope)?;
             let (view, now) = (scope.context.view, scope.context.now);
@@ -271,7 +271,7 @@ impl WatchTask {
     async fn read_events(&mut self) -> Result<Vec<v1::LeaseEvent>, Error> {
         let watch = &self.watch;
         let range = (self.cursor.delivered_to, self.cursor.read_to);
-        let parameters = CallParameters::new(&watch.request, None);
+        let parameters = CallParameters::for_stream(&watch.request);
         let read = |scope: &Scope<'_>, is_confirmed| {
             watch.authorize(scope)?;
             if let Some(named_tokens) = &mut self.named_tokens {

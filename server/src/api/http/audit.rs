@@ -1,6 +1,10 @@
 //! HTTP routes of `AuditService`: `sys/audit`, `sys/audit-hash` and `sys/config/auditing`.
 
 use serde_json::{Map, Value, json};
+use tenure_backends::fields::{
+    Field,
+    FieldKind::{self, Bool, Text},
+};
 use tenure_proto::v1;
 
 use super::{
@@ -14,6 +18,25 @@ use crate::error::Error;
 const DEVICE: &str = "/v1/sys/audit/{path...}";
 const HEADERS: &str = "/v1/sys/config/auditing/request-headers";
 const HEADER: &str = "/v1/sys/config/auditing/request-headers/{name}";
+
+const TYPE: Field = Field::new("type", Text, "Device type: `file` or `stdout`.").required();
+const DESCRIPTION: Field = Field::new("description", Text, "Human-readable description.");
+const OPTIONS: Field = Field::new(
+    "options",
+    FieldKind::Map,
+    "Device options: `file_path`, `hmac_accessor` and `prefix`.",
+);
+const LOCAL: Field = Field::new(
+    "local",
+    Bool,
+    "Stored and returned for compatibility with Vault. It has no effect: every device belongs \
+     to one node.",
+)
+.default("true");
+const INPUT: Field = Field::new("input", Text, "String to hash.")
+    .required()
+    .secret();
+const HMAC: Field = Field::new("hmac", Bool, "Hash the header's values in audit records.");
 
 fn path(input: &Input) -> String {
     let path = input.capture().unwrap_or_default();
@@ -31,10 +54,10 @@ impl HttpCall for v1::ListAuditDevicesRequest {
         let devices = response.devices.into_iter().map(|device| {
             let path = format!("{}/", device.path);
             let entry = json!({
-                "type": device.r#type,
-                "description": device.description,
-                "options": device.options,
-                "local": device.local.unwrap_or(true),
+                TYPE.name: device.r#type,
+                DESCRIPTION.name: device.description,
+                OPTIONS.name: device.options,
+                LOCAL.name: device.local.unwrap_or(true),
                 "path": path,
             });
             (path, entry)
@@ -45,17 +68,18 @@ impl HttpCall for v1::ListAuditDevicesRequest {
 
 impl HttpCall for v1::EnableAuditDeviceRequest {
     const ROUTES: &'static [Route] = &[write(DEVICE)];
+    const FIELDS: &'static [Field] = &[TYPE, DESCRIPTION, OPTIONS, LOCAL];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = path(input);
-        let fields = &mut input.fields;
+        let fields = &input.fields;
         Ok(Self {
             device: Some(v1::AuditDevice {
                 path,
-                r#type: fields.text("type")?,
-                description: fields.text("description")?,
-                options: fields.text_map("options")?.into_iter().collect(),
-                local: fields.flag("local")?,
+                r#type: fields.text(&TYPE)?,
+                description: fields.text(&DESCRIPTION)?,
+                options: fields.map(&OPTIONS)?,
+                local: fields.optional_flag(&LOCAL)?,
             }),
         })
     }
@@ -71,11 +95,12 @@ impl HttpCall for v1::DisableAuditDeviceRequest {
 
 impl HttpCall for v1::HashAuditInputRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/audit-hash/{path...}")];
+    const FIELDS: &'static [Field] = &[INPUT];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             path: path(input),
-            input: input.fields.text("input")?,
+            input: input.fields.text(&INPUT)?,
         })
     }
 
@@ -86,12 +111,13 @@ impl HttpCall for v1::HashAuditInputRequest {
 
 impl HttpCall for v1::WriteAuditedHeaderRequest {
     const ROUTES: &'static [Route] = &[write(HEADER)];
+    const FIELDS: &'static [Field] = &[HMAC];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             header: Some(v1::AuditedHeader {
                 name: path(input),
-                hmac: input.fields.flag("hmac")?.unwrap_or(false),
+                hmac: input.fields.flag(&HMAC)?,
             }),
         })
     }
@@ -108,7 +134,7 @@ impl HttpCall for v1::ReadAuditedHeadersRequest {
         let headers = response.headers.into_iter().map(|header| {
             // Echo the name in the spelling that the client used.
             let name = input.capture().map_or(header.name, str::to_owned);
-            (name, json!({ "hmac": header.hmac }))
+            (name, json!({ HMAC.name: header.hmac }))
         });
         let headers: Map<String, Value> = headers.collect();
         match input.pattern {

@@ -33,15 +33,20 @@ pub type StreamedHandler = fn(Arc<Services>, HttpCaller, Body) -> ReplyFuture;
 
 /// The routes that stream their bodies.
 pub const STREAMED: [(Route, StreamedHandler); 3] = [
-    (read(SNAPSHOT), |services, caller, _| {
-        Box::pin(save(services, caller))
-    }),
-    (write(SNAPSHOT), |services, caller, body| {
-        Box::pin(restore(services, caller, body, false))
-    }),
-    (write(FORCE), |services, caller, body| {
-        Box::pin(restore(services, caller, body, true))
-    }),
+    (
+        read(SNAPSHOT).with_help("Downloads a snapshot file."),
+        |services, caller, _| Box::pin(save(services, caller)),
+    ),
+    (
+        write(SNAPSHOT).with_help("Restores the snapshot file in the request body."),
+        |services, caller, body| Box::pin(restore(services, caller, body, false)),
+    ),
+    (
+        write(FORCE).with_help(
+            "Restores the snapshot file in the request body, even if it has other keys.",
+        ),
+        |services, caller, body| Box::pin(restore(services, caller, body, true)),
+    ),
 ];
 
 async fn save(services: Arc<Services>, caller: HttpCaller) -> Result<Reply, Status> {

@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin};
 
-use tenure_backends::unsupported::Unsupported;
+use tenure_backends::{fields::Field, unsupported::Unsupported};
 use tonic::Status;
 
 use super::{body::Input, reply::Reply, route::Route};
@@ -15,6 +15,9 @@ use crate::{
 pub trait HttpCall: Call {
     /// The routes that map to this call.
     const ROUTES: &'static [Route];
+    /// The fields of all its routes: body fields in a write, and otherwise query parameters.
+    /// Warnings about unknown fields, OpenAPI, path help and the reference page derive from them.
+    const FIELDS: &'static [Field] = &[];
     /// Whether the call takes the raw body instead of parsed fields.
     const TAKES_BYTES: bool = false;
     /// The fields and query parameters that Vault or OpenBao accept here and that are not implemented.
@@ -45,8 +48,6 @@ pub struct HttpBinding {
     pub unauthenticated: Option<UnauthenticatedEndpoint>,
     /// See [`HttpCall::TAKES_BYTES`].
     pub takes_bytes: bool,
-    /// See [`HttpCall::UNSUPPORTED`].
-    pub unsupported: &'static [Unsupported],
     /// See [`HttpCall::from_http`].
     pub parse: fn(&mut Input) -> Result<Box<dyn AnyCall>, Error>,
     /// See [`HttpCall::to_reply`].
@@ -59,7 +60,6 @@ impl HttpBinding {
             method: C::METHOD,
             unauthenticated: C::UNAUTHENTICATED,
             takes_bytes: C::TAKES_BYTES,
-            unsupported: C::UNSUPPORTED,
             parse: |input| Ok(Box::new(C::from_http(input)?)),
             reply: |response, input| {
                 let response = response.into_message()?;

@@ -2,7 +2,13 @@
 //! `sys/version-history`, `sys/step-down`, `sys/seal` and `sys/storage/raft/…`.
 
 use serde_json::{Map, Value, json};
-use tenure_backends::unsupported::Unsupported;
+use tenure_backends::{
+    fields::{
+        Field,
+        FieldKind::{Duration, Text},
+    },
+    unsupported::Unsupported,
+};
 use tenure_proto::v1;
 use tenure_raft::node::SAMPLE_AGE_MAX;
 
@@ -25,13 +31,21 @@ const AUTOPILOT_CONFIGURATION: &str = "/v1/sys/storage/raft/autopilot/configurat
 const WITHOUT_QUORUM: &str = "there is no quorum: this response and the token's authorization are based on this \
      node's last known state";
 
+const TTL: Field = Field::new("ttl", Duration, "TTL of the join token, at most 24 hours.")
+    .default("900")
+    .ignored_if_empty()
+    .restricts();
+const SERVER_ID: Field = Field::new("server_id", Text, "Name of the member to remove.").required();
+
 impl HttpCall for v1::GetClusterStatusRequest {
     const ROUTES: &'static [Route] = &[
-        read(HA_STATUS),
-        read(CONFIGURATION),
-        read(AUTOPILOT),
-        read(AUTOPILOT_CONFIGURATION),
-        read(cluster_version::STATUS),
+        read(HA_STATUS).with_help("Lists the nodes, and shows which one is active."),
+        read(CONFIGURATION).with_help("Lists the Raft members."),
+        read(AUTOPILOT).with_help("Returns the health of each member."),
+        read(AUTOPILOT_CONFIGURATION).with_help("Returns the autopilot settings, which are fixed."),
+        read(cluster_version::STATUS).with_help(
+            "Returns the cluster version, and the highest version that each member supports.",
+        ),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -188,9 +202,10 @@ impl HttpCall for v1::ListVersionsRequest {
 impl HttpCall for v1::CreateJoinTokenRequest {
     /// Vault has no such route.
     const ROUTES: &'static [Route] = &[write("/v1/sys/storage/raft/join-token")];
+    const FIELDS: &'static [Field] = &[TTL];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let ttl = input.fields.duration("ttl")?;
+        let ttl = input.fields.duration(&TTL)?;
         Ok(Self { ttl })
     }
 
@@ -204,10 +219,11 @@ impl HttpCall for v1::CreateJoinTokenRequest {
 
 impl HttpCall for v1::RemovePeerRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/storage/raft/remove-peer")];
+    const FIELDS: &'static [Field] = &[SERVER_ID];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::REMOVE_PEER;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let name = input.fields.text("server_id")?;
+        let name = input.fields.text(&SERVER_ID)?;
         if name.is_empty() {
             return Err(Error::invalid_argument("server_id: is required"));
         }

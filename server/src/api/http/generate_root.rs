@@ -2,16 +2,34 @@
 //! `sys/generate-root-token/…`, which returns the same fields inside the envelope.
 
 use serde_json::{Value, json};
+use tenure_backends::fields::{Field, FieldKind::Text};
 use tenure_proto::v1;
 
 use super::{
     HttpCall,
     body::Input,
-    keys::{route_reply, take_nonce, take_pgp_key, take_share},
+    key_fields::{self, NONCE},
+    keys::route_reply,
     reply::Reply,
     route::{Route, delete, read, write},
 };
 use crate::error::Error;
+
+const SUBMIT: &str = "Submits a key share to generate a root token.";
+
+const OTP: Field = Field::new(
+    "otp",
+    Text,
+    "One-time password that encodes the token. Without it or `pgp_key`, the server generates \
+     one.",
+)
+.secret();
+const PGP_KEY: Field = Field::new(
+    "pgp_key",
+    Text,
+    "OpenPGP public key to encrypt the token with, instead of a one-time password.",
+)
+.restricts();
 
 fn root_fields(status: Option<v1::GenerateRootStatus>) -> Value {
     let status = status.unwrap_or_default();
@@ -34,11 +52,12 @@ impl HttpCall for v1::StartGenerateRootRequest {
         write("/v1/sys/generate-root/attempt"),
         write("/v1/sys/generate-root-token/attempt"),
     ];
+    const FIELDS: &'static [Field] = &[OTP, PGP_KEY];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            otp: input.fields.text("otp")?,
-            pgp_key: take_pgp_key(&mut input.fields, "pgp_key")?,
+            otp: input.fields.text(&OTP)?,
+            pgp_key: key_fields::pgp_key(&input.fields, &PGP_KEY)?,
         })
     }
 
@@ -66,14 +85,15 @@ impl HttpCall for v1::GetGenerateRootRequest {
 
 impl HttpCall for v1::UpdateGenerateRootRequest {
     const ROUTES: &'static [Route] = &[
-        write("/v1/sys/generate-root/update"),
-        write("/v1/sys/generate-root-token/update"),
+        write("/v1/sys/generate-root/update").with_help(SUBMIT),
+        write("/v1/sys/generate-root-token/update").with_help(SUBMIT),
     ];
+    const FIELDS: &'static [Field] = key_fields::SUBMISSION;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            nonce: take_nonce(input)?,
-            share: take_share(&mut input.fields)?,
+            nonce: key_fields::nonce(input)?,
+            share: key_fields::share(&input.fields)?,
         })
     }
 
@@ -91,10 +111,11 @@ impl HttpCall for v1::CancelGenerateRootRequest {
         delete("/v1/sys/generate-root/attempt"),
         delete("/v1/sys/generate-root-token/attempt"),
     ];
+    const FIELDS: &'static [Field] = &[NONCE];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            nonce: take_nonce(input)?,
+            nonce: key_fields::nonce(input)?,
         })
     }
 }

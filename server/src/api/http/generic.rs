@@ -92,7 +92,7 @@ pub async fn serve(
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     *request.extensions_mut() = extensions;
     let reply = dispatch(Arc::clone(services), request).await?;
-    match response_from_reply(reply) {
+    match response_from_reply(reply, path) {
         // The remaining names were deleted after the previous page was read.
         Err(error) if is_later_page && error.code == Code::NotFound => {
             Ok(GenericResponse::default())
@@ -143,8 +143,9 @@ pub(super) fn percent_encode(text: &str, plain: &[u8]) -> String {
     out
 }
 
-fn response_from_reply(reply: Reply) -> Result<GenericResponse, Error> {
-    let not_found = || Error::new(Code::NotFound, "NOT_FOUND", "no value found at this path");
+fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Error> {
+    let not_found =
+        || Error::new(Code::NotFound, "NOT_FOUND", "no value found at this path").naming(path);
     let (is_found, content) = reply.into_content();
     let mut response = match content {
         Content::Empty => GenericResponse::default(),

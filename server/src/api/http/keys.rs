@@ -4,20 +4,32 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use serde_json::{Map, Value, json};
-use tenure_backends::unsupported::Unsupported;
+use tenure_backends::{
+    fields::{Field, FieldKind::Bool},
+    unsupported::Unsupported,
+};
 use tenure_proto::v1::{self, RekeyTarget};
 
 use super::{
     HttpCall,
-    body::{Fields, Input, base64},
+    body::Input,
+    key_fields::{self, NONCE, PGP_KEYS, SECRET_SHARES, SECRET_THRESHOLD, STORED_SHARES},
     reply::Reply,
     route::{Route, delete, read, write},
     unsupported,
 };
 use crate::error::Error;
 
-/// The start of an ASCII-armored PGP key.
-const ARMOR: &str = "-----BEGIN ";
+const REQUIRE_VERIFICATION: Field = Field::new(
+    "require_verification",
+    Bool,
+    "Require the new shares to be verified before they take effect.",
+);
+const BACKUP: Field = Field::new(
+    "backup",
+    Bool,
+    "Store the encrypted shares in the cluster. Requires `pgp_keys`.",
+);
 
 /// Returns the routes of a rekey action, for the root and the recovery key, under the current and
 /// the older paths.
@@ -56,59 +68,6 @@ pub fn route_reply(fields: Value, input: &Input) -> Reply {
     }
 }
 
-/// Takes the `key` field, a key share in hex or base64.
-pub fn take_share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
-    let key = fields.identifier("key")?;
-    if key.is_empty() {
-        return Err(Error::invalid_argument("key: is required"));
-    }
-    let share = hex::decode(&key).ok();
-    share
-        .or_else(|| base64(&key))
-        .ok_or_else(|| Error::invalid_argument("key: must be hex or base64"))
-}
-
-/// Takes a list of OpenPGP public keys. Each entry is an armored key, or comma-separated keys in
-/// base64.
-pub fn take_pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>, Error> {
-    let entries = fields.string_list(name)?;
-    let keys = entries.iter().flat_map(|text| {
-        let armored = text.trim_start().starts_with(ARMOR);
-        text.split(move |c| c == ',' && !armored)
-    });
-    keys.map(|key| decode_pgp_key(key, name)).collect()
-}
-
-/// Takes one OpenPGP public key, which is empty if the field is absent.
-pub fn take_pgp_key(fields: &mut Fields, name: &'static str) -> Result<Vec<u8>, Error> {
-    let key = fields.text(name)?;
-    match key.is_empty() {
-        true => Ok(Vec::new()),
-        false => decode_pgp_key(&key, name),
-    }
-}
-
-fn decode_pgp_key(text: &str, name: &str) -> Result<Vec<u8>, Error> {
-    let text = text.trim();
-    if text.starts_with(ARMOR) {
-        return Ok(text.as_bytes().to_vec());
-    }
-    let key = base64(text).filter(|key| !key.is_empty());
-    key.ok_or_else(|| {
-        let message = format!("{name}: a PGP key must be base64-encoded or ASCII-armored");
-        Error::invalid_argument(message)
-    })
-}
-
-/// Takes the nonce from the body, or else from the query.
-pub fn take_nonce(input: &mut Input) -> Result<String, Error> {
-    let nonce = input.fields.identifier("nonce")?;
-    Ok(match input.query.get("nonce") {
-        Some(from_query) if nonce.is_empty() => from_query.to_owned(),
-        _ => nonce,
-    })
-}
-
 fn rekey_fields(status: Option<v1::RekeyStatus>) -> Value {
     let status = status.unwrap_or_default();
     json!({
@@ -144,28 +103,26 @@ fn verification_fields(status: Option<v1::RekeyVerificationStatus>) -> Value {
 
 impl HttpCall for v1::StartRekeyRequest {
     const ROUTES: &'static [Route] = &shares!(write, "init");
+    const FIELDS: &'static [Field] = &[
+        SECRET_SHARES,
+        SECRET_THRESHOLD,
+        STORED_SHARES,
+        PGP_KEYS,
+        BACKUP,
+        REQUIRE_VERIFICATION,
+    ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::START_REKEY;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let target = target(input);
-        let fields = &mut input.fields;
-        let shares = fields.count("secret_shares")?.unwrap_or(0);
-        let threshold = fields.count("secret_threshold")?.unwrap_or(0);
-        if fields
-            .count("stored_shares")?
-            .is_some_and(|count| count > 1)
-        {
-            let message =
-                "stored_shares: must be 0 or 1, because the seal provider stores a single key";
-            return Err(Error::invalid_argument(message));
-        }
+        let fields = &input.fields;
+        key_fields::check_stored_shares(fields)?;
         Ok(Self {
-            target,
-            shares,
-            threshold,
-            require_verification: fields.flag("require_verification")?.unwrap_or(false),
-            pgp_keys: take_pgp_keys(fields, "pgp_keys")?,
-            backup: fields.flag("backup")?.unwrap_or(false),
+            target: target(input),
+            shares: fields.count(&SECRET_SHARES)?.unwrap_or(0),
+            threshold: fields.count(&SECRET_THRESHOLD)?.unwrap_or(0),
+            require_verification: fields.flag(&REQUIRE_VERIFICATION)?,
+            pgp_keys: key_fields::pgp_keys(fields, &PGP_KEYS)?,
+            backup: fields.flag(&BACKUP)?,
         })
     }
 
@@ -190,12 +147,13 @@ impl HttpCall for v1::GetRekeyRequest {
 
 impl HttpCall for v1::UpdateRekeyRequest {
     const ROUTES: &'static [Route] = &shares!(write, "update");
+    const FIELDS: &'static [Field] = key_fields::SUBMISSION;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: take_nonce(input)?,
-            share: take_share(&mut input.fields)?,
+            nonce: key_fields::nonce(input)?,
+            share: key_fields::share(&input.fields)?,
         })
     }
 
@@ -225,11 +183,12 @@ impl HttpCall for v1::UpdateRekeyRequest {
 
 impl HttpCall for v1::CancelRekeyRequest {
     const ROUTES: &'static [Route] = &shares!(delete, "init");
+    const FIELDS: &'static [Field] = &[NONCE];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: take_nonce(input)?,
+            nonce: key_fields::nonce(input)?,
         })
     }
 }
@@ -250,12 +209,13 @@ impl HttpCall for v1::GetRekeyVerificationRequest {
 
 impl HttpCall for v1::VerifyRekeyRequest {
     const ROUTES: &'static [Route] = &shares!(write, "verify");
+    const FIELDS: &'static [Field] = key_fields::SUBMISSION;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: take_nonce(input)?,
-            share: take_share(&mut input.fields)?,
+            nonce: key_fields::nonce(input)?,
+            share: key_fields::share(&input.fields)?,
         })
     }
 
@@ -270,11 +230,12 @@ impl HttpCall for v1::VerifyRekeyRequest {
 
 impl HttpCall for v1::ResetRekeyVerificationRequest {
     const ROUTES: &'static [Route] = &shares!(delete, "verify");
+    const FIELDS: &'static [Field] = &[NONCE];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
             target: target(input),
-            nonce: take_nonce(input)?,
+            nonce: key_fields::nonce(input)?,
         })
     }
 

@@ -2,23 +2,77 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
-use tenure_backends::unsupported::Unsupported;
-use tenure_core::types::{LeaseId, limits::PAGE_ROWS_MAX};
+use tenure_backends::{
+    fields::{
+        Field,
+        FieldKind::{Bool, Choice, Duration, Text},
+    },
+    unsupported::Unsupported,
+};
+use tenure_core::types::{LeaseId, limits::PAGE_ROWS_MAX, text::decode_base64};
 use tenure_proto::v1;
 use tonic::Code;
 
 use super::{
     HttpCall,
     body::Input,
+    fields::invalid,
     reply::Reply,
     route::{Route, list, read, write},
-    seconds, time, unsupported,
+    seconds, time,
+    token_fields::INCREMENT,
+    unsupported,
 };
 use crate::{error::Error, operations::direct_child};
 
 const FORCE: &str = "/v1/sys/leases/revoke-force/{prefix...}";
 const LEGACY_FORCE: &str = "/v1/sys/revoke-force/{prefix...}";
+const FORCE_HELP: &str =
+    "Revokes the leases under a prefix, even if their credentials cannot be revoked.";
 const LEASES_PATH: &str = "/v1/sys/leases";
+
+const LEASE_ID: Field = Field::new(
+    "lease_id",
+    Text,
+    "The lease ID. It can be omitted if the path contains it.",
+);
+const PAYLOAD: Field = Field::new(
+    "payload",
+    Text,
+    "Base64-encoded data to store with the lease, at most 64 KiB.",
+)
+.secret();
+const TTL: Field = Field::new(
+    "ttl",
+    Duration,
+    "Initial TTL. Defaults to the system default.",
+)
+.ignored_if_empty();
+const RENEWABLE: Field = Field::new("renewable", Bool, "Whether the lease can be renewed.")
+    .default("true")
+    .ignored_if_empty();
+const SYNC: Field = Field::new("sync", Bool, "Wait until the revocation is complete.")
+    .default("true")
+    .ignored_if_empty();
+/// Clients repeat the prefix in the body.
+const REPEATED_PREFIX: Field =
+    Field::new("prefix", Text, "Ignored: the prefix in the path applies.");
+const PREFIX: Field = Field::new("prefix", Text, "Count only the leases under this path.");
+const TYPE: Field = Field::new(
+    "type",
+    Choice(&["irrevocable"]),
+    "Include only the leases whose revocation has repeatedly failed.",
+);
+const BY: Field = Field::new(
+    "by",
+    Choice(&["token", "path", "role"]),
+    "Group the counts by this property.",
+);
+const READABLE: Field = Field::new(
+    "readable",
+    Bool,
+    "List the leases whose payloads the caller can read, instead of the caller's own.",
+);
 
 /// Returns the route whose errors a legacy lease route shares. Any other pattern is unchanged.
 pub(super) fn current_pattern(pattern: &str) -> &str {
@@ -32,14 +86,16 @@ pub(super) fn current_pattern(pattern: &str) -> &str {
 impl HttpCall for v1::GrantLeaseRequest {
     /// Lets a client lease a resource of its own. Vault has no such route.
     const ROUTES: &'static [Route] = &[write("/v1/sys/leases/grant/{path...}")];
+    const FIELDS: &'static [Field] = &[PAYLOAD, TTL, RENEWABLE];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = input.capture().unwrap_or_default().to_owned();
+        let payload = decode_base64(&input.fields.text(&PAYLOAD)?);
         Ok(Self {
             path,
-            payload: input.fields.base64("payload")?,
-            ttl: input.fields.duration("ttl")?,
-            renewable: input.fields.flag("renewable")?,
+            payload: payload.ok_or_else(|| invalid(&PAYLOAD, "must be valid base64"))?,
+            ttl: input.fields.duration(&TTL)?,
+            renewable: input.fields.optional_flag(&RENEWABLE)?,
             request_id: std::mem::take(&mut input.request_id),
         })
     }
@@ -57,9 +113,10 @@ impl HttpCall for v1::GrantLeaseRequest {
 
 impl HttpCall for v1::LookupLeaseRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/leases/lookup")];
+    const FIELDS: &'static [Field] = &[LEASE_ID.required()];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let lease_id = input.fields.identifier("lease_id")?;
+        let lease_id = input.fields.identifier(&LEASE_ID)?;
         Ok(Self { lease_id })
     }
 
@@ -106,12 +163,13 @@ impl HttpCall for v1::RenewLeaseRequest {
         write("/v1/sys/renew"),
         write("/v1/sys/renew/{lease_id...}"),
     ];
+    const FIELDS: &'static [Field] = &[LEASE_ID, INCREMENT];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_BY_ID;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            lease_id: input.capture_or_field("lease_id")?,
-            increment: input.fields.duration("increment")?,
+            lease_id: input.capture_or_field(&LEASE_ID)?,
+            increment: input.fields.duration(&INCREMENT)?,
         })
     }
 
@@ -133,11 +191,12 @@ impl HttpCall for v1::RevokeLeaseRequest {
         write("/v1/sys/revoke"),
         write("/v1/sys/revoke/{lease_id...}"),
     ];
+    const FIELDS: &'static [Field] = &[LEASE_ID, SYNC];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_BY_ID;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        input.is_async = input.fields.flag("sync")? == Some(false);
-        let lease_id = input.capture_or_field("lease_id")?;
+        input.is_async = input.fields.optional_flag(&SYNC)? == Some(false);
+        let lease_id = input.capture_or_field(&LEASE_ID)?;
         // A malformed ID matches no lease, so treat it as already revoked.
         if !lease_id.is_empty() && LeaseId::parse(&lease_id).is_err() {
             return Err(Error::new(
@@ -160,15 +219,15 @@ impl HttpCall for v1::RevokeLeaseRequest {
 impl HttpCall for v1::RevokePrefixRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/sys/leases/revoke-prefix/{prefix...}"),
-        write(FORCE),
+        write(FORCE).with_help(FORCE_HELP),
         write("/v1/sys/revoke-prefix/{prefix...}"),
-        write(LEGACY_FORCE),
+        write(LEGACY_FORCE).with_help(FORCE_HELP),
     ];
+    const FIELDS: &'static [Field] = &[SYNC, REPEATED_PREFIX];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        input.is_async = input.fields.flag("sync")? == Some(false);
-        // Clients repeat the prefix in the body. The one in the path applies.
-        input.fields.text("prefix")?;
+        input.is_async = input.fields.optional_flag(&SYNC)? == Some(false);
+        input.fields.text(&REPEATED_PREFIX)?;
         Ok(Self {
             prefix: input.capture().unwrap_or_default().to_owned(),
             force: matches!(input.pattern, FORCE | LEGACY_FORCE),
@@ -193,18 +252,21 @@ impl HttpCall for v1::ListLeasesRequest {
     const ROUTES: &'static [Route] = &[
         list("/v1/sys/leases/lookup"),
         list("/v1/sys/leases/lookup/{prefix...}"),
-        read(LEASES_PATH),
+        read(LEASES_PATH)
+            .with_fields(&[TYPE.required()])
+            .with_help("Lists the irrevocable leases."),
     ];
+    const FIELDS: &'static [Field] = &[READABLE];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_LEASES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         if input.pattern != LEASES_PATH {
             input.window = input.query.window()?;
         }
-        let irrevocable = match (input.pattern, input.query.get("type")) {
+        let irrevocable = match (input.pattern, input.query.get(&TYPE)) {
             (LEASES_PATH, Some("irrevocable")) => true,
             // As in Vault and OpenBao, this route lists only irrevocable leases.
-            (LEASES_PATH, None | Some("")) => {
+            (LEASES_PATH, None) => {
                 return Err(Error::new(Code::NotFound, "NO_ROUTE", ""));
             }
             (LEASES_PATH, Some(_)) => {
@@ -217,7 +279,7 @@ impl HttpCall for v1::ListLeasesRequest {
             page_size: u32::try_from(PAGE_ROWS_MAX).unwrap_or(u32::MAX),
             page_token: String::new(),
             irrevocable,
-            readable: input.query.is_true("readable"),
+            readable: input.query.is_true(READABLE.name),
         })
     }
 
@@ -239,23 +301,24 @@ impl HttpCall for v1::ListLeasesRequest {
 
 impl HttpCall for v1::CountLeasesRequest {
     const ROUTES: &'static [Route] = &[read("/v1/sys/leases/count")];
+    const FIELDS: &'static [Field] = &[PREFIX, TYPE, BY];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::COUNT_LEASES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let irrevocable = match input.query.get("type") {
-            None | Some("") => false,
+        let irrevocable = match input.query.get(&TYPE) {
+            None => false,
             Some("irrevocable") => true,
             Some(_) => return Err(Error::invalid_argument("type: must be irrevocable")),
         };
-        let group_by = match input.query.get("by") {
-            None | Some("") => v1::CountLeasesBy::Unspecified,
+        let group_by = match input.query.get(&BY) {
+            None => v1::CountLeasesBy::Unspecified,
             Some("token") => v1::CountLeasesBy::Token,
             Some("path") => v1::CountLeasesBy::Path,
             Some("role") => v1::CountLeasesBy::Role,
             Some(_) => return Err(Error::invalid_argument("by: must be token, path or role")),
         };
         Ok(Self {
-            prefix: input.query.get("prefix").unwrap_or_default().to_owned(),
+            prefix: input.query.get(&PREFIX).unwrap_or_default().to_owned(),
             page_token: String::new(),
             by: group_by.into(),
             irrevocable,

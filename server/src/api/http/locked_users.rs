@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde_json::{Value, json};
+use tenure_backends::fields::{Field, FieldKind::Text};
 use tenure_proto::v1;
 
 use super::{
@@ -13,13 +14,18 @@ use super::{
 };
 use crate::error::Error;
 
-const MOUNT_ACCESSOR: &str = "mount_accessor";
+const MOUNT_ACCESSOR: Field = Field::new(
+    "mount_accessor",
+    Text,
+    "List only the users of this auth method.",
+);
 
 impl HttpCall for v1::ListLockedUsersRequest {
     const ROUTES: &'static [Route] = &[read("/v1/sys/locked-users")];
+    const FIELDS: &'static [Field] = &[MOUNT_ACCESSOR];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let mount_accessor = input.query.get(MOUNT_ACCESSOR).unwrap_or_default();
+        let mount_accessor = input.query.get(&MOUNT_ACCESSOR).unwrap_or_default();
         Ok(Self {
             mount_accessor: mount_accessor.to_owned(),
             ..Self::default()
@@ -30,8 +36,7 @@ impl HttpCall for v1::ListLockedUsersRequest {
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let mut methods = BTreeMap::<String, Vec<String>>::new();
         // Include a requested auth method even if it has no locked users.
-        let requested = input.query.get(MOUNT_ACCESSOR);
-        if let Some(requested) = requested.filter(|requested| !requested.is_empty()) {
+        if let Some(requested) = input.query.get(&MOUNT_ACCESSOR) {
             methods.insert(requested.to_owned(), Vec::new());
         }
         let total = response.users.len();
@@ -43,7 +48,7 @@ impl HttpCall for v1::ListLockedUsersRequest {
         methods.sort_by_key(|(_, names)| Reverse(names.len()));
         let to_json = |(accessor, mut names): (String, Vec<String>)| {
             names.sort();
-            json!({ MOUNT_ACCESSOR: accessor, "counts": names.len(), "alias_identifiers": names })
+            json!({ MOUNT_ACCESSOR.name: accessor, "counts": names.len(), "alias_identifiers": names })
         };
         let methods: Vec<Value> = methods.into_iter().map(to_json).collect();
         Reply::data(json!({

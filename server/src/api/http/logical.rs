@@ -3,21 +3,25 @@
 //! interprets.
 
 use http::StatusCode;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use tenure_backends::unsupported::Unsupported;
-use tenure_core::types::limits::PAGE_ROWS_MAX;
+use tenure_core::{
+    mount::mount_for_path,
+    state::View,
+    types::{Path, limits::PAGE_ROWS_MAX},
+};
 use tenure_proto::v1;
 use tonic::Code;
 
 use super::{
     HttpCall,
-    body::{Input, OPERATION_PARAMETERS, QueryParams, json_text},
+    body::{Input, json_text},
     ocsp,
     reply::Reply,
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
     seconds, token, unsupported,
 };
-use crate::error::Error;
+use crate::{error::Error, state::State};
 
 /// The content type of a PATCH.
 const MERGE_PATCH: &[u8] = b"application/merge-patch+json";
@@ -26,22 +30,20 @@ fn path(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
-/// Converts a read's query parameters to a JSON object. A repeated parameter becomes an array.
-pub fn parameters(query: &QueryParams) -> Vec<u8> {
-    let mut fields: Map<String, Value> = Map::new();
-    for (name, value) in query
-        .iter()
-        .filter(|(name, _)| !OPERATION_PARAMETERS.contains(name))
-    {
-        match fields.get_mut(name) {
-            None => drop(fields.insert(name.to_owned(), value.into())),
-            Some(Value::Array(items)) => items.push(value.into()),
-            Some(first) => *first = Value::from(vec![first.take(), value.into()]),
-        }
-    }
-    match fields.is_empty() {
-        true => Vec::new(),
-        false => Value::from(fields).to_string().into_bytes(),
+/// Returns the type of the mount that serves a path, or an empty string if this node does not have
+/// the mount yet. Call it only for a request that has succeeded.
+pub fn mount_type(state: &State, path: &str) -> String {
+    let find = || {
+        let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
+        let (pinned, keys) = state.try_pin_local()?;
+        let (view, ttl) = (View::new(&pinned.state, &keys.barrier), state.ttl.load());
+        let mount = mount_for_path(pinned.context(&view, &keys, &ttl, &(), None), &path).ok()??;
+        Some(mount.backend.clone())
+    };
+    // Mount listings show the backends under `sys/` as one mount.
+    match path.starts_with("sys/") {
+        true => "system".to_owned(),
+        false => find().unwrap_or_default(),
     }
 }
 
@@ -55,7 +57,7 @@ impl HttpCall for v1::ReadRequest {
             return Err(Error::new(Code::NotFound, "SECRET_NOT_FOUND", ""));
         }
         // Take the query, because the backend itself checks for unknown parameters.
-        let data = parameters(&std::mem::take(&mut input.query));
+        let data = std::mem::take(&mut input.query).to_json();
         Ok(Self {
             path,
             data,
@@ -220,23 +222,5 @@ impl HttpCall for v1::DeleteRequest {
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::no_content_or_warnings(response.warnings)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn query_parameters_become_strings_and_arrays() {
-        for (query, expected) in [
-            ("", ""),
-            ("list=false&scan=false", ""),
-            ("version=2", r#"{"version":"2"}"#),
-            ("a=1&b=%22&a=2&a=3", r#"{"a":["1","2","3"],"b":"\""}"#),
-        ] {
-            let query = QueryParams::from_query(query).ok().unwrap();
-            assert_eq!(parameters(&query), expected.as_bytes());
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! The `sys/metrics` route. It returns OpenMetrics text with `format=prometheus` or to a scraper
 //! that asks for it in the `Accept` header, and otherwise Vault's JSON format.
 
+use tenure_backends::fields::{Field, FieldKind::Choice};
 use tenure_edge::telemetry::{OPEN_METRICS, summary};
 use tenure_proto::v1;
 
@@ -12,12 +13,19 @@ use super::{
 };
 use crate::error::Error;
 
+const FORMAT: Field = Field::new(
+    "format",
+    Choice(&["json", "prometheus"]),
+    "Response format. By default, the `Accept` header selects it.",
+);
+
 impl HttpCall for v1::GetMetricsRequest {
     const ROUTES: &'static [Route] = &[read("/v1/sys/metrics")];
+    const FIELDS: &'static [Field] = &[FORMAT];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        match input.query.get("format") {
-            None | Some("" | "json" | "prometheus") => Ok(Self {}),
+        match input.query.get(&FORMAT) {
+            None | Some("json" | "prometheus") => Ok(Self {}),
             Some(_) => Err(Error::invalid_argument(
                 "format: must be json or prometheus",
             )),
@@ -26,8 +34,8 @@ impl HttpCall for v1::GetMetricsRequest {
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let accept = input.accept.as_ref().and_then(|value| value.to_str().ok());
-        let is_text = match input.query.get("format") {
-            None | Some("") => accept.is_some_and(prefers_open_metrics),
+        let is_text = match input.query.get(&FORMAT) {
+            None => accept.is_some_and(prefers_open_metrics),
             Some(format) => format == "prometheus",
         };
         match is_text {

@@ -13,16 +13,20 @@ pub mod description;
 mod envelope;
 mod error;
 mod error_messages;
+mod fields;
 mod generate_root;
 pub mod generic;
+mod key_fields;
 mod keys;
 mod leases;
 mod locked_users;
 mod logical;
 mod metrics;
+mod mount_fields;
 mod mounts;
 mod ocsp;
 mod policies;
+mod query;
 mod quotas;
 mod reply;
 mod rotate;
@@ -30,7 +34,9 @@ mod route;
 mod route_table;
 mod route_tree;
 mod sys;
+mod sys_fields;
 mod token;
+mod token_fields;
 mod token_roles;
 mod unsupported;
 mod values;
@@ -49,9 +55,11 @@ use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 
 use self::{
     binding::{HttpBinding, HttpCall, ReplyFuture},
-    body::{Fields, Input, QueryParams},
+    body::Input,
     caller::HttpCaller,
     error::error_reply,
+    fields::Fields,
+    query::QueryParams,
     reply::Reply,
     route_table::{Handler, RouteMatch},
     values::{null_if_empty, num_uses, seconds, time},
@@ -59,7 +67,7 @@ use self::{
 pub use self::{
     error::error_response,
     route::Operation,
-    route_table::{pattern_of, patterns},
+    route_table::{declared_field, pattern_of, patterns},
     wrapping::render,
 };
 use super::Services;
@@ -81,8 +89,7 @@ async fn serve(
     binding: HttpBinding,
 ) -> Result<Reply, Status> {
     let pipeline = &services.pipeline;
-    let parsed =
-        (binding.parse)(&mut input).and_then(|call| Ok((call, input.review(binding.unsupported)?)));
+    let parsed = (binding.parse)(&mut input).and_then(|call| Ok((call, input.review()?)));
     let (call, warnings) = match parsed {
         Ok(parsed) => parsed,
         // A caller that needs no token for this call may see the parse error directly.
@@ -102,6 +109,9 @@ async fn serve(
         None => (binding.reply)(response, &input)?,
     };
     reply.add_rate_limits(&headers);
+    if let (route::LOGICAL, Some(path)) = (input.pattern, input.capture()) {
+        reply.set_mount_type(|| logical::mount_type(&pipeline.state, path));
+    }
     Ok(reply.with_warnings(warnings))
 }
 
@@ -226,7 +236,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
             body::json_text(content_type.as_ref(), &bytes),
         ),
         _ => {
-            let text = logical::parameters(&query);
+            let text = query.to_json();
             (query, Ok(text.into()))
         }
     };
@@ -245,6 +255,8 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     };
     let input = |fields| Input {
         pattern: entry.route.pattern,
+        declared: &entry.fields,
+        unsupported: entry.route.unsupported,
         captures,
         query,
         fields,

@@ -2,28 +2,30 @@
 //! `sys/internal/ui/mounts` and `sys/internal/specs/openapi`.
 
 use http::StatusCode;
-use prost_types::Duration;
 use serde_json::{Map, Value, json};
-use tenure_backends::unsupported::Unsupported;
+use tenure_backends::{
+    fields::{
+        Field,
+        FieldKind::{Bool, Text},
+    },
+    unsupported::Unsupported,
+};
+use tenure_core::policy::Normalization;
 use tenure_proto::v1;
 
 use super::{
     HttpCall,
-    body::{Fields, Input},
+    body::Input,
+    fields::Fields,
+    mount_fields::{self as field, lease_ttl},
     reply::Reply,
     route::{LOGICAL, Route, delete, help, read, write},
     seconds,
-    token_roles::{role_token_type, take_string_list, token_type},
+    token_roles::{role_token_type, texts, token_type},
     unsupported,
 };
 use crate::error::Error;
 
-const AUDIT_REQUEST: &str = "audit_non_hmac_request_keys";
-const AUDIT_RESPONSE: &str = "audit_non_hmac_response_keys";
-const CASE_INSENSITIVE_ALIASES: &str = "case_insensitive_aliases";
-const LISTING_VISIBILITY: &str = "listing_visibility";
-const REQUEST_HEADERS: &str = "passthrough_request_headers";
-const RESPONSE_HEADERS: &str = "allowed_response_headers";
 const MOUNTS: &str = "/v1/sys/mounts";
 const MOUNT: &str = "/v1/sys/mounts/{path...}";
 const TUNE: &str = "/v1/sys/mounts/{path...}/tune";
@@ -33,6 +35,22 @@ const AUTH_TUNE: &str = "/v1/sys/auth/{path...}/tune";
 const VISIBLE_MOUNTS: &str = "/v1/sys/internal/ui/mounts";
 const MOUNT_FOR_PATH: &str = "/v1/sys/internal/ui/mounts/{path...}";
 const REMOUNT_STATUS: &str = "/v1/sys/remount/status/{id}";
+const READ_TUNING: &str = "Returns a mount's settings, with the TTLs that are in effect.";
+
+const FROM: Field = Field::new("from", Text, "Current path of the mount.")
+    .required()
+    .compared_as(Normalization::Path);
+const TO: Field = Field::new("to", Text, "New path of the mount.")
+    .required()
+    .compared_as(Normalization::Path);
+const GENERIC_MOUNT_PATHS: Field = Field::new(
+    "generic_mount_paths",
+    Bool,
+    "Describe each backend once, with its mount path as a parameter.",
+);
+
+/// The types of the mounts that every cluster has.
+const BUILT_IN_TYPES: [&str; 4] = ["cubbyhole", "identity", "system", "token"];
 
 /// Returns whether a mount path belongs to an auth method.
 fn is_auth(path: &str) -> bool {
@@ -48,97 +66,77 @@ fn path(input: &Input) -> String {
     }
 }
 
-/// Takes a TTL field; `None` if it is absent or empty. As in Vault and OpenBao, "system" means 0.
-fn take_ttl(fields: &mut Fields, name: &'static str) -> Result<Option<Duration>, Error> {
-    match fields.take_text(name, "system") {
-        true => Ok(Some(Duration::default())),
-        false => Ok(fields.duration(name)?),
-    }
-}
-
-/// Takes a list of names; `None` if the field is absent. Terraform sends `[""]` for an empty list.
-fn take_names(fields: &mut Fields, field: &'static str) -> Result<Option<Vec<String>>, Error> {
-    Ok(take_string_list(fields, field)?.map(|texts| texts.values))
-}
-
-/// Takes a list of field names that audit records leave unhashed; `None` if it is absent.
-fn take_audit_keys(
-    fields: &mut Fields,
-    field: &'static str,
-) -> Result<Option<v1::AuditKeys>, Error> {
-    Ok(take_names(fields, field)?.map(|keys| v1::AuditKeys { keys }))
+/// Returns the field names that audit records leave unhashed, or `None` if the list is absent.
+fn audit_keys(fields: &Fields, list: &Field) -> Result<Option<v1::AuditKeys>, Error> {
+    Ok(fields.list(list)?.map(|keys| v1::AuditKeys { keys }))
 }
 
 /// Returns the settings that a response includes only when they are set.
 fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static str, Value)> {
     let lists = [
-        (AUDIT_REQUEST, &mount.audit_non_hmac_request_keys),
-        (AUDIT_RESPONSE, &mount.audit_non_hmac_response_keys),
-        (REQUEST_HEADERS, &mount.passthrough_request_headers),
-        (RESPONSE_HEADERS, &mount.allowed_response_headers),
+        (
+            field::AUDIT_REQUEST_KEYS,
+            &mount.audit_non_hmac_request_keys,
+        ),
+        (
+            field::AUDIT_RESPONSE_KEYS,
+            &mount.audit_non_hmac_response_keys,
+        ),
+        (field::REQUEST_HEADERS, &mount.passthrough_request_headers),
+        (field::RESPONSE_HEADERS, &mount.allowed_response_headers),
     ];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
     let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
-    let visibility = visibility.map(|text| (LISTING_VISIBILITY, json!(text)));
+    let visibility = visibility.map(|text| (field::LISTING_VISIBILITY, json!(text)));
     let alias_case =
-        (mount.case_insensitive_aliases).then_some((CASE_INSENSITIVE_ALIASES, json!(true)));
+        (mount.case_insensitive_aliases).then_some((field::CASE_INSENSITIVE_ALIASES, json!(true)));
     lists
-        .map(|(field, names)| (field, json!(names)))
+        .map(|(list, names)| (list, json!(names)))
         .chain(visibility)
         .chain(alias_case)
+        .map(|(setting, value)| (setting.name, value))
 }
 
-/// Takes an auth method's `user_lockout_config`; `None` if it is absent.
-fn take_lockout_config(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> {
-    const FIELD: &str = "user_lockout_config";
-    let is_set = fields.has(FIELD);
-    let mut config = fields.fields(FIELD)?;
-    let lockout = v1::UserLockoutConfig {
-        lockout_threshold: config.count("lockout_threshold")?,
-        lockout_duration: config.duration("lockout_duration")?,
-        lockout_counter_reset_duration: config.duration("lockout_counter_reset_duration")?,
-        lockout_disable: config.flag("lockout_disable")?,
-    };
-    fields.restore_unused(FIELD, config);
-    Ok(is_set.then_some(lockout))
+fn lockout_config(lockout: Fields) -> Result<v1::UserLockoutConfig, Error> {
+    Ok(v1::UserLockoutConfig {
+        lockout_threshold: lockout.count(&field::LOCKOUT_THRESHOLD)?,
+        lockout_duration: lockout.duration(&field::LOCKOUT_DURATION)?,
+        lockout_counter_reset_duration: lockout.duration(&field::LOCKOUT_RESET)?,
+        lockout_disable: lockout.optional_flag(&field::LOCKOUT_DISABLE)?,
+    })
 }
 
 impl HttpCall for v1::MountRequest {
     const ROUTES: &'static [Route] = &[write(MOUNT), write(AUTH)];
+    const FIELDS: &'static [Field] = field::ENABLE;
     const UNSUPPORTED: &'static [Unsupported] = unsupported::MOUNT;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let path = path(input);
-        let fields = &mut input.fields;
-        let mut config = fields.fields("config")?;
-        let call = Self {
-            path,
-            r#type: fields.text("type")?,
-            description: fields.text("description")?,
+        let fields = &input.fields;
+        let config = fields.object(&field::CONFIG)?.unwrap_or_default();
+        let names = |list| config.list(list).map(Option::unwrap_or_default);
+        Ok(Self {
+            path: path(input),
+            r#type: fields.text(&field::TYPE)?,
+            description: fields.text(&field::DESCRIPTION)?,
             config: Some(v1::MountConfig {
-                default_lease_ttl: take_ttl(&mut config, "default_lease_ttl")?,
-                max_lease_ttl: take_ttl(&mut config, "max_lease_ttl")?,
-                token_type: role_token_type(&config.text("token_type")?)?.into(),
+                default_lease_ttl: lease_ttl(&config, &field::DEFAULT_LEASE_TTL)?,
+                max_lease_ttl: lease_ttl(&config, &field::MAX_LEASE_TTL)?,
+                token_type: role_token_type(&config.text(&field::TOKEN_TYPE)?).into(),
             }),
-            options: fields.text_map("options")?.into_iter().collect(),
+            options: fields.map(&field::OPTIONS)?,
             request_id: std::mem::take(&mut input.request_id),
-            audit_non_hmac_request_keys: take_names(&mut config, AUDIT_REQUEST)?
-                .unwrap_or_default(),
-            audit_non_hmac_response_keys: take_names(&mut config, AUDIT_RESPONSE)?
-                .unwrap_or_default(),
-            seal_wrap: fields.flag("seal_wrap")?.unwrap_or(false),
-            local: fields.flag("local")?.unwrap_or(false),
-            external_entropy_access: fields.flag("external_entropy_access")?.unwrap_or(false),
-            force_no_cache: config.flag("force_no_cache")?.unwrap_or(false),
-            case_insensitive_aliases: config.flag(CASE_INSENSITIVE_ALIASES)?.unwrap_or(false),
-            listing_visibility: config.text(LISTING_VISIBILITY)?,
-            passthrough_request_headers: take_names(&mut config, REQUEST_HEADERS)?
-                .unwrap_or_default(),
-            allowed_response_headers: take_names(&mut config, RESPONSE_HEADERS)?
-                .unwrap_or_default(),
-        };
-        fields.restore_unused("config", config);
-        Ok(call)
+            audit_non_hmac_request_keys: names(&field::AUDIT_REQUEST_KEYS)?,
+            audit_non_hmac_response_keys: names(&field::AUDIT_RESPONSE_KEYS)?,
+            seal_wrap: fields.flag(&field::SEAL_WRAP)?,
+            local: fields.flag(&field::LOCAL)?,
+            external_entropy_access: fields.flag(&field::EXTERNAL_ENTROPY_ACCESS)?,
+            force_no_cache: config.flag(&field::FORCE_NO_CACHE)?,
+            case_insensitive_aliases: config.flag(&field::CASE_INSENSITIVE_ALIASES)?,
+            listing_visibility: config.text(&field::LISTING_VISIBILITY)?,
+            passthrough_request_headers: names(&field::REQUEST_HEADERS)?,
+            allowed_response_headers: names(&field::RESPONSE_HEADERS)?,
+        })
     }
 }
 
@@ -152,39 +150,47 @@ impl HttpCall for v1::UnmountRequest {
 
 impl HttpCall for v1::TuneMountRequest {
     const ROUTES: &'static [Route] = &[write(TUNE), write(AUTH_TUNE)];
+    const FIELDS: &'static [Field] = field::TUNING;
     const UNSUPPORTED: &'static [Unsupported] = unsupported::TUNE;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let path = path(input);
-        let fields = &mut input.fields;
+        let (path, fields) = (path(input), &input.fields);
+        let token_type = match fields.optional_text(&field::TOKEN_TYPE)?.as_deref() {
+            Some("") if is_auth(&path) => v1::RoleTokenType::DefaultService,
+            text => role_token_type(text.unwrap_or_default()),
+        };
         Ok(Self {
             path,
-            description: fields.optional_text("description")?,
-            default_lease_ttl: take_ttl(fields, "default_lease_ttl")?,
-            max_lease_ttl: take_ttl(fields, "max_lease_ttl")?,
-            options: fields.text_map("options")?.into_iter().collect(),
-            token_type: role_token_type(&fields.text("token_type")?)?.into(),
-            user_lockout_config: take_lockout_config(fields)?,
-            audit_non_hmac_request_keys: take_audit_keys(fields, AUDIT_REQUEST)?,
-            audit_non_hmac_response_keys: take_audit_keys(fields, AUDIT_RESPONSE)?,
-            seal_wrap: fields.flag("seal_wrap")?,
-            local: fields.flag("local")?,
-            external_entropy_access: fields.flag("external_entropy_access")?,
-            case_insensitive_aliases: fields.flag(CASE_INSENSITIVE_ALIASES)?,
-            listing_visibility: fields.optional_text(LISTING_VISIBILITY)?,
-            passthrough_request_headers: take_string_list(fields, REQUEST_HEADERS)?,
-            allowed_response_headers: take_string_list(fields, RESPONSE_HEADERS)?,
+            description: fields.optional_text(&field::DESCRIPTION)?,
+            default_lease_ttl: lease_ttl(fields, &field::DEFAULT_LEASE_TTL)?,
+            max_lease_ttl: lease_ttl(fields, &field::MAX_LEASE_TTL)?,
+            options: fields.map(&field::OPTIONS)?,
+            token_type: token_type.into(),
+            user_lockout_config: fields
+                .object(&field::LOCKOUT)?
+                .map(lockout_config)
+                .transpose()?,
+            audit_non_hmac_request_keys: audit_keys(fields, &field::AUDIT_REQUEST_KEYS)?,
+            audit_non_hmac_response_keys: audit_keys(fields, &field::AUDIT_RESPONSE_KEYS)?,
+            seal_wrap: fields.optional_flag(&field::SEAL_WRAP)?,
+            local: fields.optional_flag(&field::LOCAL)?,
+            external_entropy_access: fields.optional_flag(&field::EXTERNAL_ENTROPY_ACCESS)?,
+            case_insensitive_aliases: fields.optional_flag(&field::CASE_INSENSITIVE_ALIASES)?,
+            listing_visibility: fields.optional_text(&field::LISTING_VISIBILITY)?,
+            passthrough_request_headers: texts(fields, &field::REQUEST_HEADERS)?,
+            allowed_response_headers: texts(fields, &field::RESPONSE_HEADERS)?,
         })
     }
 }
 
 impl HttpCall for v1::RemountRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/remount")];
+    const FIELDS: &'static [Field] = &[FROM, TO];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            from: input.fields.text("from")?,
-            to: input.fields.text("to")?,
+            from: input.fields.text(&FROM)?,
+            to: input.fields.text(&TO)?,
         })
     }
 
@@ -196,7 +202,11 @@ impl HttpCall for v1::RemountRequest {
 }
 
 impl HttpCall for v1::ListMountsRequest {
-    const ROUTES: &'static [Route] = &[read(MOUNTS), read(AUTHS), read(VISIBLE_MOUNTS)];
+    const ROUTES: &'static [Route] = &[
+        read(MOUNTS).with_help("Lists the secrets engines."),
+        read(AUTHS).with_help("Lists the auth methods."),
+        read(VISIBLE_MOUNTS).with_help("Lists the mounts that the caller has access to."),
+    ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let listing = match input.pattern {
@@ -230,10 +240,10 @@ impl HttpCall for v1::GetMountRequest {
     const ROUTES: &'static [Route] = &[
         read(MOUNT),
         read(AUTH),
-        read(TUNE),
-        read(AUTH_TUNE),
-        read(MOUNT_FOR_PATH),
-        read(REMOUNT_STATUS),
+        read(TUNE).with_help(READ_TUNING),
+        read(AUTH_TUNE).with_help(READ_TUNING),
+        read(MOUNT_FOR_PATH).with_help("Returns the mount that serves a path."),
+        read(REMOUNT_STATUS).with_help("Returns the result of moving a mount."),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -294,10 +304,11 @@ impl HttpCall for v1::GetPathHelpRequest {
 
 impl HttpCall for v1::GetOpenApiDocumentRequest {
     const ROUTES: &'static [Route] = &[read("/v1/sys/internal/specs/openapi")];
+    const FIELDS: &'static [Field] = &[GENERIC_MOUNT_PATHS];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            generic_mount_paths: input.query.is_true("generic_mount_paths"),
+            generic_mount_paths: input.query.is_true(GENERIC_MOUNT_PATHS.name),
         })
     }
 
@@ -330,66 +341,66 @@ fn mount_json(mount: v1::MountInfo) -> Value {
     let config = mount.config.unwrap_or_default();
     let options = configured_options(&mount);
     let mut config_json = json!({
-        "default_lease_ttl": seconds(config.default_lease_ttl.as_ref()),
-        "force_no_cache": mount.force_no_cache,
-        "max_lease_ttl": seconds(config.max_lease_ttl.as_ref()),
+        field::DEFAULT_LEASE_TTL.name: seconds(config.default_lease_ttl.as_ref()),
+        field::FORCE_NO_CACHE.name: mount.force_no_cache,
+        field::MAX_LEASE_TTL.name: seconds(config.max_lease_ttl.as_ref()),
     });
     if is_auth(&mount.path) {
-        config_json["token_type"] = token_type(config.token_type).into();
+        config_json[field::TOKEN_TYPE.name] = token_type(config.token_type).into();
     }
     if let Some(lockout) = &mount.user_lockout_config {
-        config_json["user_lockout_config"] = lockout_json(lockout).into();
+        config_json[field::LOCKOUT.name] = lockout_json(lockout).into();
     }
     for (name, value) in optional_settings(&mount) {
         config_json[name] = value;
     }
-    json!({
+    let is_built_in = BUILT_IN_TYPES.contains(&mount.r#type.as_str());
+    let mut entry = json!({
         "accessor": mount.accessor,
-        "config": config_json,
-        "description": mount.description,
-        "external_entropy_access": mount.external_entropy_access,
-        "local": mount.local,
-        "options": options,
+        field::CONFIG.name: config_json,
+        field::DESCRIPTION.name: mount.description,
+        field::EXTERNAL_ENTROPY_ACCESS.name: mount.external_entropy_access,
+        field::LOCAL.name: mount.local,
+        field::OPTIONS.name: options,
         "plugin_version": "",
         "running_plugin_version": concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.tenure"),
         "running_sha256": "",
-        "seal_wrap": mount.seal_wrap,
-        "type": if mount.type_alias.is_empty() { mount.r#type } else { mount.type_alias },
+        field::SEAL_WRAP.name: mount.seal_wrap,
+        field::TYPE.name: if mount.type_alias.is_empty() { mount.r#type } else { mount.type_alias },
         "uuid": mount.uuid,
-    })
+    });
+    if !is_built_in {
+        entry["deprecation_status"] = "supported".into();
+    }
+    entry
 }
 
-/// Formats the lockout settings. Responses use different field names from requests.
+/// Formats the lockout settings. In responses, their names have a prefix.
 fn lockout_json(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
-    let times = [
-        ("user_lockout_duration", &lockout.lockout_duration),
+    let reset = seconds(lockout.lockout_counter_reset_duration.as_ref());
+    let settings: [(Field, Value); 4] = [
+        (field::LOCKOUT_THRESHOLD, lockout.lockout_threshold().into()),
         (
-            "user_lockout_counter_reset_duration",
-            &lockout.lockout_counter_reset_duration,
+            field::LOCKOUT_DURATION,
+            seconds(lockout.lockout_duration.as_ref()).into(),
         ),
+        (field::LOCKOUT_RESET, reset.into()),
+        (field::LOCKOUT_DISABLE, lockout.lockout_disable().into()),
     ];
-    let times = times.map(|(name, time)| (name, seconds(time.as_ref()).into()));
-    let others = [
-        ("user_lockout_threshold", lockout.lockout_threshold().into()),
-        ("user_lockout_disable", lockout.lockout_disable().into()),
-    ];
-    let fields = times.into_iter().chain(others);
-    fields
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect()
+    Map::from_iter(settings.map(|(setting, value)| (format!("user_{}", setting.name), value)))
 }
 
 /// Formats a mount's tuning, with the effective TTLs.
 fn tuning(mount: &v1::MountInfo) -> Value {
     let effective = mount.effective.unwrap_or_default();
     let mut tuning = json!({
-        "default_lease_ttl": seconds(effective.default_lease_ttl.as_ref()),
-        "description": mount.description,
-        "force_no_cache": mount.force_no_cache,
-        "max_lease_ttl": seconds(effective.max_lease_ttl.as_ref()),
+        field::DEFAULT_LEASE_TTL.name: seconds(effective.default_lease_ttl.as_ref()),
+        field::DESCRIPTION.name: mount.description,
+        field::FORCE_NO_CACHE.name: mount.force_no_cache,
+        field::MAX_LEASE_TTL.name: seconds(effective.max_lease_ttl.as_ref()),
     });
     if is_auth(&mount.path) {
-        tuning["token_type"] = token_type(effective.token_type).into();
+        tuning[field::TOKEN_TYPE.name] = token_type(effective.token_type).into();
     }
     if let (Value::Object(tuning), Some(lockout)) = (&mut tuning, &mount.user_lockout_config) {
         tuning.extend(lockout_json(lockout));
@@ -398,10 +409,10 @@ fn tuning(mount: &v1::MountInfo) -> Value {
         tuning[name] = value;
     }
     if mount.external_entropy_access {
-        tuning["external_entropy_access"] = true.into();
+        tuning[field::EXTERNAL_ENTROPY_ACCESS.name] = true.into();
     }
     if let Some(options) = configured_options(mount) {
-        tuning["options"] = options;
+        tuning[field::OPTIONS.name] = options;
     }
     tuning
 }

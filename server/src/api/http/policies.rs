@@ -2,8 +2,17 @@
 //! `sys/capabilities…` and `sys/internal/ui/resultant-acl`.
 
 use serde_json::{Map, Value, json};
-use tenure_backends::unsupported::Unsupported;
-use tenure_core::types::limits::PAGE_ROWS_MAX;
+use tenure_backends::{
+    fields::{
+        Field,
+        FieldKind::{Bool, StringList, Text},
+    },
+    unsupported::Unsupported,
+};
+use tenure_core::{
+    policy::Normalization,
+    types::{ClusterVersion, limits::PAGE_ROWS_MAX},
+};
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
 use super::{
@@ -11,7 +20,8 @@ use super::{
     body::Input,
     mounts::object_reply,
     reply::Reply,
-    route::{Route, delete, list, read, write},
+    route::{LIST_WINDOW, Route, delete, list, read, write},
+    token_fields::{ACCESSOR, TOKEN},
     unsupported,
 };
 use crate::error::Error;
@@ -21,8 +31,44 @@ const LEGACY_POLICY: &str = "/v1/sys/policy/{name...}";
 const LEGACY_LIST: &str = "/v1/sys/policy";
 const TOKEN_CAPABILITIES: &str = "/v1/sys/capabilities";
 const ACCESSOR_CAPABILITIES: &str = "/v1/sys/capabilities-accessor";
-const ALLOW_SLASHES: &str = "allow_slashes_in_identity_templates";
-const ALLOW_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
+
+const TEXT: Field = Field::new(
+    "policy",
+    Text,
+    "The policy in HCL or JSON, optionally base64-encoded.",
+)
+.legacy(&["rules"])
+.required()
+.ignored_if_empty();
+const ALLOW_SLASHES: Field = Field::new(
+    "allow_slashes_in_identity_templates",
+    Bool,
+    "Let an identity value with a slash fill a templated path.",
+)
+.since(ClusterVersion::V5);
+const ALLOW_WILDCARDS: Field = Field::new(
+    "allow_wildcards_in_identity_templates",
+    Bool,
+    "Let `*` and `+` in an identity value act as wildcards in a templated path.",
+)
+.since(ClusterVersion::V5);
+const PATHS: Field = Field::new("paths", StringList, "Paths to check.")
+    .legacy(&["path"])
+    .required()
+    .ignored_if_empty()
+    .compared_as(Normalization::Path);
+const EXPLAIN: Field = Field::new(
+    "explain",
+    Bool,
+    "Also return the policy rule that decides each path.",
+);
+/// Clients repeat their own token in the body.
+const OWN_TOKEN: Field = Field::new(
+    "token",
+    Text,
+    "Ignored: the token in the request headers applies.",
+)
+.secret();
 
 fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
@@ -30,20 +76,15 @@ fn name(input: &Input) -> String {
 
 impl HttpCall for v1::WritePolicyRequest {
     const ROUTES: &'static [Route] = &[write(POLICY), write(LEGACY_POLICY)];
+    const FIELDS: &'static [Field] = &[TEXT, ALLOW_SLASHES, ALLOW_WILDCARDS];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::POLICY;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let policy = input.fields.text("policy")?;
-        // `rules` is the legacy name of `policy`.
-        let rules = input.fields.text("rules")?;
         Ok(Self {
             name: name(input),
-            policy: if policy.is_empty() { rules } else { policy },
-            allow_slashes_in_identity_templates: input.fields.flag(ALLOW_SLASHES)?.unwrap_or(false),
-            allow_wildcards_in_identity_templates: input
-                .fields
-                .flag(ALLOW_WILDCARDS)?
-                .unwrap_or(false),
+            policy: input.fields.text(&TEXT)?,
+            allow_slashes_in_identity_templates: input.fields.flag(&ALLOW_SLASHES)?,
+            allow_wildcards_in_identity_templates: input.fields.flag(&ALLOW_WILDCARDS)?,
         })
     }
 }
@@ -61,8 +102,8 @@ impl HttpCall for v1::ReadPolicyRequest {
         let data = json!({
             "name": std::mem::take(&mut response.name),
             text_field: std::mem::take(&mut response.policy),
-            ALLOW_SLASHES: response.allow_slashes_in_identity_templates,
-            ALLOW_WILDCARDS: response.allow_wildcards_in_identity_templates,
+            ALLOW_SLASHES.name: response.allow_slashes_in_identity_templates,
+            ALLOW_WILDCARDS.name: response.allow_wildcards_in_identity_templates,
         });
         match is_legacy {
             true => object_reply(data),
@@ -83,7 +124,7 @@ impl HttpCall for v1::ListPoliciesRequest {
     const ROUTES: &'static [Route] = &[
         list("/v1/sys/policies/acl"),
         list(LEGACY_LIST),
-        read(LEGACY_LIST),
+        read(LEGACY_LIST).with_fields(LIST_WINDOW),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -109,30 +150,33 @@ impl HttpCall for v1::ListPoliciesRequest {
 
 impl HttpCall for v1::GetCapabilitiesRequest {
     const ROUTES: &'static [Route] = &[
-        write("/v1/sys/capabilities-self"),
-        write(TOKEN_CAPABILITIES),
-        write(ACCESSOR_CAPABILITIES),
+        write("/v1/sys/capabilities-self")
+            .with_fields(&[OWN_TOKEN])
+            .with_help("Returns the caller's capabilities on paths."),
+        write(TOKEN_CAPABILITIES).with_fields(&[TOKEN.required()]),
+        write(ACCESSOR_CAPABILITIES).with_fields(&[ACCESSOR]),
     ];
+    const FIELDS: &'static [Field] = &[PATHS, EXPLAIN];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::CAPABILITIES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let fields = &mut input.fields;
-        // `path` is the legacy name of `paths`, and may also be a list.
-        let (mut paths, path) = (fields.string_list("paths")?, fields.string_list("path")?);
-        paths.extend(path);
+        let fields = &input.fields;
+        let paths = fields.list(&PATHS)?.unwrap_or_default();
+        let sent = fields.verbatim_list(&PATHS)?.unwrap_or_default();
         let target = match input.pattern {
-            TOKEN_CAPABILITIES => Some(Target::Token(fields.identifier("token")?)),
-            ACCESSOR_CAPABILITIES => Some(Target::Accessor(fields.identifier("accessor")?)),
-            _ => {
-                // Clients repeat their own token in the body. The one in the headers applies.
-                fields.identifier("token")?;
-                None
-            }
+            TOKEN_CAPABILITIES => Some(Target::Token(fields.identifier(&TOKEN)?)),
+            ACCESSOR_CAPABILITIES => Some(Target::Accessor(fields.identifier(&ACCESSOR)?)),
+            _ => fields.text(&OWN_TOKEN).map(|_| None)?,
         };
         Ok(Self {
             target,
-            paths,
-            explain: fields.flag("explain")?.unwrap_or(false),
+            // The response has an entry for each path that was sent, even a blank one.
+            paths: if paths.len() < sent.len() {
+                sent
+            } else {
+                paths
+            },
+            explain: fields.flag(&EXPLAIN)?,
         })
     }
 

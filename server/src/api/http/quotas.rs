@@ -1,7 +1,14 @@
 //! HTTP routes of `QuotaService`: `sys/quotas/…`.
 
 use serde_json::json;
-use tenure_backends::unsupported::Unsupported;
+use tenure_backends::{
+    fields::{
+        Field,
+        FieldKind::{Bool, Duration, Number, Statements, Text},
+    },
+    unsupported::Unsupported,
+};
+use tenure_core::policy::Normalization;
 use tenure_proto::v1;
 
 use super::{
@@ -16,39 +23,86 @@ use crate::error::Error;
 const RATE_LIMIT: &str = "/v1/sys/quotas/rate-limit/{name}";
 const LEASE_COUNT: &str = "/v1/sys/quotas/lease-count/{name}";
 
+const PATH: Field = Field::new(
+    "path",
+    Text,
+    "Path prefix that the quota covers. If it is empty, the quota is global.",
+)
+.compared_as(Normalization::Path);
+const RATE: Field = Field::new(
+    "rate",
+    Number,
+    "Maximum number of requests per client and interval.",
+)
+.required()
+.restricts();
+const INTERVAL: Field = Field::new(
+    "interval",
+    Duration,
+    "Length of the interval, from 1 second to 1 day.",
+)
+.default("1")
+.ignored_if_empty()
+.restricts();
+const BLOCK_INTERVAL: Field = Field::new(
+    "block_interval",
+    Duration,
+    "How long a client that exceeds the rate is blocked, at most 1 day. 0 means for the rest of \
+     the interval.",
+)
+.restricts();
+const MAX_LEASES: Field = Field::new("max_leases", Number, "Maximum number of leases and tokens.")
+    .required()
+    .restricts();
+const EXEMPT_PATHS: Field = Field::new(
+    "rate_limit_exempt_paths",
+    Statements,
+    "Path prefixes that are exempt from rate limits.",
+)
+.cleared_by_null()
+.compared_as(Normalization::Path);
+const RESPONSE_HEADERS: Field = Field::new(
+    "enable_rate_limit_response_headers",
+    Bool,
+    "Add the `x-ratelimit-limit`, `x-ratelimit-remaining` and `retry-after` headers to \
+     responses.",
+);
+
+// Clients copy these fields from a read response.
+const TYPE: Field = Field::new(
+    "type",
+    Text,
+    "Ignored: the request path determines the type.",
+);
+const NAME: Field = Field::new(
+    "name",
+    Text,
+    "Ignored: the request path determines the name.",
+);
+
 fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
-/// Takes a non-negative integer field, which defaults to 0.
-fn take_u64(input: &mut Input, field: &'static str) -> Result<u64, Error> {
-    let value = input.fields.integer(field)?.unwrap_or_default();
-    u64::try_from(value)
-        .map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
-}
-
-/// Consumes `type` and `name`, which clients copy from a read response. Both are ignored, because
-/// the path determines them.
-fn take_echoed_fields(input: &mut Input) -> Result<(), Error> {
-    for field in ["type", "name"] {
-        input.fields.text(field)?;
-    }
-    Ok(())
+/// Checks the types of the fields that are ignored.
+fn check_echoed_fields(input: &Input) -> Result<(), Error> {
+    input.fields.text(&TYPE)?;
+    input.fields.text(&NAME).map(drop)
 }
 
 impl HttpCall for v1::WriteRateLimitRequest {
     const ROUTES: &'static [Route] = &[write(RATE_LIMIT)];
+    const FIELDS: &'static [Field] = &[PATH, RATE, INTERVAL, BLOCK_INTERVAL, TYPE, NAME];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::RATE_LIMIT;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        take_echoed_fields(input)?;
-        // Clients send 0 to disable blocking.
-        let block = input.fields.duration("block_interval")?;
+        check_echoed_fields(input)?;
+        let block = input.fields.duration(&BLOCK_INTERVAL)?;
         let limit = v1::RateLimit {
             name: name(input),
-            path: input.fields.text("path")?,
-            rate: take_u64(input, "rate")?,
-            interval: input.fields.duration("interval")?,
+            path: input.fields.text(&PATH)?,
+            rate: input.fields.number(&RATE)?.unwrap_or(0),
+            interval: input.fields.duration(&INTERVAL)?,
             block_interval: block.filter(|block| block.seconds > 0),
         };
         Ok(Self { limit: Some(limit) })
@@ -65,13 +119,13 @@ impl HttpCall for v1::ReadRateLimitRequest {
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let limit = response.limit.unwrap_or_default();
         Reply::data(json!({
-            "name": limit.name,
-            "type": "rate-limit",
-            "path": limit.path,
+            NAME.name: limit.name,
+            TYPE.name: "rate-limit",
+            PATH.name: limit.path,
             "role": "",
-            "rate": limit.rate,
-            "interval": seconds(limit.interval.as_ref()),
-            "block_interval": seconds(limit.block_interval.as_ref()),
+            RATE.name: limit.rate,
+            INTERVAL.name: seconds(limit.interval.as_ref()),
+            BLOCK_INTERVAL.name: seconds(limit.block_interval.as_ref()),
         }))
     }
 }
@@ -100,16 +154,14 @@ impl HttpCall for v1::DeleteRateLimitRequest {
 
 impl HttpCall for v1::WriteQuotaConfigRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/quotas/config")];
+    const FIELDS: &'static [Field] = &[EXEMPT_PATHS, RESPONSE_HEADERS];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::QUOTA_CONFIG;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let fields = &mut input.fields;
-        let is_set = fields.has("rate_limit_exempt_paths");
-        let paths = fields.string_list("rate_limit_exempt_paths")?;
+        let paths = input.fields.verbatim_list(&EXEMPT_PATHS)?;
         Ok(Self {
-            rate_limit_exempt_paths: is_set.then_some(v1::QuotaPaths { paths }),
-            enable_rate_limit_response_headers: fields
-                .flag("enable_rate_limit_response_headers")?,
+            rate_limit_exempt_paths: paths.map(|paths| v1::QuotaPaths { paths }),
+            enable_rate_limit_response_headers: input.fields.optional_flag(&RESPONSE_HEADERS)?,
         })
     }
 }
@@ -123,8 +175,8 @@ impl HttpCall for v1::ReadQuotaConfigRequest {
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(json!({
-            "rate_limit_exempt_paths": response.rate_limit_exempt_paths,
-            "enable_rate_limit_response_headers": response.enable_rate_limit_response_headers,
+            EXEMPT_PATHS.name: response.rate_limit_exempt_paths,
+            RESPONSE_HEADERS.name: response.enable_rate_limit_response_headers,
             "enable_rate_limit_audit_logging": false,
         }))
     }
@@ -132,14 +184,15 @@ impl HttpCall for v1::ReadQuotaConfigRequest {
 
 impl HttpCall for v1::WriteLeaseCountRequest {
     const ROUTES: &'static [Route] = &[write(LEASE_COUNT)];
+    const FIELDS: &'static [Field] = &[PATH, MAX_LEASES, TYPE, NAME];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_COUNT_QUOTA;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        take_echoed_fields(input)?;
+        check_echoed_fields(input)?;
         let quota = v1::LeaseCountQuota {
             name: name(input),
-            path: input.fields.text("path")?,
-            max_leases: take_u64(input, "max_leases")?,
+            path: input.fields.text(&PATH)?,
+            max_leases: input.fields.number(&MAX_LEASES)?.unwrap_or(0),
             ..v1::LeaseCountQuota::default()
         };
         Ok(Self { quota: Some(quota) })
@@ -168,11 +221,11 @@ impl HttpCall for v1::ReadLeaseCountRequest {
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let quota = response.quota.unwrap_or_default();
         Reply::data(json!({
-            "name": quota.name,
-            "type": "lease-count",
-            "path": quota.path,
+            NAME.name: quota.name,
+            TYPE.name: "lease-count",
+            PATH.name: quota.path,
             "role": "",
-            "max_leases": quota.max_leases,
+            MAX_LEASES.name: quota.max_leases,
             "counter": quota.count,
             "counting": quota.counting,
         }))

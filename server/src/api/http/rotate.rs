@@ -2,6 +2,10 @@
 //! `sys/key-status`.
 
 use serde_json::{Map, Value, json};
+use tenure_backends::fields::{
+    Field,
+    FieldKind::{Bool, Duration, Number},
+};
 use tenure_proto::v1;
 
 use super::{
@@ -14,6 +18,26 @@ use super::{
 use crate::error::Error;
 
 const CONFIG: &str = "/v1/sys/rotate/config";
+
+const ENABLED: Field = Field::new(
+    "enabled",
+    Bool,
+    "Whether the barrier key is rotated automatically.",
+)
+.default("true")
+.ignored_if_empty();
+const MAX_OPERATIONS: Field = Field::new(
+    "max_operations",
+    Number,
+    "Number of transactions after which the key is rotated, from 1000000 to 3865470566.",
+)
+.default("3865470566")
+.ignored_if_empty();
+const INTERVAL: Field = Field::new(
+    "interval",
+    Duration,
+    "Age at which the key is rotated, at least 24 hours. 0 disables rotation by age.",
+);
 
 impl HttpCall for v1::RotateRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/rotate"), write("/v1/sys/rotate/keyring")];
@@ -60,25 +84,22 @@ impl HttpCall for v1::GetRotationConfigRequest {
             },
         );
         Reply::data(json!({
-            "enabled": response.enabled,
-            "interval": interval,
-            "max_operations": response.max_operations,
+            ENABLED.name: response.enabled,
+            INTERVAL.name: interval,
+            MAX_OPERATIONS.name: response.max_operations,
         }))
     }
 }
 
 impl HttpCall for v1::WriteRotationConfigRequest {
     const ROUTES: &'static [Route] = &[write(CONFIG)];
+    const FIELDS: &'static [Field] = &[ENABLED, MAX_OPERATIONS, INTERVAL];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let fields = &mut input.fields;
-        let operations = fields.integer("max_operations")?.map(u64::try_from);
-        let operations = operations.transpose();
         Ok(Self {
-            enabled: fields.flag("enabled")?,
-            max_operations: operations
-                .map_err(|_| Error::invalid_argument("max_operations: must not be negative"))?,
-            interval: fields.duration("interval")?,
+            enabled: input.fields.optional_flag(&ENABLED)?,
+            max_operations: input.fields.number(&MAX_OPERATIONS)?,
+            interval: input.fields.duration(&INTERVAL)?,
         })
     }
 }

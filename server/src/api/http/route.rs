@@ -2,8 +2,26 @@
 //! canonical, so that no alternative spelling can reach a different path.
 
 use http::Method;
+use tenure_backends::{
+    fields::{
+        Field,
+        FieldKind::{Number, Text},
+    },
+    unsupported::Unsupported,
+};
 
 use crate::{error::Error, limits::HTTP_PATH_BYTES_MAX};
+
+/// The query parameter that sets the start of a list.
+pub const AFTER: Field = Field::new("after", Text, "Return only names after this one.");
+/// The query parameter that sets the length of a list.
+pub const LIMIT: Field = Field::new(
+    "limit",
+    Number,
+    "Maximum number of names. 0 means no limit.",
+);
+/// The query parameters of every list.
+pub const LIST_WINDOW: &[Field] = &[AFTER, LIMIT];
 
 /// An operation on a path, as Vault and OpenBao name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,62 +53,78 @@ pub struct Route {
     /// `{x...}` matches one or more, and must be last or precede a final literal segment. Metrics
     /// and logs identify a request by this pattern.
     pub pattern: &'static str,
+    /// The fields that this route takes in addition to those of its call.
+    pub fields: &'static [Field],
+    /// The fields that Vault or OpenBao accept here and that are not implemented.
+    pub unsupported: &'static [Unsupported],
+    /// One line of help. If it is empty, the comment of the gRPC method is used.
+    pub help: &'static str,
+}
+
+impl Route {
+    /// Creates a route without fields of its own.
+    pub const fn new(operation: Operation, pattern: &'static str) -> Self {
+        Self {
+            operation,
+            pattern,
+            fields: &[],
+            unsupported: &[],
+            help: "",
+        }
+    }
+
+    /// Sets [`Self::fields`].
+    pub const fn with_fields(self, fields: &'static [Field]) -> Self {
+        Self { fields, ..self }
+    }
+
+    /// Sets [`Self::unsupported`].
+    pub const fn with_unsupported(self, unsupported: &'static [Unsupported]) -> Self {
+        Self {
+            unsupported,
+            ..self
+        }
+    }
+
+    /// Sets [`Self::help`].
+    pub const fn with_help(self, help: &'static str) -> Self {
+        Self { help, ..self }
+    }
 }
 
 /// Returns a GET route.
 pub const fn read(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::Read,
-        pattern,
-    }
+    Route::new(Operation::Read, pattern)
 }
 
 /// Returns a route for LIST, or GET with `list=true`.
 pub const fn list(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::List,
-        pattern,
-    }
+    Route::new(Operation::List, pattern).with_fields(LIST_WINDOW)
 }
 
 /// Returns a route for SCAN, or GET with `scan=true`.
 pub const fn scan(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::Scan,
-        pattern,
-    }
+    Route::new(Operation::Scan, pattern).with_fields(LIST_WINDOW)
 }
 
 /// Returns a route for POST or PUT.
 pub const fn write(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::Write,
-        pattern,
-    }
+    Route::new(Operation::Write, pattern)
 }
 
 /// Returns a DELETE route.
 pub const fn delete(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::Delete,
-        pattern,
-    }
+    Route::new(Operation::Delete, pattern)
 }
 
 /// Returns a PATCH route.
 pub const fn patch(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::Patch,
-        pattern,
-    }
+    Route::new(Operation::Patch, pattern)
 }
 
 /// Returns a route for GET with `help=true`.
 pub const fn help(pattern: &'static str) -> Route {
-    Route {
-        operation: Operation::Help,
-        pattern,
-    }
+    Route::new(Operation::Help, pattern)
 }
 
 /// The fallback pattern for paths in mounts. Metrics and logs identify all such requests by it.

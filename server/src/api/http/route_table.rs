@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use tenure_backends::fields::Field;
 use tenure_proto::v1;
 
 use super::{
@@ -45,6 +46,8 @@ pub struct RouteEntry {
     pub route: Route,
     /// The route's handler.
     pub handler: Handler,
+    /// The fields of the route and of its call.
+    pub fields: Vec<Field>,
 }
 
 /// Returns all routes, most specific first: literal patterns, then patterns that do not end in
@@ -136,6 +139,15 @@ pub fn find_by_method(
     entries.clone().find_map(match_path).or_else(fallback)
 }
 
+/// Returns the field with this name, or the nested field, on any route of a gRPC method.
+pub fn declared_field(method: &str, name: &str) -> Option<&'static Field> {
+    let serves_method = |entry: &&RouteEntry| matches!(entry.handler, Handler::Call(binding) if binding.method == method);
+    let fields = table().iter().filter(serves_method);
+    let fields = fields.flat_map(|entry| &entry.fields);
+    let mut fields = fields.flat_map(|field| std::iter::once(field).chain(field.members));
+    fields.find(|field| field.name == name)
+}
+
 /// A unary method of the public API, which may have HTTP routes.
 trait Unary {
     /// Returns the method's routes.
@@ -146,8 +158,9 @@ impl<C: HttpCall> Unary for C {
     fn entries() -> Vec<RouteEntry> {
         let handler = Handler::Call(HttpBinding::for_call::<C>());
         let entry = |route: &Route| RouteEntry {
-            route: *route,
+            route: route.with_unsupported(C::UNSUPPORTED),
             handler,
+            fields: [route.fields, C::FIELDS].concat(),
         };
         C::ROUTES.iter().map(entry).collect()
     }
@@ -187,7 +200,11 @@ fn routes() -> Vec<RouteEntry> {
         .map(|(route, handler)| (route, Handler::Unauthenticated(handler)));
     let streamed = backup::STREAMED.map(|(route, handler)| (route, Handler::Streamed(handler)));
     let others = unauthenticated.into_iter().chain(streamed);
-    let others = others.map(|(route, handler)| RouteEntry { route, handler });
+    let others = others.map(|(route, handler)| RouteEntry {
+        route,
+        handler,
+        fields: route.fields.to_vec(),
+    });
     calls.into_iter().flatten().chain(others).collect()
 }
 

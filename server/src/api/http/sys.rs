@@ -1,21 +1,28 @@
 //! HTTP routes that need no token: health, seal status, leader, init, unseal and join. They respond
 //! without an envelope, and use the same implementations as gRPC.
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, LazyLock},
+    time::{Duration, UNIX_EPOCH},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use serde_json::{Value, json};
+use tenure_backends::fields::Field;
 use tenure_proto::v1;
 use tonic::Status;
 
 use super::{
     HttpCaller, ReplyFuture,
-    body::{Input, QueryParams},
+    body::Input,
     cluster::peer_url,
-    keys::{take_pgp_key, take_pgp_keys, take_share},
+    fields::{Fields, invalid},
+    key_fields::{self, KEY, PGP_KEYS, SECRET_SHARES, SECRET_THRESHOLD},
+    query::QueryParams,
     reply::Reply,
     route::{Operation, Route, read, write},
+    sys_fields::{health as parameter, init, join, unseal},
     time, unsupported,
 };
 use crate::{api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall};
@@ -27,38 +34,65 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 /// `sys/seal-status`, and silently omit the fields that older releases lack.
 const VAULT_API_VERSION: &str = "2.0.1";
 
+/// When the binary was built, in RFC 3339: `SOURCE_DATE_EPOCH` if the build set it, and otherwise
+/// the time at which the file was written.
+static BUILD_DATE: LazyLock<String> = LazyLock::new(|| {
+    let seconds = option_env!("SOURCE_DATE_EPOCH").and_then(|seconds| seconds.parse().ok());
+    let since_epoch = seconds.map(Duration::from_secs).or_else(|| {
+        let binary = std::env::current_exe().ok()?.metadata().ok()?;
+        binary.modified().ok()?.duration_since(UNIX_EPOCH).ok()
+    });
+    let seconds = i64::try_from(since_epoch.unwrap_or_default().as_secs()).unwrap_or(0);
+    prost_types::Timestamp { seconds, nanos: 0 }.to_string()
+});
+
+const fn health_route(operation: Operation) -> Route {
+    Route::new(operation, "/v1/sys/health")
+        .with_fields(parameter::ALL)
+        .with_help("Reports the node's health in the status code.")
+}
+
 type UnauthenticatedHandler = fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture;
 
 /// The routes that need no token.
 pub const UNAUTHENTICATED_ROUTES: [(Route, UnauthenticatedHandler); 8] = [
-    (read("/v1/sys/health"), |services, _, input| {
+    (health_route(Operation::Read), |services, _, input| {
+        Box::pin(health(services, input))
+    }),
+    (health_route(Operation::Head), |services, _, input| {
         Box::pin(health(services, input))
     }),
     (
-        Route {
-            operation: Operation::Head,
-            pattern: "/v1/sys/health",
-        },
-        |services, _, input| Box::pin(health(services, input)),
+        read("/v1/sys/seal-status").with_help("Returns the node's seal status."),
+        |services, _, _| Box::pin(seal_status(services)),
     ),
-    (read("/v1/sys/seal-status"), |services, _, _| {
-        Box::pin(seal_status(services))
-    }),
-    (read("/v1/sys/leader"), |services, _, _| {
-        Box::pin(leader(services))
-    }),
-    (read("/v1/sys/init"), |services, _, _| {
-        Box::pin(init_status(services))
-    }),
-    (write("/v1/sys/init"), |services, _, input| {
-        Box::pin(init(services, input))
-    }),
-    (write("/v1/sys/unseal"), |services, caller, input| {
-        Box::pin(unseal(services, caller, input))
-    }),
-    (write("/v1/sys/storage/raft/join"), |services, _, input| {
-        Box::pin(join(services, input))
-    }),
+    (
+        read("/v1/sys/leader").with_help("Returns the active node's address."),
+        |services, _, _| Box::pin(leader(services)),
+    ),
+    (
+        read("/v1/sys/init").with_help("Returns whether the cluster is initialized."),
+        |services, _, _| Box::pin(init_status(services)),
+    ),
+    (
+        write("/v1/sys/init")
+            .with_fields(init::ALL)
+            .with_help("Initializes a new cluster."),
+        |services, _, input| Box::pin(init(services, input)),
+    ),
+    (
+        write("/v1/sys/unseal")
+            .with_fields(unseal::ALL)
+            .with_help("Submits a key share to unseal the node."),
+        |services, caller, input| Box::pin(unseal(services, caller, input)),
+    ),
+    (
+        write("/v1/sys/storage/raft/join")
+            .with_fields(join::ALL)
+            .with_unsupported(unsupported::JOIN)
+            .with_help("Joins the node to a cluster."),
+        |services, _, input| Box::pin(join(services, input)),
+    ),
 ];
 
 async fn status(services: &Services) -> Result<v1::SealStatus, Status> {
@@ -105,44 +139,32 @@ impl NodeHealth {
     /// Returns the HTTP status for this state, applying the overrides in the query.
     fn code(self, query: &QueryParams) -> Result<StatusCode, Error> {
         // Parse all overrides, so that a typo is reported before the state that needs it occurs.
-        let status_override = |name: &str, default: u16| match query.get(name) {
-            None | Some("") => Ok(default),
-            Some(text) => text
-                .parse()
-                .ok()
-                .filter(|code| (200..1000).contains(code))
-                .ok_or_else(|| {
-                    Error::invalid_argument(format!(
-                        "{name}: must be an HTTP status code from 200 to 999"
-                    ))
-                }),
+        let status = |field: &Field| {
+            let code = query
+                .get(field)
+                .or(field.default)
+                .and_then(|text| text.parse().ok());
+            let code = code.filter(|code: &u16| (200..1000).contains(code));
+            code.ok_or_else(|| invalid(field, "must be an HTTP status code from 200 to 999"))
         };
-        let (active, standby) = (
-            status_override("activecode", 200)?,
-            status_override("standbycode", 429)?,
-        );
+        let (active, standby) = (status(&parameter::ACTIVE)?, status(&parameter::STANDBY)?);
         let (sealed, uninitialized) = (
-            status_override("sealedcode", 503)?,
-            status_override("uninitcode", 501)?,
+            status(&parameter::SEALED)?,
+            status(&parameter::UNINITIALIZED)?,
         );
-        let removed = status_override("removedcode", 503)?;
+        let removed = status(&parameter::REMOVED)?;
         let code = match self {
             Self::Uninitialized => uninitialized,
             Self::Sealed => sealed,
             // These states cannot be overridden, because the node cannot serve requests.
             Self::NoQuorum | Self::Unaudited => 503,
             Self::Removed => removed,
-            Self::Standby if query.is_true("standbyok") => active,
+            Self::Standby if query.is_true(parameter::STANDBY_OK.name) => active,
             Self::Standby => standby,
             Self::Active => active,
         };
         StatusCode::from_u16(code).map_err(|_| Error::invalid_argument("invalid HTTP status code"))
     }
-}
-
-/// Looks up every query parameter of `sys/health`, for its documentation.
-pub(super) fn read_health_query(query: &QueryParams) {
-    drop(NodeHealth::Standby.code(query));
 }
 
 async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
@@ -154,7 +176,7 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
     };
     let code = node_health.code(&input.query)?;
     let now = std::time::SystemTime::now();
-    let now = now.duration_since(std::time::UNIX_EPOCH);
+    let now = now.duration_since(UNIX_EPOCH);
     let mut body = json!({
         "initialized": status.initialized,
         "sealed": status.sealed,
@@ -204,6 +226,7 @@ fn seal_status_reply(status: &v1::SealStatus) -> Reply {
         "nonce": status.nonce,
         "version": VAULT_API_VERSION,
         "tenure_version": status.version,
+        "build_date": *BUILD_DATE,
         "migration": status.migration,
         "recovery_seal": status.recovery_seal,
         "storage_type": status.storage_type,
@@ -260,31 +283,22 @@ async fn init_status(services: Arc<Services>) -> Result<Reply, Status> {
     Ok(Reply::bare(StatusCode::OK, body))
 }
 
-pub(super) fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> {
-    let fields = &mut input.fields;
-    let call = v1::InitRequest {
-        secret_shares: fields.count("secret_shares")?.unwrap_or(0),
-        secret_threshold: fields.count("secret_threshold")?.unwrap_or(0),
-        recovery_shares: fields.count("recovery_shares")?.unwrap_or(0),
-        recovery_threshold: fields.count("recovery_threshold")?.unwrap_or(0),
-        pgp_keys: take_pgp_keys(fields, "pgp_keys")?,
-        root_token_pgp_key: take_pgp_key(fields, "root_token_pgp_key")?,
-        recovery_pgp_keys: take_pgp_keys(fields, "recovery_pgp_keys")?,
-    };
-    if fields
-        .count("stored_shares")?
-        .is_some_and(|count| count > 1)
-    {
-        let message =
-            "stored_shares: must be 0 or 1, because the seal provider stores a single key";
-        return Err(Error::invalid_argument(message));
-    }
-    Ok(call)
+pub(super) fn init_request(fields: &Fields) -> Result<v1::InitRequest, Error> {
+    key_fields::check_stored_shares(fields)?;
+    Ok(v1::InitRequest {
+        secret_shares: fields.count(&SECRET_SHARES)?.unwrap_or(0),
+        secret_threshold: fields.count(&SECRET_THRESHOLD)?.unwrap_or(0),
+        recovery_shares: fields.count(&init::RECOVERY_SHARES)?.unwrap_or(0),
+        recovery_threshold: fields.count(&init::RECOVERY_THRESHOLD)?.unwrap_or(0),
+        pgp_keys: key_fields::pgp_keys(fields, &PGP_KEYS)?,
+        root_token_pgp_key: key_fields::pgp_key(fields, &init::ROOT_TOKEN_PGP_KEY)?,
+        recovery_pgp_keys: key_fields::pgp_keys(fields, &init::RECOVERY_PGP_KEYS)?,
+    })
 }
 
-async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status> {
-    let call = init_request(&mut input)?;
-    let warnings = input.review(&[])?;
+async fn init(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
+    let call = init_request(&input.fields)?;
+    let warnings = input.review()?;
     let response = call.execute(&services.pipeline.instance, None).await?;
     let hex = |shares: &[Vec<u8>]| shares.iter().map(hex::encode).collect::<Vec<_>>();
     let base64 = |shares: &[Vec<u8>]| {
@@ -303,15 +317,11 @@ async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
     Ok(Reply::bare(StatusCode::OK, body).with_warnings(warnings))
 }
 
-pub(super) fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Error> {
-    let fields = &mut input.fields;
-    let reset = fields.flag("reset")?.unwrap_or(false);
-    let migrate = fields.flag("migrate")?.unwrap_or(false);
-    let share = if reset {
-        fields.text("key")?;
-        Vec::new()
-    } else {
-        take_share(fields)?
+pub(super) fn unseal_request(fields: &Fields) -> Result<v1::UnsealRequest, Error> {
+    let (reset, migrate) = (fields.flag(&unseal::RESET)?, fields.flag(&unseal::MIGRATE)?);
+    let share = match reset {
+        true => fields.text(&KEY).map(|_| Vec::new())?,
+        false => key_fields::share(fields)?,
     };
     Ok(v1::UnsealRequest {
         share,
@@ -323,29 +333,28 @@ pub(super) fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Err
 async fn unseal(
     services: Arc<Services>,
     caller: HttpCaller,
-    mut input: Input,
+    input: Input,
 ) -> Result<Reply, Status> {
-    let call = unseal_request(&mut input)?;
-    let warnings = input.review(&[])?;
+    let call = unseal_request(&input.fields)?;
+    let warnings = input.review()?;
     let remote = caller.request(()).remote_addr();
     let response = call.execute(&services.pipeline.instance, remote).await?;
     Ok(seal_status_reply(&response.status.unwrap_or_default()).with_warnings(warnings))
 }
 
-pub(super) fn join_request(input: &mut Input) -> Result<v1::JoinRequest, Error> {
-    let fields = &mut input.fields;
+pub(super) fn join_request(fields: &Fields) -> Result<v1::JoinRequest, Error> {
     Ok(v1::JoinRequest {
         peer_addresses: Vec::new(),
-        join_token: fields.text("join_token")?,
-        leader_api_address: fields.text("leader_api_addr")?,
+        join_token: fields.text(&join::JOIN_TOKEN)?,
+        leader_api_address: fields.text(&join::LEADER_API_ADDR)?,
     })
 }
 
-async fn join(services: Arc<Services>, mut input: Input) -> Result<Reply, Status> {
-    let call = join_request(&mut input)?;
-    let warnings = input.review(unsupported::JOIN)?;
+async fn join(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
+    let call = join_request(&input.fields)?;
+    let warnings = input.review()?;
     if call.leader_api_address.is_empty() {
-        return Err(Error::invalid_argument("leader_api_addr: is required").into());
+        return Err(invalid(&join::LEADER_API_ADDR, "is required").into());
     }
     call.execute(&services.pipeline.instance, None).await?;
     Ok(Reply::bare(StatusCode::OK, json!({ "joined": true })).with_warnings(warnings))

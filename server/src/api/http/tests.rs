@@ -5,6 +5,7 @@ use tonic::Extensions;
 
 use super::*;
 
+mod declarations;
 mod openapi;
 mod rules;
 
@@ -54,15 +55,9 @@ fn input(pattern: &'static str, body: &str) -> Result<Input, Error> {
     Ok(Input {
         pattern,
         captures: vec!["captured".to_owned()],
-        query: QueryParams::default(),
-        fields: body::fields(None, body.as_bytes())?,
-        bytes: Bytes::new(),
-        content_type: None,
-        accept: None,
+        fields: Fields::from_json(body.as_bytes())?,
         own_token: Some("own".to_owned()),
-        is_async: false,
-        window: ListWindow::default(),
-        request_id: String::new(),
+        ..Input::default()
     })
 }
 

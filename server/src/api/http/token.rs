@@ -1,6 +1,7 @@
 //! HTTP routes of `TokenService`: `auth/token/…`.
 
 use serde_json::{Value, json};
+use tenure_backends::fields::Field;
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1;
 
@@ -11,6 +12,7 @@ use super::{
     reply::Reply,
     route::{Route, list, read, write},
     seconds, time,
+    token_fields::{ACCESSOR, INCREMENT, TOKEN, create},
 };
 use crate::error::Error;
 
@@ -20,47 +22,42 @@ const CREATE_WITH_ROLE: &str = "/v1/auth/token/create/{role}";
 impl HttpCall for v1::CreateTokenRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/auth/token/create"),
-        write(CREATE_ORPHAN),
-        write(CREATE_WITH_ROLE),
+        write(CREATE_ORPHAN).with_help("Creates a token without a parent."),
+        write(CREATE_WITH_ROLE).with_help("Creates a token with the settings of a role."),
     ];
+    const FIELDS: &'static [Field] = create::ALL;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let role = match input.pattern {
             CREATE_WITH_ROLE => input.capture().unwrap_or_default().to_owned(),
             _ => String::new(),
         };
-        let fields = &mut input.fields;
-        let id = fields.text("id")?;
-        // `lease` is the legacy name of `ttl`.
-        let (ttl, lease) = (fields.duration("ttl")?, fields.duration("lease")?);
-        let no_parent = fields.flag("no_parent")?.unwrap_or(false);
+        let fields = &input.fields;
+        let id = fields.text(&create::ID)?;
         Ok(Self {
             id: (!id.is_empty()).then_some(id),
-            policies: fields.string_list("policies")?,
-            meta: fields.text_map("meta")?.into_iter().collect(),
-            display_name: fields.text("display_name")?,
-            // In Vault and OpenBao, 0 means unlimited.
-            num_uses: fields.count("num_uses")?.filter(|uses| *uses > 0),
-            no_parent,
+            policies: fields.verbatim_list(&create::POLICIES)?.unwrap_or_default(),
+            meta: fields.map(&create::META)?,
+            display_name: fields.text(&create::DISPLAY_NAME)?,
+            num_uses: fields.count(&create::NUM_USES)?.filter(|uses| *uses > 0),
+            no_parent: fields.flag(&create::NO_PARENT)?,
             orphan: input.pattern == CREATE_ORPHAN,
             role,
-            no_default_policy: fields.flag("no_default_policy")?.unwrap_or(false),
-            renewable: fields.flag("renewable")?,
-            ttl: ttl.or(lease),
-            explicit_max_ttl: fields.duration("explicit_max_ttl")?,
-            period: fields.duration("period")?,
-            r#type: match fields.text("type")?.as_str() {
-                "" => v1::TokenType::Unspecified.into(),
+            no_default_policy: fields.flag(&create::NO_DEFAULT_POLICY)?,
+            renewable: fields.optional_flag(&create::RENEWABLE)?,
+            ttl: fields.duration(&create::TTL)?,
+            explicit_max_ttl: fields.duration(&create::EXPLICIT_MAX_TTL)?,
+            period: fields.duration(&create::PERIOD)?,
+            r#type: match fields.text(&create::TYPE)?.as_str() {
                 "service" => v1::TokenType::Service.into(),
                 "batch" => v1::TokenType::Batch.into(),
-                _ => {
-                    let message = "type: must be service or batch";
-                    return Err(Error::invalid_argument(message));
-                }
+                _ => v1::TokenType::Unspecified.into(),
             },
             request_id: std::mem::take(&mut input.request_id),
-            bound_cidrs: fields.string_list("bound_cidrs")?,
-            entity_alias: fields.text("entity_alias")?,
+            bound_cidrs: fields
+                .verbatim_list(&create::BOUND_CIDRS)?
+                .unwrap_or_default(),
+            entity_alias: fields.text(&create::ENTITY_ALIAS)?,
         })
     }
 
@@ -158,12 +155,13 @@ impl HttpCall for v1::LookupTokenRequest {
         write("/v1/auth/token/lookup"),
         read("/v1/auth/token/lookup"),
     ];
+    const FIELDS: &'static [Field] = &[TOKEN];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let mut token = input.fields.identifier("token")?;
+        let mut token = input.fields.identifier(&TOKEN)?;
         if token.is_empty() {
             // A GET passes the token in the query. Writes ignore the query.
-            token = input.query.get("token").unwrap_or_default().to_owned();
+            token = input.query.get(&TOKEN).unwrap_or_default().to_owned();
         }
         if token.is_empty() {
             // Default to the caller's token. If there is none, the pipeline rejects the call.
@@ -194,9 +192,10 @@ impl HttpCall for v1::LookupSelfRequest {
 
 impl HttpCall for v1::LookupAccessorRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/lookup-accessor")];
+    const FIELDS: &'static [Field] = &[ACCESSOR];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let accessor = input.fields.identifier("accessor")?;
+        let accessor = input.fields.identifier(&ACCESSOR)?;
         Ok(Self { accessor })
     }
 
@@ -207,11 +206,12 @@ impl HttpCall for v1::LookupAccessorRequest {
 
 impl HttpCall for v1::RenewTokenRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/renew")];
+    const FIELDS: &'static [Field] = &[TOKEN.required(), INCREMENT];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            token: input.fields.identifier("token")?,
-            increment: input.fields.duration("increment")?,
+            token: input.fields.identifier(&TOKEN)?,
+            increment: input.fields.duration(&INCREMENT)?,
         })
     }
 
@@ -222,9 +222,10 @@ impl HttpCall for v1::RenewTokenRequest {
 
 impl HttpCall for v1::RenewSelfRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/renew-self")];
+    const FIELDS: &'static [Field] = &[INCREMENT];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let increment = input.fields.duration("increment")?;
+        let increment = input.fields.duration(&INCREMENT)?;
         Ok(Self { increment })
     }
 
@@ -235,11 +236,12 @@ impl HttpCall for v1::RenewSelfRequest {
 
 impl HttpCall for v1::RenewAccessorRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/renew-accessor")];
+    const FIELDS: &'static [Field] = &[ACCESSOR, INCREMENT];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
-            accessor: input.fields.identifier("accessor")?,
-            increment: input.fields.duration("increment")?,
+            accessor: input.fields.identifier(&ACCESSOR)?,
+            increment: input.fields.duration(&INCREMENT)?,
         })
     }
 
@@ -250,9 +252,10 @@ impl HttpCall for v1::RenewAccessorRequest {
 
 impl HttpCall for v1::RevokeTokenRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke")];
+    const FIELDS: &'static [Field] = &[TOKEN.required()];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.identifier("token")?;
+        let token = input.fields.identifier(&TOKEN)?;
         Ok(Self { token })
     }
 
@@ -276,9 +279,10 @@ impl HttpCall for v1::RevokeSelfRequest {
 
 impl HttpCall for v1::RevokeOrphanRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke-orphan")];
+    const FIELDS: &'static [Field] = &[TOKEN.required()];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.identifier("token")?;
+        let token = input.fields.identifier(&TOKEN)?;
         Ok(Self { token })
     }
 
@@ -289,9 +293,10 @@ impl HttpCall for v1::RevokeOrphanRequest {
 
 impl HttpCall for v1::RevokeAccessorRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke-accessor")];
+    const FIELDS: &'static [Field] = &[ACCESSOR];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let accessor = input.fields.identifier("accessor")?;
+        let accessor = input.fields.identifier(&ACCESSOR)?;
         Ok(Self { accessor })
     }
 
@@ -301,7 +306,8 @@ impl HttpCall for v1::RevokeAccessorRequest {
 }
 
 impl HttpCall for v1::ListAccessorsRequest {
-    const ROUTES: &'static [Route] = &[list("/v1/auth/token/accessors")];
+    const ROUTES: &'static [Route] =
+        &[list("/v1/auth/token/accessors").with_help("Lists the accessors of all valid tokens.")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.window = input.query.window()?;

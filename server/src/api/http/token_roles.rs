@@ -1,19 +1,22 @@
 //! HTTP routes for token roles (`auth/token/roles/…`), token tuning (`sys/auth/token/tune`), and
 //! the token and lease tidy endpoints.
 
-use prost_types::Duration;
-use serde_json::json;
-use tenure_backends::unsupported::Unsupported;
+use serde_json::{Value, json};
+use tenure_backends::{fields::Field, unsupported::Unsupported};
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1::{self, RoleTokenType as Kind};
 
 use super::{
     HttpCall,
-    body::{Fields, Input},
+    body::Input,
+    fields::Fields,
+    mount_fields::{DEFAULT_LEASE_TTL, MAX_LEASE_TTL, lease_ttl},
     mounts::object_reply,
     reply::Reply,
     route::{Route, delete, list, read, write},
-    seconds, unsupported,
+    seconds,
+    token_fields::role,
+    unsupported,
 };
 use crate::error::Error;
 
@@ -26,92 +29,49 @@ fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
-/// Takes a list of strings, given as an array or a comma-separated string; `None` if the field is
-/// absent.
-pub(super) fn take_string_list(
-    fields: &mut Fields,
-    field: &'static str,
-) -> Result<Option<v1::Texts>, Error> {
-    let mut texts = take_entries(fields, field)?;
-    if let Some(texts) = &mut texts {
-        texts.values.retain(|text| !text.is_empty());
-    }
-    Ok(texts)
-}
-
-/// Like [`take_string_list`], for CIDR blocks. If all entries are blank, they are kept, so that the
-/// call fails instead of allowing every address.
-fn take_networks(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
-    let mut texts = take_entries(fields, field)?;
-    if let Some(texts) = &mut texts
-        && !texts.values.iter().all(String::is_empty)
-    {
-        texts.values.retain(|text| !text.is_empty());
-    }
-    Ok(texts)
-}
-
-fn take_entries(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
-    Ok(fields.optional_texts(field)?.map(|texts| {
-        let entries = texts.iter().flat_map(|text| text.split(','));
-        v1::Texts {
-            values: entries.map(|text| text.trim().to_owned()).collect(),
-        }
-    }))
-}
-
-/// Takes a duration from `field`, or else from its legacy name.
-fn take_duration(
-    fields: &mut Fields,
-    field: &'static str,
-    legacy_field: &'static str,
-) -> Result<Option<Duration>, Error> {
-    let (new, old) = (fields.duration(field)?, fields.duration(legacy_field)?);
-    Ok(new.or(old))
+/// Returns a list of strings, or `None` if the field is absent.
+pub(super) fn texts(fields: &Fields, field: &Field) -> Result<Option<v1::Texts>, Error> {
+    Ok(fields.list(field)?.map(|values| v1::Texts { values }))
 }
 
 impl HttpCall for v1::WriteTokenRoleRequest {
     const ROUTES: &'static [Route] = &[write(ROLE)];
+    const FIELDS: &'static [Field] = role::ALL;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let name = name(input);
-        let fields = &mut input.fields;
-        let bound = take_networks(fields, "token_bound_cidrs")?;
-        let legacy_bound = take_networks(fields, "bound_cidrs")?;
-        let suffix = fields.optional_texts("path_suffix")?;
+        let fields = &input.fields;
         Ok(Self {
-            name,
-            allowed_policies: take_string_list(fields, "allowed_policies")?,
-            disallowed_policies: take_string_list(fields, "disallowed_policies")?,
-            allowed_policies_glob: take_string_list(fields, "allowed_policies_glob")?,
-            disallowed_policies_glob: take_string_list(fields, "disallowed_policies_glob")?,
-            orphan: fields.flag("orphan")?,
-            renewable: fields.flag("renewable")?,
-            path_suffix: suffix.map(|texts| texts.concat()),
-            period: take_duration(fields, "token_period", "period")?,
-            explicit_max_ttl: take_duration(fields, "token_explicit_max_ttl", "explicit_max_ttl")?,
-            num_uses: fields.count("token_num_uses")?,
-            bound_cidrs: bound.or(legacy_bound),
-            token_type: role_token_type(&fields.text("token_type")?)?.into(),
-            no_default_policy: fields.flag("token_no_default_policy")?,
-            allowed_entity_aliases: take_string_list(fields, "allowed_entity_aliases")?,
+            name: name(input),
+            allowed_policies: texts(fields, &role::ALLOWED_POLICIES)?,
+            disallowed_policies: texts(fields, &role::DISALLOWED_POLICIES)?,
+            allowed_policies_glob: texts(fields, &role::ALLOWED_POLICIES_GLOB)?,
+            disallowed_policies_glob: texts(fields, &role::DISALLOWED_POLICIES_GLOB)?,
+            orphan: fields.optional_flag(&role::ORPHAN)?,
+            renewable: fields.optional_flag(&role::RENEWABLE)?,
+            // Unlike other strings, the suffix is also accepted as a list of its parts.
+            path_suffix: fields
+                .verbatim_list(&role::PATH_SUFFIX)?
+                .map(|parts| parts.concat()),
+            period: fields.duration(&role::PERIOD)?,
+            explicit_max_ttl: fields.duration(&role::EXPLICIT_MAX_TTL)?,
+            num_uses: fields.count(&role::NUM_USES)?,
+            bound_cidrs: texts(fields, &role::BOUND_CIDRS)?,
+            token_type: role_token_type(&fields.text(&role::TOKEN_TYPE)?).into(),
+            no_default_policy: fields.optional_flag(&role::NO_DEFAULT_POLICY)?,
+            allowed_entity_aliases: texts(fields, &role::ALLOWED_ENTITY_ALIASES)?,
         })
     }
 }
 
-/// Parses a `token_type` value.
-pub(super) fn role_token_type(text: &str) -> Result<Kind, Error> {
-    Ok(match text {
-        "" => Kind::Unspecified,
+/// Converts a valid `token_type` value, which may be empty.
+pub(super) fn role_token_type(text: &str) -> Kind {
+    match text {
         "service" => Kind::Service,
         "batch" => Kind::Batch,
         "default" | "default-service" => Kind::DefaultService,
         "default-batch" => Kind::DefaultBatch,
-        _ => {
-            let message = "token_type: must be service, batch, default-service or default-batch";
-            return Err(Error::invalid_argument(message));
-        }
-    })
+        _ => Kind::Unspecified,
+    }
 }
 
 /// Formats a `token_type` value.
@@ -132,29 +92,40 @@ impl HttpCall for v1::ReadTokenRoleRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        let role = response.role.unwrap_or_default();
-        let mut data = json!({
-            "name": role.name,
-            "allowed_entity_aliases": role.allowed_entity_aliases,
-            "allowed_policies": role.allowed_policies,
-            "disallowed_policies": role.disallowed_policies,
-            "allowed_policies_glob": role.allowed_policies_glob,
-            "disallowed_policies_glob": role.disallowed_policies_glob,
-            "orphan": role.orphan,
-            "renewable": role.renewable,
-            "path_suffix": role.path_suffix,
-            "token_period": seconds(role.period.as_ref()),
-            "token_explicit_max_ttl": seconds(role.explicit_max_ttl.as_ref()),
-            // The legacy field names.
-            "period": seconds(role.period.as_ref()),
-            "explicit_max_ttl": seconds(role.explicit_max_ttl.as_ref()),
-            "token_num_uses": role.num_uses.unwrap_or(0),
-            "token_no_default_policy": role.no_default_policy,
-            "token_type": token_type(role.token_type),
-        });
-        if !role.bound_cidrs.is_empty() {
-            data["bound_cidrs"] = role.bound_cidrs.clone().into();
-            data["token_bound_cidrs"] = role.bound_cidrs.into();
+        let stored = response.role.unwrap_or_default();
+        let mut data = json!({ "name": stored.name });
+        let mut set = |field: Field, value: Value| {
+            for spelling in field.spellings() {
+                data[spelling.name] = value.clone();
+            }
+        };
+        set(
+            role::ALLOWED_ENTITY_ALIASES,
+            stored.allowed_entity_aliases.into(),
+        );
+        set(role::ALLOWED_POLICIES, stored.allowed_policies.into());
+        set(role::DISALLOWED_POLICIES, stored.disallowed_policies.into());
+        set(
+            role::ALLOWED_POLICIES_GLOB,
+            stored.allowed_policies_glob.into(),
+        );
+        set(
+            role::DISALLOWED_POLICIES_GLOB,
+            stored.disallowed_policies_glob.into(),
+        );
+        set(role::ORPHAN, stored.orphan.into());
+        set(role::RENEWABLE, stored.renewable.into());
+        set(role::PATH_SUFFIX, stored.path_suffix.into());
+        set(role::PERIOD, seconds(stored.period.as_ref()).into());
+        set(
+            role::EXPLICIT_MAX_TTL,
+            seconds(stored.explicit_max_ttl.as_ref()).into(),
+        );
+        set(role::NUM_USES, stored.num_uses.unwrap_or(0).into());
+        set(role::NO_DEFAULT_POLICY, stored.no_default_policy.into());
+        set(role::TOKEN_TYPE, token_type(stored.token_type).into());
+        if !stored.bound_cidrs.is_empty() {
+            set(role::BOUND_CIDRS, stored.bound_cidrs.into());
         }
         Reply::data(data)
     }
@@ -186,17 +157,13 @@ impl HttpCall for v1::ListTokenRolesRequest {
 
 impl HttpCall for v1::TuneTokensRequest {
     const ROUTES: &'static [Route] = &[write(TUNE), write(TUNE_AS_MOUNT)];
+    const FIELDS: &'static [Field] = &[DEFAULT_LEASE_TTL, MAX_LEASE_TTL];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::TUNE_TOKENS;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        // In Vault and OpenBao, "system" means 0.
-        let mut take_ttl = |field| match input.fields.take_text(field, "system") {
-            true => Ok(Some(Duration::default())),
-            false => input.fields.duration(field),
-        };
         Ok(Self {
-            default_lease_ttl: take_ttl("default_lease_ttl")?,
-            max_lease_ttl: take_ttl("max_lease_ttl")?,
+            default_lease_ttl: lease_ttl(&input.fields, &DEFAULT_LEASE_TTL)?,
+            max_lease_ttl: lease_ttl(&input.fields, &MAX_LEASE_TTL)?,
         })
     }
 }
@@ -210,8 +177,8 @@ impl HttpCall for v1::GetTokenTuningRequest {
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         object_reply(json!({
-            "default_lease_ttl": seconds(response.default_lease_ttl.as_ref()),
-            "max_lease_ttl": seconds(response.max_lease_ttl.as_ref()),
+            DEFAULT_LEASE_TTL.name: seconds(response.default_lease_ttl.as_ref()),
+            MAX_LEASE_TTL.name: seconds(response.max_lease_ttl.as_ref()),
             "description": "tokens",
             "force_no_cache": false,
             "token_type": "default-service",

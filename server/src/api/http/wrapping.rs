@@ -2,6 +2,7 @@
 //! JSON that is stored for unwrapping.
 
 use serde_json::json;
+use tenure_backends::fields::{Field, FieldKind::Text};
 use tenure_proto::{Rpc, v1};
 
 use super::{
@@ -16,6 +17,8 @@ use crate::{
     error::Error,
     pipeline::wrap::{RenderedResponse, ResponseToRender, wrapping_unsupported},
 };
+
+const TOKEN: Field = Field::new("token", Text, "The wrapping token.").secret();
 
 /// Renders a response for wrapping, in the format of its call's HTTP route. If no route matches the
 /// call's path, uses the call's first route.
@@ -41,6 +44,7 @@ pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>
 
 impl HttpCall for v1::WrapRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/wrap")];
+    const FIELDS: &'static [Field] = &[Field::others("Data to wrap.").secret()];
     const TAKES_BYTES: bool = true;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -56,9 +60,10 @@ impl HttpCall for v1::WrapRequest {
 
 impl HttpCall for v1::UnwrapRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/unwrap")];
+    const FIELDS: &'static [Field] = &[TOKEN];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.identifier("token")?;
+        let token = input.fields.identifier(&TOKEN)?;
         Ok(Self { token })
     }
 
@@ -72,11 +77,12 @@ impl HttpCall for v1::LookupWrappingRequest {
         write("/v1/sys/wrapping/lookup"),
         read("/v1/sys/wrapping/lookup"),
     ];
+    const FIELDS: &'static [Field] = &[TOKEN];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = match input.query.get("token") {
+        let token = match input.query.get(&TOKEN) {
             Some(token) => token.trim().to_owned(),
-            None => input.fields.identifier("token")?,
+            None => input.fields.identifier(&TOKEN)?,
         };
         Ok(Self { token })
     }
@@ -92,9 +98,10 @@ impl HttpCall for v1::LookupWrappingRequest {
 
 impl HttpCall for v1::RewrapRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/rewrap")];
+    const FIELDS: &'static [Field] = &[TOKEN];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.identifier("token")?;
+        let token = input.fields.identifier(&TOKEN)?;
         Ok(Self { token })
     }
 

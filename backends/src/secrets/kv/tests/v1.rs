@@ -118,7 +118,7 @@ fn invalid_requests_are_rejected() {
         reason(cluster.write("kv/", json!({"k": 1}))),
         "INVALID_ARGUMENT"
     );
-    assert_eq!(reason(cluster.read("kv")), "UNSUPPORTED_OPERATION");
+    assert_eq!(reason(cluster.read("kv")), "SECRET_NOT_FOUND");
     cluster.write("kv/a", json!({"k": 1})).unwrap();
     assert_eq!(
         reason(cluster.patch("kv/a", json!({"k": 2}))),

@@ -195,8 +195,11 @@ fn paths_of_kv_2() {
     assert_eq!(reason(cluster.read("kv/config/x")), "NOT_A_VERSIONED_PATH");
     assert_eq!(
         reason(cluster.write("kv/data", json!({"data": {}}))),
-        "UNSUPPORTED_OPERATION"
+        "NOT_A_VERSIONED_PATH"
     );
+    for nameless in ["kv/data", "kv/metadata", "kv/subkeys"] {
+        assert_eq!(reason(cluster.read(nameless)), "NOT_A_VERSIONED_PATH");
+    }
     assert_eq!(
         reason(cluster.write("kv/data/c", json!({"k": 1}))),
         "INVALID_ARGUMENT"

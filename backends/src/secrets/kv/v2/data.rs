@@ -19,10 +19,10 @@ use crate::{
     backend::Reply,
     errors::{NOT_FOUND, too_large},
     fields::{Field, FieldKind},
+    framework::coercion::is_negative,
     json,
     request::{Request, Scope},
     unsupported,
-    values::is_negative,
 };
 
 /// The `cas` option: the version that must be current. 0 and `null` require that there is no

@@ -220,11 +220,8 @@ impl TypedCall for v1::GetSecretRequest {
         let response: v1::ReadResponse = response.into_message()?;
         if response.deleted {
             let message = "this version of the secret is deleted or destroyed";
-            return Err(Error::new(
-                Code::NotFound,
-                reason::SECRET_NOT_FOUND,
-                message,
-            ));
+            let error = Error::new(Code::NotFound, reason::SECRET_NOT_FOUND, message);
+            return Err(error.naming(&format!("{}/{}", self.mount(), self.path)));
         }
         let fields = ResponseData::parse(&response.data)?;
         let secret = match kv_version.or_two_if(self.version > 0) {

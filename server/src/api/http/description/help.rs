@@ -1,6 +1,6 @@
 //! The `path-help` text of the routes under `sys/` and `auth/token/`, in the layout of the backends'.
 
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 use tenure_backends::help::wrap;
 
@@ -35,17 +35,18 @@ fn details(routes: &[&EndpointDescription]) -> String {
     for route in routes {
         wrap(&mut out, "", &summary(route));
     }
-    let mut fields: Vec<_> = routes.iter().flat_map(|route| &route.fields).collect();
-    fields.sort_by(|one, other| one.name.cmp(&other.name));
-    fields.dedup_by(|one, previous| one.name == previous.name);
+    let fields: BTreeMap<_, _> = routes
+        .iter()
+        .flat_map(|route| route.flat_fields())
+        .collect();
     if !fields.is_empty() {
         out.push_str("\n## PARAMETERS\n");
     }
-    for field in fields {
-        let _ = write!(out, "\n    {} ({})\n", field.name, field.kind.name());
-        if !field.help.is_empty() {
-            out.push('\n');
-            wrap(&mut out, "        ", &field.help);
+    for (name, field) in fields {
+        let _ = write!(out, "\n    {name} ({})\n\n", field.kind.name());
+        wrap(&mut out, "        ", field.help);
+        for legacy in field.legacy_names {
+            wrap(&mut out, "        ", &format!("Deprecated name: {legacy}."));
         }
     }
     out

@@ -1,17 +1,20 @@
-//! Describes the HTTP API, as an OpenAPI document and as path help. Both are generated from the
-//! route table and the backends' endpoint tables, so neither can drift from the server.
+//! Describes the HTTP API, as an OpenAPI document, as path help and as a reference page. All are
+//! generated from the declared routes, endpoints and fields, so none can drift from the server.
 
 mod help;
 mod openapi;
+#[cfg(test)]
+mod reference;
 mod routes;
+mod schema;
 
 #[cfg(test)]
 mod tests;
 
-use tenure_backends::{Endpoint, EndpointAuth, Verb, fields::FieldKind};
+use tenure_backends::{Endpoint, EndpointAuth, Verb, fields::Field};
 
 pub use self::{help::route_help, openapi::openapi_document};
-use super::Operation;
+use super::{Operation, route::LIST_WINDOW};
 
 /// One operation on one path: a route, or a backend's endpoint.
 struct EndpointDescription {
@@ -20,49 +23,12 @@ struct EndpointDescription {
     path: &'static str,
     summary: String,
     /// The body fields of a write or patch, or else the query parameters.
-    fields: Vec<FieldDescription>,
+    fields: &'static [Field],
     requires_token: bool,
-}
-
-/// A body field or a query parameter.
-struct FieldDescription {
-    /// The name, or `object.name` for a field of a nested object.
-    name: String,
-    kind: FieldKind,
-    required: bool,
-    /// May be empty.
-    help: String,
-}
-
-impl FieldDescription {
-    fn optional(name: &str, kind: FieldKind, help: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            kind,
-            required: false,
-            help: help.to_owned(),
-        }
-    }
-
-    /// Returns the parameters that select a range of any list.
-    fn list_window() -> Vec<Self> {
-        vec![
-            Self::optional(
-                "after",
-                FieldKind::Text,
-                "Return only names after this one.",
-            ),
-            Self::optional("limit", FieldKind::Number, "Maximum number of names."),
-        ]
-    }
 }
 
 impl From<&Endpoint> for EndpointDescription {
     fn from(endpoint: &Endpoint) -> Self {
-        let declared = endpoint.fields.iter().map(|field| FieldDescription {
-            required: field.required,
-            ..FieldDescription::optional(field.name, field.kind, field.help)
-        });
         Self {
             operation: match endpoint.verb {
                 Verb::Read => Operation::Read,
@@ -75,11 +41,22 @@ impl From<&Endpoint> for EndpointDescription {
             path: endpoint.path,
             summary: endpoint.help.to_owned(),
             fields: match endpoint.verb.is_list() {
-                true => FieldDescription::list_window(),
-                false => declared.collect(),
+                true => LIST_WINDOW,
+                false => endpoint.fields,
             },
             requires_token: endpoint.caller != EndpointAuth::Unauthenticated,
         }
+    }
+}
+
+impl EndpointDescription {
+    /// Returns each field with its full name. The member of an object is named `object.member`.
+    fn flat_fields(&self) -> impl Iterator<Item = (String, &'static Field)> + use<> {
+        self.fields.iter().flat_map(|field| {
+            let members = field.members.iter();
+            let members = members.map(|member| (format!("{}.{}", field.name, member.name), member));
+            std::iter::once((field.name.to_owned(), field)).chain(members)
+        })
     }
 }
 

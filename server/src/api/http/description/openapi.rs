@@ -4,10 +4,17 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use tenure_backends::{Backend, MountKind, fields::FieldKind};
+use tenure_backends::{
+    Backend, MountKind,
+    fields::{Field, FieldKind},
+};
+use tenure_core::types::ClusterVersion;
 use tonic::Code;
 
-use super::{EndpointDescription, FieldDescription, operation_name, routes};
+use super::{
+    EndpointDescription, operation_name, routes,
+    schema::{self, object_schema, query_parameters},
+};
 use crate::{
     api::http::{Operation, generic::percent_encode},
     error::Error,
@@ -53,9 +60,13 @@ pub fn openapi_document(
 
     let mut document = Document::default();
     document.add_endpoints("", "system", routes::all());
+    let help = "The endpoints under sys/ and auth/token/.";
+    document.add_tag("system".to_owned(), help, ClusterVersion::V1);
     for (prefix, backend) in prefixes {
         let endpoints: Vec<_> = backend.endpoints.iter().map(Into::into).collect();
-        document.add_endpoints(&prefix, &backend_name(backend), &endpoints);
+        let tag = backend_name(backend);
+        document.add_endpoints(&prefix, &tag, &endpoints);
+        document.add_tag(tag, backend.help, backend.min_cluster_version);
     }
     Ok(document.into_json().to_string())
 }
@@ -83,9 +94,17 @@ struct Document {
     /// The request bodies, which all mounts of a backend share.
     schemas: Map<String, Value>,
     operation_ids: BTreeSet<String>,
+    /// The description of each backend, by name.
+    tags: Map<String, Value>,
 }
 
 impl Document {
+    fn add_tag(&mut self, name: String, help: &str, version: ClusterVersion) {
+        let mut tag = json!({ "name": name, "description": help });
+        schema::add_cluster_version(&mut tag, version);
+        self.tags.insert(name, tag);
+    }
+
     /// Adds endpoints under a path prefix. `tag` groups them, and names their request bodies.
     fn add_endpoints(&mut self, prefix: &str, tag: &str, endpoints: &[EndpointDescription]) {
         for endpoint in endpoints {
@@ -129,8 +148,7 @@ impl Document {
                 operation["requestBody"] = json!({ "required": is_required, "content": content });
             }
         } else {
-            let named = (endpoint.fields.iter()).filter(|field| field.kind != FieldKind::Others);
-            parameters.extend(named.map(query_parameter));
+            parameters.extend(query_parameters(endpoint.fields));
         }
         if !parameters.is_empty() {
             operation["parameters"] = parameters.into();
@@ -166,7 +184,7 @@ impl Document {
         let name = identifier(&[tag, operation_name(endpoint.operation), endpoint.path]);
         let schema = reference("schemas", &name);
         let stored = self.schemas.entry(name);
-        stored.or_insert_with(|| body_schema(&endpoint.fields));
+        stored.or_insert_with(|| object_schema(endpoint.fields));
         let media_type = match endpoint.operation {
             Operation::Patch => "application/merge-patch+json",
             _ => "application/json",
@@ -183,6 +201,7 @@ impl Document {
             "lease_id": { "type": "string" },
             "lease_duration": { "type": "integer" },
             "renewable": { "type": "boolean" },
+            "mount_type": { "type": "string" },
             "data": object,
             "auth": object,
             "wrap_info": object,
@@ -197,6 +216,7 @@ impl Document {
             },
             "servers": [{ "url": "/v1" }],
             "security": [{ "token": [] }],
+            "tags": Vec::from_iter(self.tags.into_values()),
             "paths": self.paths,
             "components": {
                 "schemas": self.schemas,
@@ -287,63 +307,13 @@ fn path_item(pattern: &str) -> Value {
 
 /// Returns the query parameters that turn a GET into a list.
 fn list_parameters(can_scan: bool) -> Vec<Value> {
-    let flag = |name: &str, help: &str| {
-        query_parameter(&FieldDescription {
-            required: !can_scan,
-            ..FieldDescription::optional(name, FieldKind::Choice(&["true"]), help)
-        })
-    };
-    let scan = can_scan.then(|| flag("scan", "List recursively. Set either this or list."));
-    std::iter::once(flag("list", "List one level."))
-        .chain(scan)
-        .collect()
-}
-
-fn query_parameter(field: &FieldDescription) -> Value {
-    json!({
-        "name": field.name,
-        "in": "query",
-        "required": field.required,
-        "schema": field_schema(field),
-    })
-}
-
-/// Returns the schema of a request body. An object must precede the fields inside it.
-fn body_schema(fields: &[FieldDescription]) -> Value {
-    let mut schema = json!({ "type": "object" });
-    let mut required = Vec::new();
-    for field in fields {
-        if field.kind == FieldKind::Others {
-            schema["additionalProperties"] = true.into();
-            continue;
-        }
-        let segments = field.name.split('.');
-        let property = segments.fold(&mut schema, |object, name| &mut object["properties"][name]);
-        *property = field_schema(field);
-        required.extend(field.required.then_some(field.name.as_str()));
+    let flag = |name, help| Field::new(name, FieldKind::Choice(&["true"]), help);
+    let list = flag("list", "List one level.");
+    match can_scan {
+        true => query_parameters(&[
+            list,
+            flag("scan", "List recursively. Set either this or list."),
+        ]),
+        false => query_parameters(&[list.required()]),
     }
-    if !required.is_empty() {
-        schema["required"] = required.into();
-    }
-    schema
-}
-
-fn field_schema(field: &FieldDescription) -> Value {
-    let list = |item_type: &str| json!({ "type": "array", "items": { "type": item_type } });
-    let mut schema = match field.kind {
-        FieldKind::Text => json!({ "type": "string" }),
-        FieldKind::Choice(choices) => json!({ "type": "string", "enum": choices }),
-        FieldKind::Duration => json!({ "type": "string", "format": "duration" }),
-        FieldKind::Number | FieldKind::SignedNumber => json!({ "type": "integer" }),
-        FieldKind::Bool => json!({ "type": "boolean" }),
-        FieldKind::Numbers => list("integer"),
-        FieldKind::StringList | FieldKind::Statements | FieldKind::Networks => list("string"),
-        FieldKind::Objects => list("object"),
-        FieldKind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
-        FieldKind::Object | FieldKind::Others => json!({ "type": "object" }),
-    };
-    if !field.help.is_empty() {
-        schema["description"] = field.help.as_str().into();
-    }
-    schema
 }

@@ -1,7 +1,9 @@
 //! Tests of the API's descriptions. `tests/clients/openapi` runs an OpenAPI validator.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
-use tenure_backends::{ALL, Backend};
+use tenure_backends::{ALL, Backend, fields::FieldKind};
 
 use super::*;
 use crate::limits::OPENAPI_OPERATIONS_MAX;
@@ -36,37 +38,66 @@ fn every_route_has_a_summary() {
     }
 }
 
-/// A parser that gives up on an empty request hides its later fields from the description.
 #[test]
-fn routes_describe_every_field_that_they_implement() {
-    let (mut route, mut checked, mut missing) = (None, 0, Vec::new());
-    for line in include_str!("../tests/openapi_fields.txt").lines() {
-        if let Some((method @ ("GET" | "POST" | "LIST"), path)) = line.split_once(' ') {
-            let name = if method == "POST" {
-                "write"
-            } else if method == "GET" {
-                "read"
-            } else {
-                "list"
-            };
-            let mut routes = routes::all().iter();
-            route =
-                routes.find(|route| route.path == path && operation_name(route.operation) == name);
-        } else if line.is_empty() {
-            route = None;
-        } else if let (Some(route), Some(names)) = (route, line.strip_prefix("  implemented ")) {
-            for name in names.split(' ').map(|name| name.trim_start_matches('?')) {
-                checked += 1;
-                if !route.fields.iter().any(|field| field.name == name) {
-                    missing.push(format!("{} {name}", route.path));
+fn declarations_become_keywords_and_extensions() {
+    let document = document(&[("auth/people", backend("userpass", None))], false);
+    let role = &body(&document, "/auth/token/roles/{role}")["properties"];
+    assert_eq!(role["renewable"]["default"], true);
+    assert_eq!(role["token_num_uses"]["x-tenure-restricts-access"], true);
+    assert_eq!(
+        role["allowed_entity_aliases"]["x-tenure-cluster-version"],
+        4
+    );
+    assert_eq!(role["period"]["deprecated"], true);
+    assert_eq!(role["period"]["x-tenure-replaced-by"], "token_period");
+    let keywords = Vec::from_iter(role["token_period"].as_object().unwrap().keys());
+    assert_eq!(keywords, ["description", "format", "type"]);
+    let renew = body(&document, "/auth/token/renew");
+    assert_eq!(renew["required"], json!(["token"]));
+    assert_eq!(renew["properties"]["token"]["x-tenure-sensitive"], true);
+    let tune = &body(&document, "/sys/auth/{path}/tune")["properties"];
+    let lockout = &tune["user_lockout_config"]["properties"];
+    assert_eq!(lockout["lockout_duration"]["default"], "900s");
+    let user = &body(&document, "/auth/people/users/{name}")["properties"];
+    assert_eq!(user["password"]["x-tenure-sensitive"], true);
+    let field = Field::new("a", FieldKind::Text, "").write_only();
+    assert_eq!(
+        schema::object_schema(&[field])["properties"]["a"]["writeOnly"],
+        true
+    );
+}
+
+/// OpenAPI requires a default to be valid under its schema, and names to be unique.
+#[test]
+fn declarations_are_valid() {
+    let endpoints = ALL.iter().flat_map(|backend| backend.endpoints);
+    let endpoints = Vec::from_iter(endpoints.map(EndpointDescription::from));
+    for endpoint in routes::all().iter().chain(&endpoints) {
+        let mut names = BTreeSet::new();
+        for field in endpoint.fields.iter().flat_map(Field::spellings) {
+            assert!(
+                names.insert(field.name),
+                "{} has {} twice",
+                endpoint.path,
+                field.name
+            );
+        }
+        for (name, field) in endpoint.flat_fields() {
+            assert!(!field.help.is_empty(), "{} {name}", endpoint.path);
+            let is_valid = match (field.kind, schema::default_value(field)) {
+                (_, None) => field.default.is_none(),
+                (FieldKind::Choice(choices), Some(value)) => {
+                    choices.iter().any(|one| value == *one)
                 }
-            }
+                (FieldKind::Text | FieldKind::Duration, Some(value)) => value.is_string(),
+                (FieldKind::Bool, Some(value)) => value.is_boolean(),
+                (FieldKind::Number | FieldKind::SignedNumber, Some(value)) => value.is_i64(),
+                (FieldKind::Map | FieldKind::Object, Some(value)) => value.is_object(),
+                (_, Some(value)) => value.is_array(),
+            };
+            assert!(is_valid, "{} {name}: invalid default", endpoint.path);
         }
     }
-    assert!(
-        missing.is_empty() && checked > 100,
-        "{checked}: {missing:#?}"
-    );
 }
 
 #[test]

@@ -81,15 +81,7 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
     let mut input = input(entry.route.pattern, &body.to_string()).ok().unwrap();
     input.captures = captures;
     input.query = QueryParams::from_query(&query).ok().unwrap();
-    let declared = match (entry.handler, pattern) {
-        (Handler::Call(call), _) => (call.parse)(&mut input).map(|_| call.unsupported),
-        (_, "sys/init") => sys::init_request(&mut input).map(|_| &[][..]),
-        (_, "sys/unseal") => sys::unseal_request(&mut input).map(|_| &[][..]),
-        (_, "sys/storage/raft/join") => sys::join_request(&mut input).map(|_| unsupported::JOIN),
-        _ => panic!("{pattern} takes no fields"),
-    };
-    let warnings = declared.and_then(|declared| input.review(declared));
-    warnings.map_err(|error| error.message)
+    declarations::parse(entry, input).map_err(|error| error.message)
 }
 
 /// Returns how an endpoint treats a field: "implemented", "ignored" or "rejected".

@@ -31,10 +31,16 @@ fn evaluate<C: HttpCall>(rule: &str, body: &str) -> (bool, bool) {
     let call: C =
         parse_as(pattern, body).unwrap_or_else(|error| panic!("{body}: {}", error.message));
     let raw = RawParameters(body.to_owned().into());
-    let over_http = passes(rule, &CallParameters::new(&call, Some(&raw)).parameters());
+    let over_http = passes(
+        rule,
+        &CallParameters::new(&call, Some(&raw), declared_field).parameters(),
+    );
     (
         over_http,
-        passes(rule, &CallParameters::new(&call, None).parameters()),
+        passes(
+            rule,
+            &CallParameters::new(&call, None, declared_field).parameters(),
+        ),
     )
 }
 
@@ -98,6 +104,26 @@ const ROLE: &str = r#"
     ++  allowed_parameters = { token_type = ["default-batch"] } | {"token_type":"default-batch"}
     --! denied_parameters = { allowed_policies = ["ops"] } | {"allowed_policies":"dev,ops"}
     --  denied_parameters = { allowed_policies = [] } | {"allowed_policies":[]}
+    --! denied_parameters = { allowed_policies_glob = ["ops"] } | {"allowed_policies_glob":"OPS"}
+    --! denied_parameters = { token_bound_cidrs = ["10.0.0.0/8"] } | {"bound_cidrs":"10.1.2.3/8"}
+    --! denied_parameters = { token_period = [0] } | {"token_period":""}
+"#;
+
+const REMOUNT: &str = r#"
+    --! denied_parameters = { from = ["a"] } | {"from":"a/","to":"b"}
+    --! denied_parameters = { to = ["b/"] } | {"from":"a","to":"/b"}
+"#;
+
+const QUOTA: &str = r#"
+    --! denied_parameters = { path = ["a"] } | {"path":"a/","rate":1}
+"#;
+
+const QUOTA_CONFIG: &str = r#"
+    --! denied_parameters = { rate_limit_exempt_paths = ["a"] } | {"rate_limit_exempt_paths":["a/"]}
+"#;
+
+const CAPABILITIES: &str = r#"
+    --! denied_parameters = { paths = ["a"] } | {"path":"b,/a"}
 "#;
 
 const MOUNT: &str = r#"
@@ -122,6 +148,10 @@ fn constraints_apply_to_raw_and_parsed_parameters() {
     check::<v1::CreateTokenRequest>(CREATE);
     check::<v1::WriteTokenRoleRequest>(ROLE);
     check::<v1::MountRequest>(MOUNT);
+    check::<v1::RemountRequest>(REMOUNT);
+    check::<v1::WriteRateLimitRequest>(QUOTA);
+    check::<v1::WriteQuotaConfigRequest>(QUOTA_CONFIG);
+    check::<v1::GetCapabilitiesRequest>(CAPABILITIES);
 }
 
 /// Returns the ways in which a client may write this number of seconds.
@@ -266,7 +296,7 @@ fn unconstrained_fields(pool: &DescriptorPool, message: &str, method: Serving) -
         let mut message = DynamicMessage::new(kind.clone());
         message.set_field(field, non_default_field(field));
         let call = decode(message.encode_to_vec().into()).unwrap();
-        let sent = CallParameters::new(call.as_ref(), None);
+        let sent = CallParameters::new(call.as_ref(), None, declared_field);
         passes(r#"denied_parameters = { "*" = [] }"#, &sent.parameters())
     });
     let hidden: Vec<_> = hidden.map(|field| field.name().to_owned()).collect();

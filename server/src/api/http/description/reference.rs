@@ -1,0 +1,133 @@
+//! Generates the reference page of the routes under `sys/` and `auth/token/`. The test fails if the
+//! page is out of date; `make docs` regenerates it.
+
+use std::{env, fmt::Write, fs, path::Path};
+
+use tenure_backends::fields::{Field, FieldKind};
+use tenure_core::types::ClusterVersion;
+
+use super::{EndpointDescription, routes, schema::default_value};
+use crate::api::http::{Operation, route_table};
+
+const PAGE: &str = "docs/reference/system-endpoints.md";
+
+const INTRODUCTION: &str = "\
+# System and token endpoints
+
+Generated from the route table by `make docs`. Paths are relative to `/v1/`, and every POST is also
+accepted as a PUT. A POST takes its fields from the body, and other methods take them from the query.
+Fields that are not listed are ignored with a warning that names them.
+[Field values](field-values.md) explains how values are parsed.
+";
+
+#[test]
+fn page_is_up_to_date() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(PAGE);
+    if env::var_os("TENURE_WRITE_DOCS").is_some() {
+        fs::write(&path, page()).unwrap();
+    }
+    let existing = fs::read_to_string(path).unwrap();
+    assert!(existing == page(), "{PAGE} is out of date; run `make docs`");
+}
+
+fn page() -> String {
+    // Routes that differ only in their path share a section.
+    let mut sections: Vec<(String, Vec<String>)> = Vec::new();
+    for route in routes::all() {
+        let (text, title) = (section(route), format!("{} {}", method(route), route.path));
+        match sections.iter_mut().find(|(other, _)| *other == text) {
+            Some((_, titles)) => titles.push(title),
+            None => sections.push((text, vec![title])),
+        }
+    }
+    let mut page = INTRODUCTION.to_owned();
+    for (text, titles) in sections {
+        writeln!(page, "\n## `{}`\n", titles[0]).unwrap();
+        if titles.len() > 1 {
+            writeln!(page, "Also `{}`.\n", titles[1..].join("`, `")).unwrap();
+        }
+        page.push_str(&text);
+    }
+    page
+}
+
+fn method(route: &EndpointDescription) -> &'static str {
+    match route.operation {
+        Operation::Read | Operation::Help => "GET",
+        Operation::List => "LIST",
+        Operation::Scan => "SCAN",
+        Operation::Write => "POST",
+        Operation::Delete => "DELETE",
+        Operation::Patch => "PATCH",
+        Operation::Head => "HEAD",
+    }
+}
+
+fn section(route: &EndpointDescription) -> String {
+    let token = if route.requires_token {
+        ""
+    } else {
+        " Needs no token."
+    };
+    let mut text = format!("{}{token}\n", route.summary);
+    if !route.fields.is_empty() {
+        text.push_str("\n| Field | Type | Default | Description |\n|---|---|---|---|\n");
+    }
+    for (name, field) in route.flat_fields() {
+        let default = default_value(field).map(|value| format!("`{value}`").replace('"', ""));
+        let (kind, default) = (kind(field), default.unwrap_or_default());
+        writeln!(text, "| `{name}` | {kind} | {default} | {} |", help(field)).unwrap();
+    }
+    let entry = route_table::table().iter().find(|entry| {
+        entry.route.operation == route.operation
+            && entry.route.pattern.strip_prefix("/v1/") == Some(route.path)
+    });
+    let mut heading = "\nThese fields are rejected unless they are empty:\n\n";
+    for field in entry.unwrap().route.unsupported {
+        let Some(reason) = field.rejection else {
+            continue;
+        };
+        let default = field
+            .default
+            .map(|value| format!(" (`{value}` is accepted)"));
+        let (names, default) = (field.names.join("`, `"), default.unwrap_or_default());
+        writeln!(text, "{heading}- `{names}`{default}: {reason}.").unwrap();
+        heading = "";
+    }
+    text
+}
+
+fn kind(field: &Field) -> String {
+    let marks = [
+        (true, field.kind.name()),
+        (field.required, "required"),
+        (!field.public, "secret"),
+        (field.write_only, "write-only"),
+        (field.restricts, "restricts access"),
+    ];
+    Vec::from_iter(
+        marks
+            .into_iter()
+            .filter_map(|(is_set, mark)| is_set.then_some(mark)),
+    )
+    .join(", ")
+}
+
+fn help(field: &Field) -> String {
+    let mut help = field.help.to_owned();
+    if let FieldKind::Choice(choices) = field.kind {
+        write!(help, " Values: `{}`.", choices.join("`, `")).unwrap();
+    }
+    for name in field.legacy_names {
+        write!(help, " Deprecated name: `{name}`.").unwrap();
+    }
+    if field.min_cluster_version > ClusterVersion::V1 {
+        write!(
+            help,
+            " Needs cluster version {}.",
+            field.min_cluster_version.get()
+        )
+        .unwrap();
+    }
+    help
+}

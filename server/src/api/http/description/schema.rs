@@ -1,0 +1,100 @@
+//! Converts field declarations to OpenAPI schemas.
+
+use serde_json::{Value, json};
+use tenure_backends::fields::{Field, FieldKind};
+use tenure_core::types::ClusterVersion;
+
+/// Returns the schema of an object with these fields.
+pub(super) fn object_schema(fields: &[Field]) -> Value {
+    let mut schema = json!({ "type": "object" });
+    let mut required = Vec::new();
+    for field in fields {
+        if field.kind == FieldKind::Others {
+            schema["additionalProperties"] = true.into();
+            if !field.public {
+                schema["x-tenure-sensitive"] = true.into();
+            }
+            continue;
+        }
+        for (name, property) in schemas_by_name(field) {
+            schema["properties"][name] = property;
+        }
+        required.extend(field.required.then_some(field.name));
+    }
+    if !required.is_empty() {
+        schema["required"] = required.into();
+    }
+    schema
+}
+
+/// Returns the query parameters for these fields.
+pub(super) fn query_parameters(fields: &[Field]) -> Vec<Value> {
+    let named = fields
+        .iter()
+        .filter(|field| field.kind != FieldKind::Others);
+    let parameters = named.flat_map(|field| {
+        schemas_by_name(field).map(|(name, schema)| {
+            let required = field.required && name == field.name;
+            json!({ "name": name, "in": "query", "required": required, "schema": schema })
+        })
+    });
+    parameters.collect()
+}
+
+/// Records the cluster version that a field or backend needs, unless every cluster has it.
+pub(super) fn add_cluster_version(object: &mut Value, version: ClusterVersion) {
+    if version > ClusterVersion::V1 {
+        object["x-tenure-cluster-version"] = version.get().into();
+    }
+}
+
+/// Returns a field's schema under its current name, and as deprecated under each legacy name.
+fn schemas_by_name(field: &Field) -> impl Iterator<Item = (&'static str, Value)> {
+    field.spellings().map(|spelling| {
+        let mut schema = field_schema(field);
+        if spelling.name != field.name {
+            schema["description"] = format!("Deprecated name of `{}`.", field.name).into();
+            schema["deprecated"] = true.into();
+            schema["x-tenure-replaced-by"] = field.name.into();
+        } else if let Some(default) = default_value(field) {
+            schema["default"] = default;
+        }
+        (spelling.name, schema)
+    })
+}
+
+/// Returns a field's default, in the type of its schema.
+pub(super) fn default_value(field: &Field) -> Option<Value> {
+    Some(match serde_json::from_str(field.default?).ok()? {
+        Value::Number(seconds) if field.kind == FieldKind::Duration => format!("{seconds}s").into(),
+        value => value,
+    })
+}
+
+fn field_schema(field: &Field) -> Value {
+    let list = |item_type: &str| json!({ "type": "array", "items": { "type": item_type } });
+    let mut schema = match field.kind {
+        FieldKind::Text => json!({ "type": "string" }),
+        FieldKind::Choice(choices) => json!({ "type": "string", "enum": choices }),
+        FieldKind::Duration => json!({ "type": "string", "format": "duration" }),
+        FieldKind::Number | FieldKind::SignedNumber => json!({ "type": "integer" }),
+        FieldKind::Bool => json!({ "type": "boolean" }),
+        FieldKind::Numbers => list("integer"),
+        FieldKind::StringList | FieldKind::Statements | FieldKind::Networks => list("string"),
+        FieldKind::Objects => list("object"),
+        FieldKind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
+        FieldKind::Object | FieldKind::Others => object_schema(field.members),
+    };
+    schema["description"] = field.help.into();
+    for (key, is_set) in [
+        ("writeOnly", field.write_only),
+        ("x-tenure-sensitive", !field.public),
+        ("x-tenure-restricts-access", field.restricts),
+    ] {
+        if is_set {
+            schema[key] = true.into();
+        }
+    }
+    add_cluster_version(&mut schema, field.min_cluster_version);
+    schema
+}

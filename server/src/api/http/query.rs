@@ -1,0 +1,206 @@
+//! The query parameters of an HTTP request.
+
+use serde_json::{Map, Value};
+use tenure_backends::{fields::Field, json};
+
+use super::route::{AFTER, LIMIT, percent_decode};
+use crate::{
+    error::Error,
+    limits::{HTTP_QUERY_BYTES_MAX, HTTP_QUERY_PAIRS_MAX},
+    pipeline::ListWindow,
+};
+
+/// Parameters that select the operation.
+const OPERATION_PARAMETERS: [&str; 3] = ["list", "scan", "help"];
+
+/// The decoded parameters of a query. They may hold secrets, so this has no `Debug`.
+#[derive(Default)]
+pub struct QueryParams {
+    pairs: Vec<(String, String)>,
+    /// If set, lookups find no parameters.
+    is_disabled: bool,
+}
+
+impl QueryParams {
+    /// Parses a query string.
+    ///
+    /// # Errors
+    /// Fails if the query is malformed, too long or has too many parameters.
+    pub fn from_query(query: &str) -> Result<Self, Error> {
+        if query.len() > HTTP_QUERY_BYTES_MAX {
+            let message = format!("the query string exceeds {HTTP_QUERY_BYTES_MAX} bytes");
+            return Err(Error::invalid_argument(message));
+        }
+        let pairs = decode_pairs(query);
+        let pairs = pairs.ok_or_else(|| Error::invalid_argument("invalid query string"))?;
+        if pairs.len() > HTTP_QUERY_PAIRS_MAX {
+            let message =
+                format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
+            return Err(Error::invalid_argument(message));
+        }
+        Ok(Self {
+            pairs,
+            is_disabled: false,
+        })
+    }
+
+    /// Returns the query of a write, whose parameters are all reported as ignored: a write takes its
+    /// fields only from the body.
+    pub fn disabled(self) -> Self {
+        Self {
+            is_disabled: true,
+            ..self
+        }
+    }
+
+    fn first(&self, name: &str) -> Option<&str> {
+        let mut pairs = self.pairs.iter().filter(|_| !self.is_disabled);
+        let (_, value) = pairs.find(|(sent, _)| sent == name)?;
+        Some(value)
+    }
+
+    /// Returns the first value of a parameter, unless it is empty.
+    pub fn get(&self, field: &Field) -> Option<&str> {
+        self.first(field.name).filter(|value| !value.is_empty())
+    }
+
+    /// Returns whether a boolean parameter is present and true.
+    pub fn is_true(&self, name: &str) -> bool {
+        self.first(name).and_then(json::boolean) == Some(true)
+    }
+
+    /// Returns the list range that `after` and `limit` request. As in Vault and OpenBao, a limit of
+    /// `max`, or of 0 or less, means no limit.
+    ///
+    /// # Errors
+    /// Fails if the limit is not an integer.
+    pub fn window(&self) -> Result<ListWindow, Error> {
+        let limit = self.get(&LIMIT).filter(|text| *text != "max");
+        let limit = limit.map(str::parse::<i64>).transpose();
+        let limit = limit.map_err(|_| Error::invalid_argument("limit: must be an integer"))?;
+        let limit = limit.and_then(|limit| usize::try_from(limit).ok());
+        Ok(ListWindow {
+            after: self.get(&AFTER).map(str::to_owned),
+            limit: limit.filter(|limit| *limit > 0),
+        })
+    }
+
+    /// Returns the parameters that do not select the operation.
+    fn arguments(&self) -> impl Iterator<Item = &(String, String)> {
+        let pairs = self.pairs.iter();
+        pairs.filter(|(name, _)| !OPERATION_PARAMETERS.contains(&name.as_str()))
+    }
+
+    /// Returns the name and JSON text of each parameter that is not declared or is repeated.
+    pub fn undeclared(&self, declared: &[Field]) -> Vec<(&str, String)> {
+        let (mut used, mut ignored) = (Vec::new(), Vec::new());
+        for (name, value) in self.arguments() {
+            let is_declared = declared.iter().any(|field| field.name == name);
+            match is_declared && !self.is_disabled && !used.contains(&name) {
+                true => used.push(name),
+                false => ignored.push((name.as_str(), Value::from(value.as_str()).to_string())),
+            }
+        }
+        ignored
+    }
+
+    /// Returns the parameters of a read as a JSON object, or nothing if there are none.
+    pub fn to_json(&self) -> Vec<u8> {
+        match self.arguments().next() {
+            None => Vec::new(),
+            Some(_) => pairs_to_json(self.arguments()).into_bytes(),
+        }
+    }
+}
+
+/// Decodes a query string or a form. Returns `None` if it is malformed.
+pub fn decode_pairs(text: &str) -> Option<Vec<(String, String)>> {
+    let decode = |text| percent_decode(text, true);
+    text.split('&')
+        .filter(|pair| !pair.is_empty())
+        .map(|pair| {
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Some((decode(key)?, decode(value)?))
+        })
+        .collect()
+}
+
+/// Converts pairs to a JSON object of strings. A repeated name becomes a list.
+pub fn pairs_to_json<'a>(pairs: impl IntoIterator<Item = &'a (String, String)>) -> String {
+    let mut fields = Map::new();
+    for (name, value) in pairs {
+        let value = Value::from(value.as_str());
+        match fields.get_mut(name) {
+            None => drop(fields.insert(name.clone(), value)),
+            Some(Value::Array(items)) => items.push(value),
+            Some(first) => *first = Value::from(vec![first.take(), value]),
+        }
+    }
+    Value::from(fields).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::route::LIST_WINDOW, *};
+
+    fn query(text: &str) -> QueryParams {
+        QueryParams::from_query(text).unwrap()
+    }
+
+    #[test]
+    fn queries_are_bounded() {
+        let parsed = query("list=true&after=hvs.a%2Bb&list=false");
+        assert!(parsed.is_true("list"));
+        assert_eq!(parsed.get(&AFTER), Some("hvs.a+b"));
+        assert!(!parsed.is_true("absent"));
+        assert!(QueryParams::from_query(&"a".repeat(HTTP_QUERY_BYTES_MAX)).is_ok());
+        assert!(QueryParams::from_query(&"a".repeat(HTTP_QUERY_BYTES_MAX + 1)).is_err());
+        assert!(QueryParams::from_query(&"a&".repeat(HTTP_QUERY_PAIRS_MAX)).is_ok());
+        assert!(QueryParams::from_query(&"a&".repeat(HTTP_QUERY_PAIRS_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn parameters_become_strings_and_lists() {
+        for (text, expected) in [
+            ("", ""),
+            ("list=false&scan=false", ""),
+            ("version=2", r#"{"version":"2"}"#),
+            ("a=1&b=%22&a=2&a=3", r#"{"a":["1","2","3"],"b":"\""}"#),
+        ] {
+            assert_eq!(query(text).to_json(), expected.as_bytes());
+        }
+    }
+
+    #[test]
+    fn unknown_and_repeated_parameters_are_reported() {
+        let text = "list=true&limit=1&other=x&limit=2";
+        let ignored = |query: QueryParams| format!("{:?}", query.undeclared(LIST_WINDOW));
+        let expected = r#"[("other", "\"x\""), ("limit", "\"2\"")]"#;
+        assert_eq!(ignored(query(text)), expected);
+        let on_write = ignored(query(text).disabled());
+        assert!(
+            on_write.starts_with(r#"[("limit", "\"1\""), "#),
+            "{on_write}"
+        );
+    }
+
+    #[test]
+    fn after_and_limit_are_parsed_as_in_vault() {
+        for (text, expected) in [
+            ("", Some((None, None))),
+            ("after=&limit=", Some((None, None))),
+            ("after=b%2F&limit=2", Some((Some("b/"), Some(2)))),
+            ("limit=0", Some((None, None))),
+            ("limit=-1", Some((None, None))),
+            ("limit=99999999999", Some((None, Some(99_999_999_999)))),
+            ("limit=x", None),
+            ("limit=1.5", None),
+        ] {
+            let window = query(text).window().ok();
+            let parsed = window
+                .as_ref()
+                .map(|window| (window.after.as_deref(), window.limit));
+            assert_eq!(parsed, expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The fields of the routes under `auth/token/`.
+
+use tenure_backends::fields::{
+    Field,
+    FieldKind::{Bool, Choice, Duration, Map, Networks, Number, Statements, StringList, Text},
+};
+use tenure_core::{policy::Normalization, types::ClusterVersion};
+
+pub const TOKEN: Field = Field::new("token", Text, "The token.").secret();
+pub const ACCESSOR: Field = Field::new("accessor", Text, "The token's accessor.").required();
+pub const INCREMENT: Field = Field::new(
+    "increment",
+    Duration,
+    "Requested TTL, counted from now. Defaults to the TTL at creation.",
+)
+.ignored_if_empty();
+
+/// The fields of a new token.
+pub mod create {
+    use super::*;
+
+    pub const ID: Field = Field::new(
+        "id",
+        Text,
+        "Custom token value. Requires `sudo`. By default, the server generates the value.",
+    )
+    .secret();
+    pub const POLICIES: Field = Field::new(
+        "policies",
+        Statements,
+        "Policy names. Defaults to the parent's policies. Without `sudo`, they must be a subset of \
+     the caller's.",
+    )
+    .restricts()
+    .compared_as(Normalization::PolicyName);
+    pub const META: Field = Field::new("meta", Map, "Metadata that lookups return.");
+    pub const DISPLAY_NAME: Field = Field::new(
+        "display_name",
+        Text,
+        "Human-readable name. It is stored with the prefix `token-`.",
+    );
+    pub const NUM_USES: Field = Field::new(
+        "num_uses",
+        Number,
+        "Maximum number of uses. 0 means unlimited.",
+    )
+    .restricts();
+    pub const NO_PARENT: Field = Field::new(
+        "no_parent",
+        Bool,
+        "Create an orphan, which outlives the caller's token. Requires `sudo`.",
+    );
+    pub const NO_DEFAULT_POLICY: Field =
+        Field::new("no_default_policy", Bool, "Omit the `default` policy.").restricts();
+    pub const RENEWABLE: Field = Field::new("renewable", Bool, "Whether the token can be renewed.")
+        .default("true")
+        .restricts();
+    pub const TTL: Field = Field::new(
+        "ttl",
+        Duration,
+        "Initial TTL. Defaults to the system default, or to no expiry for a root token.",
+    )
+    .legacy(&["lease"])
+    .ignored_if_empty()
+    .restricts();
+    pub const EXPLICIT_MAX_TTL: Field = Field::new(
+        "explicit_max_ttl",
+        Duration,
+        "Maximum lifetime, including renewals.",
+    )
+    .ignored_if_empty()
+    .restricts();
+    pub const PERIOD: Field = Field::new(
+        "period",
+        Duration,
+        "Create a periodic token, whose TTL is reset to this value at each renewal. Requires \
+     `sudo`.",
+    )
+    .ignored_if_empty();
+    pub const TYPE: Field = Field::new(
+        "type",
+        Choice(&["service", "batch"]),
+        "Token type. Defaults to the role's type, or otherwise to `service`.",
+    );
+    pub const BOUND_CIDRS: Field = Field::new(
+        "bound_cidrs",
+        Statements,
+        "CIDR blocks or addresses from which the token can be used. They must be within the role's \
+     or, without `sudo`, the parent's, which are inherited by default.",
+    )
+    .restricts()
+    .compared_as(Normalization::Network);
+    pub const ENTITY_ALIAS: Field = Field::new(
+        "entity_alias",
+        Text,
+        "Attach the token to the entity with this alias at `auth/token`. Requires a role that \
+     allows the alias.",
+    )
+    .since(ClusterVersion::V4);
+
+    pub const ALL: &[Field] = &[
+        ID,
+        POLICIES,
+        META,
+        DISPLAY_NAME,
+        NUM_USES,
+        NO_PARENT,
+        NO_DEFAULT_POLICY,
+        RENEWABLE,
+        TTL,
+        EXPLICIT_MAX_TTL,
+        PERIOD,
+        TYPE,
+        BOUND_CIDRS,
+        ENTITY_ALIAS,
+    ];
+}
+
+/// The values of `token_type` in a role or a mount. `default` means `default-service`.
+pub const TOKEN_TYPES: &[&str] = &[
+    "service",
+    "batch",
+    "default",
+    "default-service",
+    "default-batch",
+];
+
+/// The fields of a token role. Omitted fields keep their values.
+pub mod role {
+    use super::*;
+
+    const fn names(name: &'static str, help: &'static str) -> Field {
+        Field::new(name, StringList, help)
+            .split_entries()
+            .cleared_by_null()
+            .restricts()
+    }
+
+    const fn policies(name: &'static str, help: &'static str) -> Field {
+        names(name, help).compared_as(Normalization::PolicyName)
+    }
+
+    pub const ALLOWED_POLICIES: Field = policies(
+        "allowed_policies",
+        "Policies that tokens can have, even if the caller lacks them.",
+    );
+    pub const DISALLOWED_POLICIES: Field =
+        policies("disallowed_policies", "Policies that tokens cannot have.");
+    pub const ALLOWED_POLICIES_GLOB: Field = policies(
+        "allowed_policies_glob",
+        "Like `allowed_policies`, with `*` as a wildcard.",
+    );
+    pub const DISALLOWED_POLICIES_GLOB: Field = policies(
+        "disallowed_policies_glob",
+        "Like `disallowed_policies`, with `*` as a wildcard.",
+    );
+    pub const ALLOWED_ENTITY_ALIASES: Field = names(
+        "allowed_entity_aliases",
+        "Values that a token's `entity_alias` can have, with `*` as a wildcard.",
+    )
+    .since(ClusterVersion::V4);
+    pub const ORPHAN: Field = Field::new("orphan", Bool, "Create tokens without a parent.");
+    pub const RENEWABLE: Field = Field::new("renewable", Bool, "Whether tokens can be renewed.")
+        .default("true")
+        .restricts();
+    pub const PATH_SUFFIX: Field = Field::new(
+        "path_suffix",
+        Text,
+        "Suffix of the tokens' source path, by which they can be revoked together.",
+    )
+    .cleared_by_null();
+    pub const PERIOD: Field = Field::new(
+        "token_period",
+        Duration,
+        "Create periodic tokens, whose TTL is reset to this value at each renewal. 0 means not \
+     periodic.",
+    )
+    .legacy(&["period"]);
+    pub const EXPLICIT_MAX_TTL: Field = Field::new(
+        "token_explicit_max_ttl",
+        Duration,
+        "Maximum lifetime of a token, including renewals. 0 means no limit of the role's own.",
+    )
+    .legacy(&["explicit_max_ttl"])
+    .restricts();
+    pub const NUM_USES: Field = Field::new(
+        "token_num_uses",
+        Number,
+        "Maximum number of uses of a token. 0 means unlimited.",
+    )
+    .restricts();
+    pub const BOUND_CIDRS: Field = Field::new(
+        "token_bound_cidrs",
+        Networks,
+        "CIDR blocks or addresses from which tokens can be used.",
+    )
+    .legacy(&["bound_cidrs"])
+    .split_entries()
+    .cleared_by_null()
+    .restricts()
+    .compared_as(Normalization::Network);
+    pub const TOKEN_TYPE: Field = Field::new(
+        "token_type",
+        Choice(TOKEN_TYPES),
+        "Token type. With `default-service` or `default-batch`, the caller can choose the other \
+     type.",
+    )
+    .default(r#""default-service""#);
+    pub const NO_DEFAULT_POLICY: Field = Field::new(
+        "token_no_default_policy",
+        Bool,
+        "Omit the `default` policy.",
+    )
+    .restricts();
+
+    pub const ALL: &[Field] = &[
+        ALLOWED_POLICIES,
+        DISALLOWED_POLICIES,
+        ALLOWED_POLICIES_GLOB,
+        DISALLOWED_POLICIES_GLOB,
+        ALLOWED_ENTITY_ALIASES,
+        ORPHAN,
+        RENEWABLE,
+        PATH_SUFFIX,
+        PERIOD,
+        EXPLICIT_MAX_TTL,
+        NUM_USES,
+        BOUND_CIDRS,
+        TOKEN_TYPE,
+        NO_DEFAULT_POLICY,
+    ];
+}
