@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-services test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -52,7 +52,7 @@ test-scripts:
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
-	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check && tests/sdk/services --guides && tests/sdk/run "$$0"' $(TENURE)
+	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check && tests/sdk/services --guides'
 
 # A workspace build enables the features of every crate and test, which hides a missing one.
 test-features:
@@ -99,8 +99,9 @@ test-dist: dist #: S=dist the quick start from the tarball, the Debian package a
 test-clients: build #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)
 
-test-services: build test-setup #: S=services the services of the SDK guides, through leader kills, max TTLs and a CA renewal
-	.ci/isolated tests/sdk/services $(TENURE)
+test-sdks: build test-setup #: S=sdks the session scenarios and each guide's service against a real cluster; SDKS=go selects one SDK
+	.ci/isolated tests/sdk/run $(TENURE) $(SDKS)
+	.ci/isolated tests/sdk/services $(TENURE) $(SDKS)
 
 test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO
 	export TENURE_TEST_GO="$${TENURE_TEST_GO:-$$(.ci/go-latest)}"; [ -n "$$TENURE_TEST_GO" ] && \
