@@ -3,16 +3,10 @@
 //! nothing to do, and the request is only validated.
 
 use serde_json::json;
-use tenure_core::{
-    mount::mount_for_path,
-    random,
-    request_error::RequestError,
-    types::{ClusterVersion, Path},
-};
+use tenure_core::{mount::mount_for_path, random, request_error::RequestError, types::Path};
 
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
-    errors::NO_SUCH_PATH,
     fields::{Field, FieldKind},
     request::Request,
 };
@@ -30,29 +24,25 @@ const SCOPE: Field = Field::new(
 );
 
 /// The backend of `sys/plugins/reload`.
-pub static BACKEND: Backend = Backend {
-    name: "plugin-reload",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: true,
-    help: "Accepts Vault's request to reload plugins, which some tools send after they change a \
-         setting. This backend is always mounted at sys/plugins/reload.",
-    endpoints: &[Endpoint {
-        fields: &[MOUNTS, PLUGIN, SCOPE],
-        ..Endpoint::new(
-            Verb::Write,
-            "backend",
-            reload,
-            "Validate the request and change nothing. Backends are built in, and their settings \
-             take effect when they are written.",
-        )
-    }],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+pub static BACKEND: Backend = Backend::new(
+    "plugin-reload",
+    MountKind::Secrets,
+    "Accepts Vault's request to reload plugins, which some tools send after they change a \
+     setting. This backend is always mounted at sys/plugins/reload.",
+    ENDPOINTS,
+)
+.built_in();
+
+const ENDPOINTS: &[Endpoint] = &[Endpoint {
+    fields: &[MOUNTS, PLUGIN, SCOPE],
+    ..Endpoint::new(
+        Verb::Write,
+        "backend",
+        reload,
+        "Validate the request and change nothing. Backends are built in, and their settings \
+         take effect when they are written.",
+    )
+}];
 
 fn reload(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mounts = request.string_list(&MOUNTS)?.unwrap_or_default();

@@ -9,9 +9,7 @@ use tenure_core::{
 };
 
 use super::{
-    fields::{
-        self, CANONICAL_ID, CUSTOM_METADATA, ENTITY_ID, MOUNT_ACCESSOR, NAME, meta, non_empty_text,
-    },
+    fields::{self, CANONICAL_ID, CUSTOM_METADATA, MOUNT_ACCESSOR, NAME, meta, non_empty_text},
     list_by, meta_json,
 };
 use crate::{
@@ -39,10 +37,9 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id: Option<AliasId> = fields::id_to_write(request)?;
-    let entity = match fields::id(request, &CANONICAL_ID)? {
-        None => fields::id(request, &ENTITY_ID)?,
-        entity => entity,
-    };
+    // An empty `canonical_id` counts as omitted, so the legacy name can still supply the ID.
+    let mut ids = (CANONICAL_ID.spellings()).map(|field| fields::id(request, &field));
+    let entity = ids.find_map(Result::transpose).transpose()?;
     let before = match id {
         Some(id) => find_alias(request.context, EntityLookup::AliasId(id))?,
         None => None,

@@ -30,18 +30,15 @@ pub(super) const DISABLED: Field = Field::new(
     "disabled",
     FieldKind::Bool,
     "Whether the entity is disabled. A disabled entity cannot log in or use its tokens.",
-);
+)
+.restricts();
 pub(super) const CANONICAL_ID: Field = Field::new(
     "canonical_id",
     FieldKind::Text,
     "ID of the entity that the alias belongs to. If omitted for a new alias, an entity is \
      created.",
-);
-pub(super) const ENTITY_ID: Field = Field::new(
-    "entity_id",
-    FieldKind::Text,
-    "Deprecated name of canonical_id.",
-);
+)
+.legacy(&["entity_id"]);
 pub(super) const MOUNT_ACCESSOR: Field = Field::new(
     "mount_accessor",
     FieldKind::Text,
@@ -90,9 +87,10 @@ const FORCE: Field = Field::new(
 pub(super) const GROUP_TYPE: Field = Field::new(
     "type",
     FieldKind::Choice(&["internal", "external"]),
-    "Whether an operator (internal, the default) or an auth method (external) sets the members. \
-     Cannot be changed.",
-);
+    "Whether an operator (internal) or an auth method (external) sets the members. Cannot be \
+     changed.",
+)
+.default(r#""internal""#);
 pub(super) const MEMBER_ENTITIES: Field = Field::new(
     "member_entity_ids",
     FieldKind::StringList,
@@ -112,14 +110,7 @@ pub(super) const GROUP_ID: Field = Field::new(
 );
 
 pub(super) const ENTITY: &[Field] = &[NAME, ID, METADATA, POLICIES, DISABLED];
-pub(super) const ALIAS: &[Field] = &[
-    NAME,
-    ID,
-    CANONICAL_ID,
-    ENTITY_ID,
-    MOUNT_ACCESSOR,
-    CUSTOM_METADATA,
-];
+pub(super) const ALIAS: &[Field] = &[NAME, ID, CANONICAL_ID, MOUNT_ACCESSOR, CUSTOM_METADATA];
 pub(super) const MERGE: &[Field] = &[FROM_ENTITIES, TO_ENTITY, ALIASES_TO_KEEP, FORCE];
 pub(super) const GROUP: &[Field] = &[
     NAME,

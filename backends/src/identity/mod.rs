@@ -11,256 +11,246 @@ mod group_alias;
 mod tests;
 
 use serde_json::Value;
-use tenure_core::{
-    identity,
-    request_error::RequestError,
-    state::Table,
-    types::{ClusterVersion, Meta},
-};
+use tenure_core::{identity, request_error::RequestError, state::Table, types::Meta};
 
 use self::fields::{ALIAS, ENTITY, GROUP, GROUP_ALIAS, LOOKUP, MERGE};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
-    errors::{NO_SUCH_PATH, NOT_FOUND},
+    errors::NOT_FOUND,
     request::Request,
 };
 
 /// The backend.
-pub static BACKEND: Backend = Backend {
-    name: "identity",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: true,
-    help: "Manages entities, the identities that own tokens, and groups of entities. A login \
-         creates an entity unless an alias already maps the user to one. This backend is always mounted.",
-    endpoints: &[
-        Endpoint {
-            fields: ENTITY,
-            ..Endpoint::new(
-                Verb::Write,
-                "entity",
-                entity::write,
-                "Create an entity, or update the one with the given ID or name.",
-            )
-        },
-        Endpoint::new(
-            Verb::List,
-            "entity/id",
-            entity::list_ids,
-            "List entity IDs.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+pub static BACKEND: Backend = Backend::new(
+    "identity",
+    MountKind::Secrets,
+    "Manages entities, the identities that own tokens, and groups of entities. A login \
+     creates an entity unless an alias already maps the user to one. This backend is always mounted.",
+    ENDPOINTS,
+).built_in();
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint {
+        fields: ENTITY,
+        ..Endpoint::new(
+            Verb::Write,
+            "entity",
+            entity::write,
+            "Create an entity, or update the one with the given ID or name.",
+        )
+    },
+    Endpoint::new(
+        Verb::List,
+        "entity/id",
+        entity::list_ids,
+        "List entity IDs.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "entity/id/{id}",
+        entity::read,
+        "Read an entity by ID.",
+    ),
+    Endpoint {
+        fields: ENTITY,
+        ..Endpoint::new(
+            Verb::Write,
             "entity/id/{id}",
-            entity::read,
-            "Read an entity by ID.",
-        ),
-        Endpoint {
-            fields: ENTITY,
-            ..Endpoint::new(
-                Verb::Write,
-                "entity/id/{id}",
-                entity::write,
-                "Update an entity by ID.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "entity/id/{id}",
-            entity::delete,
-            "Delete an entity by ID. Its tokens can no longer be used.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "entity/name",
-            entity::list_names,
-            "List entity names.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            entity::write,
+            "Update an entity by ID.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "entity/id/{id}",
+        entity::delete,
+        "Delete an entity by ID. Its tokens can no longer be used.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "entity/name",
+        entity::list_names,
+        "List entity names.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "entity/name/{name...}",
+        entity::read,
+        "Read an entity by name.",
+    ),
+    Endpoint {
+        fields: ENTITY,
+        ..Endpoint::new(
+            Verb::Write,
             "entity/name/{name...}",
-            entity::read,
-            "Read an entity by name.",
-        ),
-        Endpoint {
-            fields: ENTITY,
-            ..Endpoint::new(
-                Verb::Write,
-                "entity/name/{name...}",
-                entity::write,
-                "Create or update an entity by name.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "entity/name/{name...}",
-            entity::delete,
-            "Delete an entity by name. Its tokens can no longer be used.",
-        ),
-        Endpoint {
-            fields: MERGE,
-            ..Endpoint::new(
-                Verb::Write,
-                "entity/merge",
-                entity::merge,
-                "Merge entities into another one.",
-            )
-        },
-        Endpoint {
-            fields: ALIAS,
-            ..Endpoint::new(
-                Verb::Write,
-                "entity-alias",
-                alias::write,
-                "Create an alias, or update the one with the given ID or name.",
-            )
-        },
-        Endpoint::new(
-            Verb::List,
-            "entity-alias/id",
-            alias::list,
-            "List alias IDs.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            entity::write,
+            "Create or update an entity by name.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "entity/name/{name...}",
+        entity::delete,
+        "Delete an entity by name. Its tokens can no longer be used.",
+    ),
+    Endpoint {
+        fields: MERGE,
+        ..Endpoint::new(
+            Verb::Write,
+            "entity/merge",
+            entity::merge,
+            "Merge entities into another one.",
+        )
+    },
+    Endpoint {
+        fields: ALIAS,
+        ..Endpoint::new(
+            Verb::Write,
+            "entity-alias",
+            alias::write,
+            "Create an alias, or update the one with the given ID or name.",
+        )
+    },
+    Endpoint::new(
+        Verb::List,
+        "entity-alias/id",
+        alias::list,
+        "List alias IDs.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "entity-alias/id/{id}",
+        alias::read,
+        "Read an alias.",
+    ),
+    Endpoint {
+        fields: ALIAS,
+        ..Endpoint::new(
+            Verb::Write,
             "entity-alias/id/{id}",
-            alias::read,
-            "Read an alias.",
-        ),
-        Endpoint {
-            fields: ALIAS,
-            ..Endpoint::new(
-                Verb::Write,
-                "entity-alias/id/{id}",
-                alias::write,
-                "Update an alias.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "entity-alias/id/{id}",
-            alias::delete,
-            "Delete an alias, but not its entity.",
-        ),
-        Endpoint {
-            fields: LOOKUP,
-            ..Endpoint::new(
-                Verb::Write,
-                "lookup/entity",
-                entity::look_up,
-                "Look up an entity by its ID, its name or one of its aliases.",
-            )
-        },
-        Endpoint {
-            fields: GROUP,
-            ..Endpoint::new(
-                Verb::Write,
-                "group",
-                group::write,
-                "Create a group, or update the one with the given ID or name.",
-            )
-        },
-        Endpoint::new(Verb::List, "group/id", group::list_ids, "List group IDs."),
-        Endpoint::new(
-            Verb::Read,
+            alias::write,
+            "Update an alias.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "entity-alias/id/{id}",
+        alias::delete,
+        "Delete an alias, but not its entity.",
+    ),
+    Endpoint {
+        fields: LOOKUP,
+        ..Endpoint::new(
+            Verb::Write,
+            "lookup/entity",
+            entity::look_up,
+            "Look up an entity by its ID, its name or one of its aliases.",
+        )
+    },
+    Endpoint {
+        fields: GROUP,
+        ..Endpoint::new(
+            Verb::Write,
+            "group",
+            group::write,
+            "Create a group, or update the one with the given ID or name.",
+        )
+    },
+    Endpoint::new(Verb::List, "group/id", group::list_ids, "List group IDs."),
+    Endpoint::new(
+        Verb::Read,
+        "group/id/{id}",
+        group::read,
+        "Read a group by ID.",
+    ),
+    Endpoint {
+        fields: GROUP,
+        ..Endpoint::new(
+            Verb::Write,
             "group/id/{id}",
-            group::read,
-            "Read a group by ID.",
-        ),
-        Endpoint {
-            fields: GROUP,
-            ..Endpoint::new(
-                Verb::Write,
-                "group/id/{id}",
-                group::write,
-                "Update a group by ID. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "group/id/{id}",
-            group::delete,
-            "Delete a group by ID, but not its members.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "group/name",
-            group::list_names,
-            "List group names.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            group::write,
+            "Update a group by ID. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "group/id/{id}",
+        group::delete,
+        "Delete a group by ID, but not its members.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "group/name",
+        group::list_names,
+        "List group names.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "group/name/{name...}",
+        group::read,
+        "Read a group by name.",
+    ),
+    Endpoint {
+        fields: GROUP,
+        ..Endpoint::new(
+            Verb::Write,
             "group/name/{name...}",
-            group::read,
-            "Read a group by name.",
-        ),
-        Endpoint {
-            fields: GROUP,
-            ..Endpoint::new(
-                Verb::Write,
-                "group/name/{name...}",
-                group::write,
-                "Create or update a group by name. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "group/name/{name...}",
-            group::delete,
-            "Delete a group by name, but not its members.",
-        ),
-        Endpoint {
-            fields: GROUP_ALIAS,
-            ..Endpoint::new(
-                Verb::Write,
-                "group-alias",
-                group_alias::write,
-                "Create a group alias, or update the one with the given ID.",
-            )
-        },
-        Endpoint::new(
-            Verb::List,
-            "group-alias/id",
-            group_alias::list,
-            "List group alias IDs.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            group::write,
+            "Create or update a group by name. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "group/name/{name...}",
+        group::delete,
+        "Delete a group by name, but not its members.",
+    ),
+    Endpoint {
+        fields: GROUP_ALIAS,
+        ..Endpoint::new(
+            Verb::Write,
+            "group-alias",
+            group_alias::write,
+            "Create a group alias, or update the one with the given ID.",
+        )
+    },
+    Endpoint::new(
+        Verb::List,
+        "group-alias/id",
+        group_alias::list,
+        "List group alias IDs.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "group-alias/id/{id}",
+        group_alias::read,
+        "Read a group alias.",
+    ),
+    Endpoint {
+        fields: GROUP_ALIAS,
+        ..Endpoint::new(
+            Verb::Write,
             "group-alias/id/{id}",
-            group_alias::read,
-            "Read a group alias.",
-        ),
-        Endpoint {
-            fields: GROUP_ALIAS,
-            ..Endpoint::new(
-                Verb::Write,
-                "group-alias/id/{id}",
-                group_alias::write,
-                "Update a group alias.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "group-alias/id/{id}",
-            group_alias::delete,
-            "Delete a group alias. Its group loses all members.",
-        ),
-        Endpoint {
-            fields: LOOKUP,
-            ..Endpoint::new(
-                Verb::Write,
-                "lookup/group",
-                group::look_up,
-                "Look up a group by its ID, its name or its alias.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            group_alias::write,
+            "Update a group alias.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "group-alias/id/{id}",
+        group_alias::delete,
+        "Delete a group alias. Its group loses all members.",
+    ),
+    Endpoint {
+        fields: LOOKUP,
+        ..Endpoint::new(
+            Verb::Write,
+            "lookup/group",
+            group::look_up,
+            "Look up a group by its ID, its name or its alias.",
+        )
+    },
+];
 
 /// The value of `namespace_id` in responses.
 const NAMESPACE_ID: &str = "root";

@@ -10,79 +10,69 @@ use tenure_core::{
     request_error::RequestError,
     state::{BackendKey, BackendRows},
     token::Context,
-    types::ClusterVersion,
 };
 
 pub(crate) use self::policy::Policy;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
-    errors::{NO_SUCH_PATH, NOT_FOUND},
-    fields::{Field, FieldKind},
+    declare::{Declared, record},
+    errors::NOT_FOUND,
     records::{self, Record},
     request::{Request, Scope},
     unsupported::Unsupported,
 };
 
-const POLICY: Field = Field::new(
-    "policy",
-    FieldKind::Text,
-    "Policy in HCL or JSON, optionally base64-encoded. It sets length, and has one \
-     \"charset\" rule for each character set.",
-)
-.required();
-
 /// The backend.
-pub static BACKEND: Backend = Backend {
-    name: "password-policy",
-    kind: MountKind::Secrets,
-    version: None,
-    built_in: true,
-    help: "Defines how passwords for external systems, such as those of database users, are \
-         generated. This backend is always mounted at sys/policies/password.",
-    endpoints: &[
-        Endpoint::new(Verb::List, "", list, "List all password policies."),
-        Endpoint::new(Verb::Read, "{name}", read, "Read a password policy."),
-        Endpoint {
-            fields: &[POLICY],
-            exists: Some(exists),
-            unsupported: &[Unsupported::rejected(
-                &["entropy_source"],
-                "passwords are generated from the operating system's entropy",
-            )
-            .with_default("platform")],
-            ..Endpoint::new(
-                Verb::Write,
-                "{name}",
-                write,
-                "Create or replace a password policy.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "{name}",
-            delete,
-            "Delete a password policy. Configurations that refer to it can no longer \
-             generate passwords.",
-        ),
-        Endpoint::new(
-            Verb::Read,
-            "{name}/generate",
-            generate,
-            "Generate a password from the policy. The password is not stored.",
-        ),
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: None,
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+pub static BACKEND: Backend = Backend::new(
+    "password-policy",
+    MountKind::Secrets,
+    "Defines how passwords for external systems, such as those of database users, are \
+     generated. This backend is always mounted at sys/policies/password.",
+    ENDPOINTS,
+)
+.built_in();
 
-/// A stored policy, as its original text.
-#[derive(prost::Message)]
-struct StoredPolicy {
-    #[prost(string, tag = "1")]
-    text: String,
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(Verb::List, "", list, "List all password policies."),
+    Endpoint::new(Verb::Read, "{name}", read, "Read a password policy."),
+    Endpoint {
+        fields: StoredPolicy::FIELDS,
+        exists: Some(exists),
+        unsupported: &[Unsupported::rejected(
+            &["entropy_source"],
+            "passwords are generated from the operating system's entropy",
+        )
+        .with_default("platform")],
+        ..Endpoint::new(
+            Verb::Write,
+            "{name}",
+            write,
+            "Create or replace a password policy.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "{name}",
+        delete,
+        "Delete a password policy. Configurations that refer to it can no longer \
+         generate passwords.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "{name}/generate",
+        generate,
+        "Generate a password from the policy. The password is not stored.",
+    ),
+];
+
+record! {
+    /// A stored policy, as its original text.
+    struct StoredPolicy {
+        /// Policy in HCL or JSON, optionally base64-encoded. It sets length, and has one "charset"
+        /// rule for each character set.
+        #[prost(string, tag = 1)]
+        policy: String = Text.required(), check(|_, text| Ok(decode_base64(&text).unwrap_or(text)));
+    }
 }
 
 impl Record for StoredPolicy {
@@ -101,7 +91,7 @@ pub(crate) fn find(context: Context<'_>, name: &str) -> Result<Option<Policy>, R
         return Ok(None);
     };
     let stored: StoredPolicy = records::decode(&row.value)?;
-    Policy::parse(&stored.text).map(Some)
+    Policy::parse(&stored.policy).map(Some)
 }
 
 fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
@@ -114,17 +104,14 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let stored = request.get::<StoredPolicy>(request.segment("name"))?;
-    let stored = stored.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(json!({ POLICY.name: stored.text }).to_string()))
+    Ok(stored.ok_or(NOT_FOUND)?.to_reply())
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut text = request.text(&POLICY)?.unwrap_or_default();
-    if let Ok(decoded) = decode_base64(&text) {
-        text = decoded;
-    }
-    Policy::parse(&text)?;
-    request.put(request.segment("name"), &StoredPolicy { text })?;
+    let mut stored = StoredPolicy::with_defaults();
+    stored.update(request)?;
+    Policy::parse(&stored.policy)?;
+    request.put(request.segment("name"), &stored)?;
     Ok(Reply::default())
 }
 

@@ -1,6 +1,5 @@
 //! AppRole roles: login constraints and token settings.
 
-use serde_json::{Value, json};
 use tenure_core::{
     random::array,
     request_error::RequestError,
@@ -14,90 +13,65 @@ use super::secret_id::{SecretId, uuid};
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,
+    declare::{Declared, record},
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
+    fields::Field,
     records::Record,
     request::{Request, Scope},
     secret_bytes::SecretBytes,
+    setting::Parsed,
 };
-
-pub(super) const ROLE_ID: Field = Field::new(
-    "role_id",
-    FieldKind::Text,
-    "Role ID that clients present to log in. Defaults to a random UUID for a new role.",
-)
-.secret();
-pub(super) const BIND_SECRET_ID: Field = Field::new(
-    "bind_secret_id",
-    FieldKind::Bool,
-    "Whether logins require a secret ID. Defaults to true. If false, the role must have \
-     bound CIDR blocks.",
-);
-pub(super) const BOUND_CIDRS: [Field; 2] = [
-    Field::new(
-        "secret_id_bound_cidrs",
-        FieldKind::Networks,
-        "CIDR blocks from which clients can log in. If empty, any address is allowed.",
-    ),
-    Field::new(
-        "bound_cidr_list",
-        FieldKind::Networks,
-        "Deprecated name of secret_id_bound_cidrs.",
-    ),
-];
-pub(super) const NUM_USES: Field = Field::new(
-    "secret_id_num_uses",
-    FieldKind::Number,
-    "Number of times that each secret ID can be used. If 0, uses are unlimited.",
-);
-pub(super) const TTL: Field = Field::new(
-    "secret_id_ttl",
-    FieldKind::Duration,
-    "TTL of each secret ID. If 0, secret IDs do not expire.",
-);
-pub(super) const LOCAL_SECRET_IDS: Field = Field::new(
-    "local_secret_ids",
-    FieldKind::Bool,
-    "Accepted for compatibility when a role is created. It has no effect, because all \
-     secret IDs are stored in the one cluster.",
-);
-
-/// A role's fields, other than the token fields.
-pub(super) const FIELDS: [Field; 7] = [
-    ROLE_ID,
-    BIND_SECRET_ID,
-    BOUND_CIDRS[0],
-    BOUND_CIDRS[1],
-    NUM_USES,
-    TTL,
-    LOCAL_SECRET_IDS,
-];
 
 const KEY_BYTES: usize = 32;
 
-/// A stored role.
-#[derive(Clone, prost::Message)]
-#[prost(skip_debug)]
-pub(super) struct Role {
-    #[prost(string, tag = "1")]
-    pub role_id: String,
-    /// The HMAC key for the role's secret IDs.
-    #[prost(message, required, tag = "2")]
-    pub key: SecretBytes,
-    #[prost(bool, tag = "3")]
-    pub bind_secret_id: bool,
-    #[prost(string, repeated, tag = "4")]
-    bound_cidrs: Vec<String>,
-    #[prost(uint64, tag = "5")]
-    pub secret_id_uses: u64,
-    #[prost(uint64, tag = "6")]
-    pub secret_id_ttl_s: u64,
-    #[prost(bool, tag = "7")]
-    local_secret_ids: bool,
-    #[prost(message, required, tag = "8")]
-    pub token: TokenFields,
-    #[prost(uint64, tag = "9")]
-    pub created_ms: u64,
+record! {
+    /// A stored role.
+    #[derive(Clone)]
+    pub(super) struct Role {
+        /// Role ID that clients present to log in. Defaults to a random UUID for a new role.
+        #[prost(string, tag = 1)]
+        pub role_id: String = Text.secret().write_only(), parse(parse_role_id);
+        /// Whether logins require a secret ID. If false, the role must have bound CIDR blocks.
+        #[prost(bool, tag = 3)]
+        pub bind_secret_id: bool = Bool.default("true").restricts();
+        /// CIDR blocks from which clients can log in. If empty, any address is allowed.
+        #[prost(string, repeated, tag = 4)]
+        secret_id_bound_cidrs: Vec<String> = Networks.legacy(&["bound_cidr_list"]).restricts();
+        /// Number of times that each secret ID can be used. If 0, uses are unlimited.
+        #[prost(uint64, tag = 5)]
+        pub secret_id_num_uses: u64 = Number.restricts();
+        /// TTL of each secret ID. If 0, secret IDs do not expire.
+        #[prost(uint64, tag = 6)]
+        pub secret_id_ttl: u64 = Duration.restricts();
+        /// Accepted for compatibility when a role is created. It has no effect, because all secret
+        /// IDs are stored in the one cluster.
+        #[prost(bool, tag = 7)]
+        local_secret_ids: bool = Bool;
+    }
+    groups {
+        #[prost(message, required, tag = 8)]
+        pub token: TokenFields;
+    }
+    internal {
+        /// The HMAC key for the role's secret IDs.
+        #[prost(message, required, tag = 2)]
+        pub key: SecretBytes;
+        #[prost(uint64, tag = 9)]
+        pub created_ms: u64;
+    }
+}
+
+fn parse_role_id(request: &Request<'_>, field: &Field) -> Parsed<String> {
+    if !request.is_given(field) {
+        return Ok(None);
+    }
+    let id = request.text(field)?.unwrap_or_default().trim().to_owned();
+    if !(1..=ENTITY_NAME_BYTES_MAX).contains(&id.len()) || id.chars().any(char::is_control) {
+        let problem =
+            format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters");
+        return Err(RequestError::argument(field.name, problem));
+    }
+    Ok(Some(id))
 }
 
 impl Record for Role {
@@ -160,7 +134,8 @@ impl RoleIdEntry {
 /// Parses the CIDR blocks of a record.
 pub(super) fn parse_cidrs(texts: &[String]) -> Result<Cidrs, RequestError> {
     let networks = Cidrs::parse(texts.iter().map(String::as_str));
-    networks.map_err(|error| RequestError::argument(BOUND_CIDRS[0].name, error))
+    let field = Role::FIELD.secret_id_bound_cidrs;
+    networks.map_err(|error| RequestError::argument(field.name, error))
 }
 
 /// Returns whether a secret ID's CIDR blocks lie within its role's. An empty list inherits the
@@ -174,67 +149,14 @@ impl Role {
         Self {
             role_id: uuid(array(request.random)),
             key: SecretBytes::new(array::<KEY_BYTES>(request.random).to_vec()),
-            bind_secret_id: true,
-            bound_cidrs: Vec::new(),
-            secret_id_uses: 0,
-            secret_id_ttl_s: 0,
-            local_secret_ids: false,
-            token: TokenFields::default(),
             created_ms: request.context.now.get(),
+            ..Self::with_defaults()
         }
     }
 
     /// Returns the CIDR blocks from which clients can log in.
     pub fn bound_cidrs(&self) -> Result<Cidrs, RequestError> {
-        parse_cidrs(&self.bound_cidrs)
-    }
-
-    /// Updates the fields that the request contains. Omitted fields keep their values.
-    pub fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        self.token.update(request)?;
-        if let Some(id) = request.text(&ROLE_ID)? {
-            self.role_id = id.trim().to_owned();
-        }
-        if request.is_given(&ROLE_ID)
-            && (request.is_null(&ROLE_ID)
-                || !(1..=ENTITY_NAME_BYTES_MAX).contains(&self.role_id.len())
-                || self.role_id.chars().any(char::is_control))
-        {
-            let problem =
-                format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters");
-            return Err(RequestError::argument(ROLE_ID.name, problem));
-        }
-        if let Some(bind) = request.boolean(&BIND_SECRET_ID)? {
-            self.bind_secret_id = bind;
-        }
-        // The current field name takes precedence over the deprecated one.
-        for field in BOUND_CIDRS.iter().rev() {
-            if let Some(networks) = request.networks(field)? {
-                self.bound_cidrs = networks.items().to_vec();
-            }
-        }
-        if let Some(uses) = request.number(&NUM_USES)? {
-            self.secret_id_uses = uses;
-        }
-        if let Some(ttl) = request.duration(&TTL)? {
-            self.secret_id_ttl_s = ttl.as_seconds();
-        }
-        Ok(())
-    }
-
-    /// Returns the role as it appears in a read response.
-    pub fn to_json(&self) -> Value {
-        let mut data = self.token.to_json();
-        for (field, value) in [
-            (&BIND_SECRET_ID, json!(self.bind_secret_id)),
-            (&BOUND_CIDRS[0], json!(self.bound_cidrs)),
-            (&NUM_USES, json!(self.secret_id_uses)),
-            (&TTL, json!(self.secret_id_ttl_s)),
-            (&LOCAL_SECRET_IDS, json!(self.local_secret_ids)),
-        ] {
-            data[field.name] = value;
-        }
-        data
+        parse_cidrs(&self.secret_id_bound_cidrs)
     }
 
     /// Writes the role and its role ID entry. `old_role_id` is the role ID before the update.
@@ -244,17 +166,20 @@ impl Role {
         name: &str,
         old_role_id: Option<&str>,
     ) -> Result<Reply, RequestError> {
-        let is_bound =
-            !self.bound_cidrs.is_empty() || !self.token.to_params()?.bound_cidrs.is_empty();
+        let is_bound = !self.secret_id_bound_cidrs.is_empty()
+            || !self.token.to_params()?.bound_cidrs.is_empty();
         if !self.bind_secret_id && !is_bound {
             let problem = "at least one constraint should be enabled on the role: a role without \
                  secret IDs must have bound CIDR blocks";
-            return Err(RequestError::argument(BIND_SECRET_ID.name, problem));
+            return Err(RequestError::argument(
+                Self::FIELD.bind_secret_id.name,
+                problem,
+            ));
         }
         let other = request.get::<RoleIdEntry>(&self.role_id)?;
         if other.is_some_and(|other| other.role != name) {
             return Err(RequestError::argument(
-                ROLE_ID.name,
+                Self::FIELD.role_id.name,
                 "role_id already in use",
             ));
         }
@@ -290,16 +215,15 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let role = find(request)?.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(role.to_json().to_string()))
+    Ok(find(request)?.ok_or(NOT_FOUND)?.to_reply())
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (name, found) = (name(request), find(request)?);
-    let local = request.boolean(&LOCAL_SECRET_IDS)?;
-    if found.is_some() && local.is_some() {
+    let local = Role::FIELD.local_secret_ids;
+    if found.is_some() && request.is_given(&local) {
         let problem = "can only be set when the role is created";
-        return Err(RequestError::argument(LOCAL_SECRET_IDS.name, problem));
+        return Err(RequestError::argument(local.name, problem));
     }
     if name.len() > META_VALUE_BYTES_MAX {
         // The role name must fit in token metadata.
@@ -308,7 +232,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let old_role_id = found.as_ref().map(|role| role.role_id.clone());
     let mut role = found.unwrap_or_else(|| Role::new(request));
     role.update(request)?;
-    role.local_secret_ids |= local.unwrap_or(false);
     role.save(request, &name, old_role_id.as_deref())
 }
 

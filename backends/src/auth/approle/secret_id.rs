@@ -36,24 +36,28 @@ const CIDR_LIST: Field = Field::new(
     FieldKind::Networks,
     "CIDR blocks from which the secret ID can be used. Must be a subset of the role's, \
      which apply by default.",
-);
+)
+.restricts();
 const TOKEN_BOUND_CIDRS: Field = Field::new(
     "token_bound_cidrs",
     FieldKind::Networks,
     "CIDR blocks from which the secret ID's tokens can be used. Must be a subset of the \
      role's, which apply by default.",
-);
+)
+.restricts();
 const NUM_USES: Field = Field::new(
     "num_uses",
     FieldKind::Number,
     "Number of times that the secret ID can be used. Defaults to the role's \
      secret_id_num_uses, and cannot exceed it.",
-);
+)
+.restricts();
 const TTL: Field = Field::new(
     "ttl",
     FieldKind::Duration,
     "TTL of the secret ID. Defaults to the role's secret_id_ttl, and cannot exceed it.",
-);
+)
+.restricts();
 
 /// The fields for generating a secret ID.
 pub(super) const GENERATE_FIELDS: [Field; 5] =
@@ -219,7 +223,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
 
 /// Returns the use limit of a new secret ID.
 fn effective_num_uses(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
-    let limit = role.secret_id_uses;
+    let limit = role.secret_id_num_uses;
     match request.number(&NUM_USES)? {
         None => Ok(limit),
         Some(uses) if limit == 0 || (1..=limit).contains(&uses) => Ok(uses),
@@ -232,7 +236,7 @@ fn effective_num_uses(request: &Request<'_>, role: &Role) -> Result<u64, Request
 
 /// Returns the TTL of a new secret ID in seconds, capped at the mount's maximum TTL.
 fn effective_ttl_seconds(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
-    let limit = role.secret_id_ttl_s;
+    let limit = role.secret_id_ttl;
     let requested = match request.duration(&TTL)?.map(Ttl::as_seconds) {
         None => limit,
         Some(ttl) if limit == 0 || (1..=limit).contains(&ttl) => ttl,

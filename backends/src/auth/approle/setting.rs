@@ -3,131 +3,108 @@
 use serde_json::json;
 use tenure_core::request_error::RequestError;
 
-use super::role::{self, BIND_SECRET_ID, BOUND_CIDRS, LOCAL_SECRET_IDS, NUM_USES, ROLE_ID, TTL};
+use super::role::{self, Role};
 use crate::{
-    auth::token_fields::{self, PERIODS, POLICIES},
+    auth::token_fields::TokenFields,
     backend::{Endpoint, Reply, Verb},
+    declare::Declared,
     errors::NOT_FOUND,
     fields::Field,
     request::Request,
     values::Body,
 };
 
-/// A role setting that has its own path.
-struct RoleSetting {
-    path: &'static str,
-    /// The field and its deprecated name, if any. A read returns the first.
-    fields: &'static [Field],
-    /// The request body that resets the setting to its default. Empty if it cannot be reset.
-    default: &'static str,
-}
+const BOUND_CIDRS: Field = Role::FIELD.secret_id_bound_cidrs.legacy(&[]);
+const BOUND_CIDR_LIST: Field = BOUND_CIDRS.named("bound_cidr_list");
+/// Unlike the role's path, `role-id` returns the role ID.
+const ROLE_ID: Field = {
+    let mut field = Role::FIELD.role_id;
+    field.write_only = false;
+    field
+};
 
-const SETTINGS: [RoleSetting; 13] = [
-    RoleSetting {
-        path: "role/{role_name}/policies",
-        fields: &POLICIES,
-        default: r#"{"token_policies":[]}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/bind-secret-id",
-        fields: &[BIND_SECRET_ID],
-        default: r#"{"bind_secret_id":true}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/secret-id-num-uses",
-        fields: &[NUM_USES],
-        default: r#"{"secret_id_num_uses":0}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/secret-id-ttl",
-        fields: &[TTL],
-        default: r#"{"secret_id_ttl":0}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/secret-id-bound-cidrs",
-        fields: &[BOUND_CIDRS[0]],
-        default: r#"{"secret_id_bound_cidrs":[]}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/bound-cidr-list",
-        fields: &[BOUND_CIDRS[1]],
-        default: r#"{"bound_cidr_list":[]}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/token-bound-cidrs",
-        fields: &[token_fields::BOUND_CIDRS],
-        default: r#"{"token_bound_cidrs":[]}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/period",
-        fields: &PERIODS,
-        default: r#"{"token_period":0}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/token-num-uses",
-        fields: &[token_fields::NUM_USES],
-        default: r#"{"token_num_uses":0}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/token-ttl",
-        fields: &[token_fields::TTL],
-        default: r#"{"token_ttl":0}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/token-max-ttl",
-        fields: &[token_fields::MAX_TTL],
-        default: r#"{"token_max_ttl":0}"#,
-    },
-    RoleSetting {
-        path: "role/{role_name}/role-id",
-        fields: &[ROLE_ID],
-        default: "",
-    },
-    RoleSetting {
-        path: "role/{role_name}/local-secret-ids",
-        fields: &[LOCAL_SECRET_IDS],
-        default: "",
-    },
+/// The path and the field of each setting. As in Vault, only `policies` and `period` also accept a
+/// legacy name.
+const SETTINGS: [(&str, &[Field; 1]); 13] = [
+    (
+        "role/{role_name}/policies",
+        &[TokenFields::FIELD.token_policies],
+    ),
+    (
+        "role/{role_name}/bind-secret-id",
+        &[Role::FIELD.bind_secret_id],
+    ),
+    (
+        "role/{role_name}/secret-id-num-uses",
+        &[Role::FIELD.secret_id_num_uses],
+    ),
+    (
+        "role/{role_name}/secret-id-ttl",
+        &[Role::FIELD.secret_id_ttl],
+    ),
+    ("role/{role_name}/secret-id-bound-cidrs", &[BOUND_CIDRS]),
+    ("role/{role_name}/bound-cidr-list", &[BOUND_CIDR_LIST]),
+    (
+        "role/{role_name}/token-bound-cidrs",
+        &[TokenFields::FIELD.token_bound_cidrs.legacy(&[])],
+    ),
+    (
+        "role/{role_name}/period",
+        &[TokenFields::FIELD.token_period],
+    ),
+    (
+        "role/{role_name}/token-num-uses",
+        &[TokenFields::FIELD.token_num_uses],
+    ),
+    (
+        "role/{role_name}/token-ttl",
+        &[TokenFields::FIELD.token_ttl.legacy(&[])],
+    ),
+    (
+        "role/{role_name}/token-max-ttl",
+        &[TokenFields::FIELD.token_max_ttl.legacy(&[])],
+    ),
+    ("role/{role_name}/role-id", &[ROLE_ID]),
+    (
+        "role/{role_name}/local-secret-ids",
+        &[Role::FIELD.local_secret_ids],
+    ),
 ];
 
 pub(super) const fn read<const N: usize>() -> Endpoint {
     let help = "Read this setting of a role.";
-    Endpoint::new(Verb::Read, SETTINGS[N].path, run_read::<N>, help)
+    Endpoint::new(Verb::Read, SETTINGS[N].0, run_read::<N>, help)
 }
 
 pub(super) const fn write<const N: usize>() -> Endpoint {
     let help = "Update this setting of a role.";
     Endpoint {
-        fields: SETTINGS[N].fields,
-        ..Endpoint::new(Verb::Write, SETTINGS[N].path, run_write::<N>, help)
+        fields: SETTINGS[N].1,
+        ..Endpoint::new(Verb::Write, SETTINGS[N].0, run_write::<N>, help)
     }
 }
 
 pub(super) const fn reset<const N: usize>() -> Endpoint {
     let help = "Reset this setting of a role to its default.";
-    Endpoint::new(Verb::Delete, SETTINGS[N].path, run_reset::<N>, help)
+    Endpoint::new(Verb::Delete, SETTINGS[N].0, run_reset::<N>, help)
 }
 
 fn run_read<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = role::find(request)?.ok_or(NOT_FOUND)?;
-    let (name, data) = (SETTINGS[N].fields[0].name, role.to_json());
+    let (name, data) = (SETTINGS[N].1[0].name, role.to_json());
     let value = match name {
         _ if name == ROLE_ID.name => json!(role.role_id),
         // The deprecated `bound_cidr_list` returns the value of `secret_id_bound_cidrs`.
-        _ if name == BOUND_CIDRS[1].name => data[BOUND_CIDRS[0].name].clone(),
+        _ if name == BOUND_CIDR_LIST.name => data[BOUND_CIDRS.name].clone(),
         name => data[name].clone(),
     };
     Ok(Reply::json(json!({ name: value }).to_string()))
 }
 
 fn run_write<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let fields = SETTINGS[N].fields;
-    let is_set = |field| request.is_given(field) && !request.is_null(field);
-    if !fields.iter().any(is_set) {
-        return Err(RequestError::argument(
-            fields[0].name,
-            "this field is required",
-        ));
+    let fields @ [field] = SETTINGS[N].1;
+    if !request.is_given(field) || request.is_null(field) {
+        return Err(RequestError::argument(field.name, "this field is required"));
     }
     let body = request.body.only(fields);
     match update_role(request, &body)? {
@@ -137,7 +114,11 @@ fn run_write<const N: usize>(request: &mut Request<'_>) -> Result<Reply, Request
 }
 
 fn run_reset<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    update_role(request, &Body::read(SETTINGS[N].default.as_bytes())?)?;
+    let [field] = SETTINGS[N].1;
+    // An empty string clears a list, a number or a duration.
+    let (name, default) = (field.name, field.default.unwrap_or(r#""""#));
+    let body = format!(r#"{{"{name}":{default}}}"#);
+    update_role(request, &Body::read(body.as_bytes())?)?;
     Ok(Reply::default())
 }
 

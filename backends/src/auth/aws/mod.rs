@@ -11,15 +11,14 @@ mod sts_role;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use crate::{
     auth::token_fields,
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
-    errors::{LOGIN_DENIED, NO_SUCH_PATH},
+    declare::Declared,
+    errors::LOGIN_DENIED,
     unsupported::Unsupported,
 };
 
@@ -68,108 +67,102 @@ const UNSUPPORTED_IN_LOGIN: &[Unsupported] = &[
 ];
 
 /// The auth method.
-pub static BACKEND: Backend = Backend {
-    name: "aws",
-    kind: MountKind::Auth,
-    version: None,
-    built_in: false,
-    help: "Authenticates AWS IAM users and roles. The client signs an sts:GetCallerIdentity \
-         request and sends it to Tenure, which forwards it only to STS and learns the \
-         signer's identity from the response.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
+pub static BACKEND: Backend = Backend::new(
+    "aws",
+    MountKind::Auth,
+    "Authenticates AWS IAM users and roles. The client signs an sts:GetCallerIdentity \
+     request and sends it to Tenure, which forwards it only to STS and learns the \
+     signer's identity from the response.",
+    ENDPOINTS,
+)
+.with_logins(LoginSupport {
+    case_insensitive: false,
+    refusal: LOGIN_DENIED,
+    renew: login::renew,
+});
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config/client",
+        config::read,
+        "Read the AWS client configuration, without the secret key.",
+    ),
+    Endpoint {
+        fields: config::FIELDS,
+        exists: Some(config::exists),
+        unsupported: UNSUPPORTED_IN_CONFIG,
+        ..Endpoint::new(
+            Verb::Write,
             "config/client",
-            config::read,
-            "Read the AWS client configuration, without the secret key.",
-        ),
-        Endpoint {
-            fields: config::FIELDS,
-            exists: Some(config::exists),
-            unsupported: UNSUPPORTED_IN_CONFIG,
-            ..Endpoint::new(
-                Verb::Write,
-                "config/client",
-                config::write,
-                "Configure the AWS client. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "config/client",
-            config::delete,
-            "Delete the AWS client configuration and return to the defaults.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "config/sts",
-            sts_role::list,
-            "List the AWS accounts in which Tenure assumes a role.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            config::write,
+            "Configure the AWS client. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "config/client",
+        config::delete,
+        "Delete the AWS client configuration and return to the defaults.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "config/sts",
+        sts_role::list,
+        "List the AWS accounts in which Tenure assumes a role.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "config/sts/{account_id}",
+        sts_role::read,
+        "Read the role that Tenure assumes in an AWS account.",
+    ),
+    Endpoint {
+        fields: sts_role::StsRole::FIELDS,
+        exists: Some(sts_role::exists),
+        ..Endpoint::new(
+            Verb::Write,
             "config/sts/{account_id}",
-            sts_role::read,
-            "Read the role that Tenure assumes in an AWS account.",
-        ),
-        Endpoint {
-            fields: sts_role::FIELDS,
-            exists: Some(sts_role::exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "config/sts/{account_id}",
-                sts_role::write,
-                "Set the role that Tenure assumes to look up the users and roles of another \
-                 AWS account. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "config/sts/{account_id}",
-            sts_role::delete,
-            "Stop assuming a role in an AWS account.",
-        ),
-        Endpoint::new(Verb::List, "role", role::list, "List all roles."),
-        Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
-        Endpoint::new(Verb::Read, "role/{name}", role::read, "Read a role."),
-        Endpoint {
-            fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
-                role::FIELDS,
-            ),
-            exists: Some(role::exists),
-            unsupported: UNSUPPORTED_IN_ROLE,
-            ..Endpoint::new(
-                Verb::Write,
-                "role/{name}",
-                role::write,
-                "Create or update a role. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
+            sts_role::write,
+            "Set the role that Tenure assumes to look up the users and roles of another \
+             AWS account. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "config/sts/{account_id}",
+        sts_role::delete,
+        "Stop assuming a role in an AWS account.",
+    ),
+    Endpoint::new(Verb::List, "role", role::list, "List all roles."),
+    Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
+    Endpoint::new(Verb::Read, "role/{name}", role::read, "Read a role."),
+    Endpoint {
+        fields: role::Role::FIELDS,
+        exists: Some(role::exists),
+        unsupported: UNSUPPORTED_IN_ROLE,
+        ..Endpoint::new(
+            Verb::Write,
             "role/{name}",
-            role::delete,
-            "Delete a role. Its tokens can no longer be renewed.",
-        ),
-        Endpoint {
-            fields: login::FIELDS,
-            caller: EndpointAuth::Unauthenticated,
-            unsupported: UNSUPPORTED_IN_LOGIN,
-            ..Endpoint::new(
-                Verb::Write,
-                "login",
-                login::log_in,
-                "Log in with a signed STS request and receive a token.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: Some(LoginSupport {
-        case_insensitive: false,
-        refusal: LOGIN_DENIED,
-        renew: login::renew,
-    }),
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            role::write,
+            "Create or update a role. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "role/{name}",
+        role::delete,
+        "Delete a role. Its tokens can no longer be renewed.",
+    ),
+    Endpoint {
+        fields: login::FIELDS,
+        caller: EndpointAuth::Unauthenticated,
+        unsupported: UNSUPPORTED_IN_LOGIN,
+        ..Endpoint::new(
+            Verb::Write,
+            "login",
+            login::log_in,
+            "Log in with a signed STS request and receive a token.",
+        )
+    },
+];

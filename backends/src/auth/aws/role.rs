@@ -13,47 +13,41 @@ use super::{
 use crate::{
     auth::token_fields::TokenFields,
     backend::Reply,
+    declare::{Declared, record},
     errors::{NOT_FOUND, UNREACHABLE, external_unreachable},
-    fields::{Field, FieldKind},
     records::Record,
     request::{Request, Scope},
 };
 
 const IAM: &str = "iam";
 
-const AUTH_TYPE: Field = Field::new(
-    "auth_type",
-    FieldKind::Choice(&[IAM]),
-    "Authentication type. Only \"iam\" is supported.",
-);
-const PRINCIPALS: Field = Field::new(
-    "bound_iam_principal_arn",
-    FieldKind::StringList,
-    "ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.",
-);
-const RESOLVE: Field = Field::new(
-    "resolve_aws_unique_ids",
-    FieldKind::Bool,
-    "Whether to bind the role to the principals' unique IDs, so that a new principal with \
-     the same name cannot log in. Defaults to true, and requires the iam:GetUser and \
-     iam:GetRole permissions.",
-);
-
-pub(super) const FIELDS: &[Field] = &[AUTH_TYPE, PRINCIPALS, RESOLVE];
-
-/// A stored role.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Role {
-    #[prost(string, repeated, tag = "1")]
-    principals: Vec<String>,
-    /// Whether principals are matched by name instead of by unique ID.
-    #[prost(bool, tag = "2")]
-    by_name: bool,
-    /// The unique IDs of the principals without a wildcard, in the same order.
-    #[prost(string, repeated, tag = "3")]
-    ids: Vec<String>,
-    #[prost(message, required, tag = "4")]
-    pub token: TokenFields,
+record! {
+    /// A stored role.
+    #[derive(Clone, PartialEq)]
+    pub(super) struct Role {
+        /// ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.
+        #[prost(string, repeated, tag = 1)]
+        principals: Vec<String> = StringList.named("bound_iam_principal_arn").restricts();
+        /// Whether to bind the role to the principals' unique IDs, so that a new principal with the
+        /// same name cannot log in. Requires the iam:GetUser and iam:GetRole permissions.
+        #[prost(bool, tag = 2)]
+        by_name: bool = Bool.named("resolve_aws_unique_ids").default("true").restricts(),
+            inverted();
+    }
+    inputs {
+        /// Authentication type. Only "iam" is supported.
+        auth_type = Choice(&[IAM]).default(r#""iam""#);
+    }
+    groups {
+        #[prost(message, required, tag = 4)]
+        pub token: TokenFields;
+    }
+    internal {
+        /// The unique IDs of the principals without a wildcard, in the same order.
+        #[prost(string, repeated, tag = 3)]
+        ids: Vec<String>;
+    }
+    check = Self::check;
 }
 
 impl Record for Role {
@@ -135,16 +129,8 @@ impl Role {
         })
     }
 
-    fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        let known = self.known_ids();
-        if let Some(principals) = request.string_list(&PRINCIPALS)? {
-            self.principals = principals;
-        }
-        if let Some(resolve) = request.boolean(&RESOLVE)? {
-            self.by_name = !resolve;
-        }
-        self.token.update(request)?;
-        let invalid = |problem: &str| RequestError::argument(PRINCIPALS.name, problem);
+    fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
+        let invalid = |problem: &str| RequestError::argument(Self::FIELD.principals.name, problem);
         if self.principals.is_empty() {
             return Err(invalid("this field is required"));
         }
@@ -161,7 +147,7 @@ impl Role {
                 return Err(invalid("must be the ARN of an IAM user or role"));
             }
         }
-        self.resolve(request, &known)
+        Ok(())
     }
 
     /// Returns the resolved unique IDs by ARN.
@@ -194,7 +180,7 @@ impl Role {
                 let problem = "cannot be resolved: IAM has no such principal. For another account than \
                      that of config/client, write config/sts/<account_id>, or set \
                      resolve_aws_unique_ids=false";
-                RequestError::argument(PRINCIPALS.name, problem)
+                RequestError::argument(Self::FIELD.principals.name, problem)
             })?;
             let id = values.get(if principal.is_role {
                 "RoleId"
@@ -225,18 +211,18 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(request.segment("name"))?;
     let role = role.ok_or(NOT_FOUND)?;
-    let mut data = role.token.to_json();
-    data[AUTH_TYPE.name] = json!(IAM);
-    data[PRINCIPALS.name] = json!(role.principals);
+    let mut data = role.to_json();
+    data[Role::FIELD.auth_type.name] = json!(IAM);
     data["bound_iam_principal_id"] = json!(role.ids);
-    data[RESOLVE.name] = json!(!role.by_name);
     Ok(Reply::json(data.to_string()))
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
-    let mut role = request.get::<Role>(name)?.unwrap_or_default();
+    let mut role = request.get(name)?.unwrap_or_else(Role::with_defaults);
+    let known = role.known_ids();
     role.update(request)?;
+    role.resolve(request, &known)?;
     request.put(name, &role)?;
     Ok(Reply::default())
 }

@@ -1,115 +1,53 @@
 //! The names and extensions that a role requires of a client certificate.
 
-use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::certificate::{Certificate, ORGANIZATION, ORGANIZATIONAL_UNIT, extension_text};
-use crate::{
-    fields::{Field, FieldKind},
-    request::Request,
-    x509::asn1,
-};
+use crate::{declare::record, fields::Field, request::Request, x509::asn1};
 
-const fn list(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::StringList, help).restricts_unless_empty()
-}
-
-pub(super) const NAMES: Field = list(
-    "allowed_names",
-    "Deprecated. Patterns, one of which must match the common name, a DNS name or an email \
-     address.",
-);
-pub(super) const COMMON_NAMES: Field = list(
-    "allowed_common_names",
-    "Patterns, one of which must match the common name. In all patterns, * is a wildcard, and an \
-     empty list allows any certificate.",
-);
-pub(super) const DNS_NAMES: Field = list(
-    "allowed_dns_sans",
-    "Patterns, one of which must match a DNS name among the subject alternative names.",
-);
-pub(super) const EMAILS: Field = list(
-    "allowed_email_sans",
-    "Patterns, one of which must match an email address among the subject alternative names.",
-);
-pub(super) const URIS: Field = list(
-    "allowed_uri_sans",
-    "Patterns, one of which must match a URI among the subject alternative names.",
-);
-pub(super) const UNITS: Field = list(
-    "allowed_organizational_units",
-    "Patterns, one of which must match an organizational unit of the subject.",
-);
-pub(super) const ORGANIZATIONS: Field = list(
-    "allowed_organizations",
-    "Patterns, one of which must match an organization of the subject.",
-);
-pub(super) const EXTENSIONS: Field = list(
-    "required_extensions",
-    "Extensions that the certificate must all have: <oid>:<pattern> for an ASN.1 string, or \
-     hex:<oid>:<pattern> for the DER value in hexadecimal.",
-)
-.each_entry_restricts();
-
-/// A role's constraints, as lists of patterns.
-#[derive(prost::Message)]
-pub(super) struct Constraints {
-    #[prost(string, repeated, tag = "1")]
-    names: Vec<String>,
-    #[prost(string, repeated, tag = "2")]
-    common_names: Vec<String>,
-    #[prost(string, repeated, tag = "3")]
-    dns_names: Vec<String>,
-    #[prost(string, repeated, tag = "4")]
-    emails: Vec<String>,
-    #[prost(string, repeated, tag = "5")]
-    uris: Vec<String>,
-    #[prost(string, repeated, tag = "6")]
-    units: Vec<String>,
-    #[prost(string, repeated, tag = "7")]
-    organizations: Vec<String>,
-    #[prost(string, repeated, tag = "8")]
-    extensions: Vec<String>,
+record! {
+    /// A role's constraints, as lists of patterns.
+    pub(super) struct Constraints {
+        /// Patterns, one of which must match the common name. In all patterns, * is a wildcard, and
+        /// an empty list allows any certificate.
+        #[prost(string, repeated, tag = 2)]
+        allowed_common_names: Vec<String> = StringList.restricts_unless_empty();
+        /// Patterns, one of which must match a DNS name among the subject alternative names.
+        #[prost(string, repeated, tag = 3)]
+        allowed_dns_sans: Vec<String> = StringList.restricts_unless_empty();
+        /// Patterns, one of which must match an email address among the subject alternative names.
+        #[prost(string, repeated, tag = 4)]
+        allowed_email_sans: Vec<String> = StringList.restricts_unless_empty();
+        /// Patterns, one of which must match a URI among the subject alternative names.
+        #[prost(string, repeated, tag = 5)]
+        allowed_uri_sans: Vec<String> = StringList.restricts_unless_empty();
+        /// Patterns, one of which must match an organizational unit of the subject.
+        #[prost(string, repeated, tag = 6)]
+        allowed_organizational_units: Vec<String> = StringList.restricts_unless_empty();
+        /// Patterns, one of which must match an organization of the subject.
+        #[prost(string, repeated, tag = 7)]
+        allowed_organizations: Vec<String> = StringList.restricts_unless_empty();
+        /// Deprecated. Patterns, one of which must match the common name, a DNS name or an email
+        /// address.
+        #[prost(string, repeated, tag = 1)]
+        allowed_names: Vec<String> = StringList.restricts_unless_empty();
+        /// Extensions that the certificate must all have: <oid>:<pattern> for an ASN.1 string, or
+        /// hex:<oid>:<pattern> for the DER value in hexadecimal.
+        #[prost(string, repeated, tag = 8)]
+        required_extensions: Vec<String> = StringList.each_entry_restricts();
+    }
+    check = Self::check;
 }
 
 impl Constraints {
-    fn lists(&mut self) -> [(Field, &mut Vec<String>); 8] {
-        [
-            (NAMES, &mut self.names),
-            (COMMON_NAMES, &mut self.common_names),
-            (DNS_NAMES, &mut self.dns_names),
-            (EMAILS, &mut self.emails),
-            (URIS, &mut self.uris),
-            (UNITS, &mut self.units),
-            (ORGANIZATIONS, &mut self.organizations),
-            (EXTENSIONS, &mut self.extensions),
-        ]
-    }
-
-    /// Updates the fields that the request contains.
-    pub fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        for (field, stored) in self.lists() {
-            if let Some(patterns) = request.string_list(&field)? {
-                *stored = patterns;
-            }
-        }
-        match self
-            .extensions
-            .iter()
-            .all(|text| RequiredExtension::parse(text).is_some())
-        {
+    fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
+        let mut extensions = self.required_extensions.iter();
+        match extensions.all(|text| RequiredExtension::parse(text).is_some()) {
             true => Ok(()),
             false => Err(RequestError::argument(
-                EXTENSIONS.name,
+                Self::FIELD.required_extensions.name,
                 "each entry must be <oid>:<pattern> or hex:<oid>:<pattern>",
             )),
-        }
-    }
-
-    /// Adds the fields to a read response.
-    pub fn add_to(mut self, data: &mut Value) {
-        for (field, patterns) in self.lists() {
-            data[field.name] = json!(patterns);
         }
     }
 
@@ -119,14 +57,35 @@ impl Constraints {
         let any_name = [&common_name[..], &leaf.dns_names, &leaf.emails].concat();
         let [units, organizations] = [ORGANIZATIONAL_UNIT, ORGANIZATION]
             .map(|id| Vec::from_iter(leaf.subject_values(id).into_iter().flatten()));
+        let fields = Self::FIELD;
         let checks: [(Field, &[String], &[String]); 7] = [
-            (NAMES, &self.names, &any_name),
-            (COMMON_NAMES, &self.common_names, &common_name),
-            (DNS_NAMES, &self.dns_names, &leaf.dns_names),
-            (EMAILS, &self.emails, &leaf.emails),
-            (URIS, &self.uris, &leaf.uris),
-            (UNITS, &self.units, &units),
-            (ORGANIZATIONS, &self.organizations, &organizations),
+            (fields.allowed_names, &self.allowed_names, &any_name),
+            (
+                fields.allowed_common_names,
+                &self.allowed_common_names,
+                &common_name,
+            ),
+            (
+                fields.allowed_dns_sans,
+                &self.allowed_dns_sans,
+                &leaf.dns_names,
+            ),
+            (
+                fields.allowed_email_sans,
+                &self.allowed_email_sans,
+                &leaf.emails,
+            ),
+            (fields.allowed_uri_sans, &self.allowed_uri_sans, &leaf.uris),
+            (
+                fields.allowed_organizational_units,
+                &self.allowed_organizational_units,
+                &units,
+            ),
+            (
+                fields.allowed_organizations,
+                &self.allowed_organizations,
+                &organizations,
+            ),
         ];
         for (field, patterns, values) in checks {
             // A blank entry matches nothing, not even a missing common name.
@@ -140,7 +99,7 @@ impl Constraints {
         }
         let is_met =
             |text: &String| RequiredExtension::parse(text).is_some_and(|it| it.is_met(leaf));
-        (!self.extensions.iter().all(is_met)).then_some(EXTENSIONS.name)
+        (!self.required_extensions.iter().all(is_met)).then_some(fields.required_extensions.name)
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     client::{Accepted, Client, Rejection},
     config::Config,
     crl::Crls,
-    role::{METADATA_EXTENSIONS, Role},
+    role::Role,
 };
 use crate::{
     backend::{Login, Reply},
@@ -149,12 +149,12 @@ fn metadata(role_name: &str, role: &Role, leaf: &Certificate<'_>) -> Result<Meta
         ),
     ];
     let standard = standard.map(|(key, value)| (key.to_owned(), value));
-    let extensions = (role.metadata_extensions.iter()).filter_map(|oid| {
+    let extensions = (role.allowed_metadata_extensions.iter()).filter_map(|oid| {
         let text = extension_text(leaf.extension(oid)?).unwrap_or_default();
         Some((oid.replace('.', "-"), text))
     });
     Meta::new(standard.into_iter().chain(extensions)).map_err(|error| {
-        let field = METADATA_EXTENSIONS.name;
+        let field = Role::FIELD.allowed_metadata_extensions.name;
         RequestError::invalid(format!(
             "the certificate's common name, or an extension in {field}, does not fit in the \
              token's metadata: {error}"

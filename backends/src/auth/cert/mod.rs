@@ -23,95 +23,91 @@ use crate::{
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
-    errors::{LOGIN_DENIED, NO_SUCH_PATH},
+    errors::LOGIN_DENIED,
     limits::CERT_CRL_UPLOAD_BYTES_MAX,
 };
 
 /// The auth method.
-pub static BACKEND: Backend = Backend {
-    name: "cert",
-    kind: MountKind::Auth,
-    version: None,
-    built_in: false,
-    help: "Authenticates clients by their TLS client certificates. Roles define the trusted CAs \
-         and the names that may log in.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
+pub static BACKEND: Backend = Backend::new(
+    "cert",
+    MountKind::Auth,
+    "Authenticates clients by their TLS client certificates. Roles define the trusted CAs \
+     and the names that may log in.",
+    ENDPOINTS,
+)
+.with_logins(LoginSupport {
+    case_insensitive: false,
+    refusal: LOGIN_DENIED,
+    renew: login::renew,
+})
+.with_periodic(crl::refresh)
+.since(ClusterVersion::V4);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config",
+        config::read,
+        "Read the auth method's settings.",
+    ),
+    Endpoint {
+        fields: config::Config::FIELDS,
+        ..Endpoint::new(
+            Verb::Write,
             "config",
-            config::read,
-            "Read the auth method's settings.",
-        ),
-        Endpoint {
-            fields: config::Config::FIELDS,
-            ..Endpoint::new(
-                Verb::Write,
-                "config",
-                config::write,
-                "Change the auth method's settings. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(Verb::List, "certs", role::list, "List all roles."),
-        Endpoint::new(
-            Verb::Read,
+            config::write,
+            "Change the auth method's settings. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(Verb::List, "certs", role::list, "List all roles."),
+    Endpoint::new(
+        Verb::Read,
+        "certs/{name}",
+        role::read,
+        "Read a role's certificates, constraints and token settings.",
+    ),
+    Endpoint {
+        fields: role::Role::FIELDS,
+        unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
+        ..Endpoint::new(
+            Verb::Write,
             "certs/{name}",
-            role::read,
-            "Read a role's certificates, constraints and token settings.",
-        ),
-        Endpoint {
-            fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
-                &role::FIELDS,
-            ),
-            unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
-            ..Endpoint::new(
-                Verb::Write,
-                "certs/{name}",
-                role::write,
-                "Create or update a role. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "certs/{name}",
-            role::delete,
-            "Delete a role. Its tokens can no longer be renewed.",
-        ),
-        Endpoint::new(Verb::List, "crls", crl::list, "List all CRLs."),
-        Endpoint::new(
-            Verb::Read,
+            role::write,
+            "Create or update a role. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "certs/{name}",
+        role::delete,
+        "Delete a role. Its tokens can no longer be renewed.",
+    ),
+    Endpoint::new(Verb::List, "crls", crl::list, "List all CRLs."),
+    Endpoint::new(
+        Verb::Read,
+        "crls/{name}",
+        crl::read,
+        "Read a CRL's serial numbers, in decimal.",
+    ),
+    Endpoint {
+        fields: crl::FIELDS,
+        data_bytes_max: CERT_CRL_UPLOAD_BYTES_MAX,
+        ..Endpoint::new(
+            Verb::Write,
             "crls/{name}",
-            crl::read,
-            "Read a CRL's serial numbers, in decimal.",
-        ),
-        Endpoint {
-            fields: crl::FIELDS,
-            data_bytes_max: CERT_CRL_UPLOAD_BYTES_MAX,
-            ..Endpoint::new(
-                Verb::Write,
-                "crls/{name}",
-                crl::write,
-                "Create or replace a CRL. Its certificates can neither log in nor renew tokens.",
-            )
-        },
-        Endpoint::new(Verb::Delete, "crls/{name}", crl::delete, "Delete a CRL."),
-        Endpoint {
-            fields: &[login::NAME],
-            caller: EndpointAuth::Unauthenticated,
-            ..Endpoint::new(
-                Verb::Write,
-                "login",
-                login::log_in,
-                "Log in with the connection's client certificate and receive a token.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: Some(LoginSupport {
-        case_insensitive: false,
-        refusal: LOGIN_DENIED,
-        renew: login::renew,
-    }),
-    periodic: Some(crl::refresh),
-    credentials: None,
-    min_cluster_version: ClusterVersion::V4,
-};
+            crl::write,
+            "Create or replace a CRL. Its certificates can neither log in nor renew tokens.",
+        )
+    },
+    Endpoint::new(Verb::Delete, "crls/{name}", crl::delete, "Delete a CRL."),
+    Endpoint {
+        fields: &[login::NAME],
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Write,
+            "login",
+            login::log_in,
+            "Log in with the connection's client certificate and receive a token.",
+        )
+    },
+];

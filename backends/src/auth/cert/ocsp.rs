@@ -1,7 +1,7 @@
 //! Asks OCSP responders (RFC 6960) whether a client certificate is revoked.
 
 use der::oid::db::rfc5280;
-use serde_json::{Value, json};
+use serde_json::json;
 use tenure_core::request_error::RequestError;
 use tenure_url::HttpUrl;
 
@@ -11,8 +11,9 @@ use super::{
     role::check_certificates,
 };
 use crate::{
+    declare::record,
     external_call::{Download, OutboundCall},
-    fields::{Field, FieldKind},
+    fields::Field,
     limits::{
         CERT_OCSP_BYTES_MAX, CERT_OCSP_MS_MAX, CERT_OCSP_RETRIES_DEFAULT, CERT_OCSP_SERVERS_MAX,
     },
@@ -24,116 +25,60 @@ use crate::{
     },
 };
 
-pub(super) const ENABLED: Field = Field::new(
-    "ocsp_enabled",
-    FieldKind::Bool,
-    "If true, each login and renewal checks the client certificate with OCSP.",
-);
-pub(super) const CA_CERTIFICATES: Field = Field::new(
-    "ocsp_ca_certificates",
-    FieldKind::Text,
-    "PEM-encoded certificates that may sign OCSP responses or issue their signers, in addition to \
-     the client certificate's issuer.",
-)
-.secret();
-pub(super) const SERVERS: Field = Field::new(
-    "ocsp_servers_override",
-    FieldKind::StringList,
-    "URLs of the OCSP responders. Defaults to those in the client certificate.",
-)
-.restricts_unless_empty();
-pub(super) const FAIL_OPEN: Field = Field::new(
-    "ocsp_fail_open",
-    FieldKind::Bool,
-    "If true, a certificate is accepted, and a warning is logged, when its responders are \
-     unreachable or failing. A response that cannot be verified still denies it.",
-);
-pub(super) const QUERY_ALL: Field = Field::new(
-    "ocsp_query_all_servers",
-    FieldKind::Bool,
-    "If true, all responders must report the certificate as good. Otherwise the first valid \
-     response counts.",
-);
-pub(super) const MAX_AGE: Field = Field::new(
-    "ocsp_this_update_max_age",
-    FieldKind::Duration,
-    "Maximum age of an OCSP response. If 0, there is no limit before its nextUpdate time.",
-);
-pub(super) const RETRIES: Field = Field::new(
-    "ocsp_max_retries",
-    FieldKind::Number,
-    "Maximum number of retries for each responder, within 5 seconds. Defaults to 4.",
-);
+record! {
+    /// A role's OCSP settings.
+    pub(super) struct OcspSettings {
+        /// If true, each login and renewal checks the client certificate with OCSP.
+        #[prost(bool, tag = 1)]
+        pub enabled: bool = Bool.named("ocsp_enabled").restricts();
+        /// PEM-encoded certificates that may sign OCSP responses or issue their signers, in
+        /// addition to the client certificate's issuer.
+        #[prost(string, tag = 2)]
+        ca_certificates: String = Text.named("ocsp_ca_certificates").secret().restricts(),
+            check(check_signers);
+        /// URLs of the OCSP responders. Defaults to those in the client certificate.
+        #[prost(string, repeated, tag = 3)]
+        servers: Vec<String> = StringList.named("ocsp_servers_override").restricts_unless_empty(),
+            check(check_servers);
+        /// If true, a certificate is accepted, and a warning is logged, when its responders are
+        /// unreachable or failing. A response that cannot be verified still denies it.
+        #[prost(bool, tag = 4)]
+        fail_open: bool = Bool.named("ocsp_fail_open");
+        /// If true, all responders must report the certificate as good. Otherwise the first valid
+        /// response counts.
+        #[prost(bool, tag = 5)]
+        query_all: bool = Bool.named("ocsp_query_all_servers").restricts();
+        /// Maximum age of an OCSP response. If 0, there is no limit before its nextUpdate time.
+        #[prost(uint64, tag = 6)]
+        max_age_s: u64 = Duration.named("ocsp_this_update_max_age").restricts();
+        /// Maximum number of retries for each responder, within 5 seconds.
+        #[prost(uint32, optional, tag = 7)]
+        retry_count: Option<u32> = Number.named("ocsp_max_retries").default("4"),
+            show(|count, _| json!(count.unwrap_or(CERT_OCSP_RETRIES_DEFAULT)));
+    }
+}
 
-/// A role's OCSP settings.
-#[derive(prost::Message)]
-pub(super) struct OcspSettings {
-    #[prost(bool, tag = "1")]
-    pub enabled: bool,
-    #[prost(string, tag = "2")]
-    ca_certificates: String,
-    #[prost(string, repeated, tag = "3")]
-    servers: Vec<String>,
-    #[prost(bool, tag = "4")]
-    fail_open: bool,
-    #[prost(bool, tag = "5")]
-    query_all: bool,
-    #[prost(uint64, tag = "6")]
-    max_age_s: u64,
-    #[prost(uint32, optional, tag = "7")]
-    retry_count: Option<u32>,
+fn check_signers(field: &Field, text: String) -> Result<String, RequestError> {
+    if !text.is_empty() {
+        check_certificates(field, &text)?;
+    }
+    Ok(text)
+}
+
+fn check_servers(field: &Field, urls: Vec<String>) -> Result<Vec<String>, RequestError> {
+    if urls.len() > CERT_OCSP_SERVERS_MAX {
+        let problem = format!("must have at most {CERT_OCSP_SERVERS_MAX} URLs");
+        return Err(RequestError::argument(field.name, problem));
+    }
+    for url in &urls {
+        HttpUrl::parse(url).map_err(|problem| RequestError::argument(field.name, problem))?;
+    }
+    Ok(urls)
 }
 
 impl OcspSettings {
-    /// Updates the fields that the request contains.
-    pub fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        for (field, stored) in [
-            (ENABLED, &mut self.enabled),
-            (FAIL_OPEN, &mut self.fail_open),
-            (QUERY_ALL, &mut self.query_all),
-        ] {
-            *stored = request.boolean(&field)?.unwrap_or(*stored);
-        }
-        if let Some(text) = request.text(&CA_CERTIFICATES)? {
-            if !text.is_empty() {
-                check_certificates(&CA_CERTIFICATES, &text)?;
-            }
-            self.ca_certificates = text;
-        }
-        if let Some(urls) = request.string_list(&SERVERS)? {
-            if urls.len() > CERT_OCSP_SERVERS_MAX {
-                let problem = format!("must have at most {CERT_OCSP_SERVERS_MAX} URLs");
-                return Err(RequestError::argument(SERVERS.name, problem));
-            }
-            for url in &urls {
-                HttpUrl::parse(url)
-                    .map_err(|problem| RequestError::argument(SERVERS.name, problem))?;
-            }
-            self.servers = urls;
-        }
-        if let Some(age) = request.duration(&MAX_AGE)? {
-            self.max_age_s = age.as_seconds();
-        }
-        if let Some(count) = request.number(&RETRIES)? {
-            let too_large = |_| RequestError::argument(RETRIES.name, "is too large");
-            self.retry_count = Some(u32::try_from(count).map_err(too_large)?);
-        }
-        Ok(())
-    }
-
     fn retries(&self) -> u32 {
         self.retry_count.unwrap_or(CERT_OCSP_RETRIES_DEFAULT)
-    }
-
-    /// Adds the fields to a read response.
-    pub fn add_to(&self, data: &mut Value) {
-        data[ENABLED.name] = json!(self.enabled);
-        data[CA_CERTIFICATES.name] = json!(self.ca_certificates);
-        data[SERVERS.name] = json!(self.servers);
-        data[FAIL_OPEN.name] = json!(self.fail_open);
-        data[QUERY_ALL.name] = json!(self.query_all);
-        data[MAX_AGE.name] = json!(self.max_age_s);
-        data[RETRIES.name] = json!(self.retries());
     }
 
     /// Returns the certificates in `ocsp_ca_certificates`.

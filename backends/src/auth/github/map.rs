@@ -101,7 +101,7 @@ pub(super) fn read<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply,
 pub(super) fn write<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let policies = Policies {
         key: request.segment("name").to_owned(),
-        names: parse_login_policies(&VALUE, &request.string_list(&VALUE)?.unwrap_or_default())?,
+        names: parse_login_policies(&VALUE, request.string_list(&VALUE)?.unwrap_or_default())?,
     };
     request.put(&name(request), &M::with(policies))?;
     Ok(Reply::default())

@@ -127,7 +127,7 @@ pub(super) fn fetch(
         url: format!("{}/{path}", config.server()),
         headers,
         body: Zeroizing::default(),
-        ca_certs: config.ca_certificates.clone(),
+        ca_certs: config.ca_cert.clone(),
     })?;
     let body = serde_json::from_slice::<Value>(body).ok();
     let message = body.as_ref().and_then(|body| body["message"].as_str());

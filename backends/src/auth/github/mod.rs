@@ -12,7 +12,7 @@ use prost::Message;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::{ClusterVersion, Meta},
+    types::Meta,
 };
 use zeroize::Zeroizing;
 
@@ -24,7 +24,8 @@ use self::{
 use crate::{
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
-    errors::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
+    declare::Declared,
+    errors::{LOGIN_DENIED, NOT_CONFIGURED},
     fields::{Field, FieldKind},
     request::Request,
 };
@@ -39,102 +40,96 @@ const TOKEN: Field = Field::new(
 .secret();
 
 /// The auth method.
-pub static BACKEND: Backend = Backend {
-    name: "github",
-    kind: MountKind::Auth,
-    version: None,
-    built_in: false,
-    help: "Authenticates members of a GitHub organization with a personal access token. \
-         Tokens get the policies from the configuration and from the user's team and user \
-         mappings. Each renewal checks with GitHub again.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
+pub static BACKEND: Backend = Backend::new(
+    "github",
+    MountKind::Auth,
+    "Authenticates members of a GitHub organization with a personal access token. \
+     Tokens get the policies from the configuration and from the user's team and user \
+     mappings. Each renewal checks with GitHub again.",
+    ENDPOINTS,
+)
+.with_logins(LOGINS);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config",
+        config::read,
+        "Read the organization and token settings.",
+    ),
+    Endpoint {
+        fields: Config::FIELDS,
+        unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
+        ..Endpoint::new(
+            Verb::Write,
             "config",
-            config::read,
-            "Read the organization and token settings.",
-        ),
-        Endpoint {
-            fields: &token_fields::appended_to::<{ config::FIELDS.len() + token_fields::COUNT }>(
-                &config::FIELDS,
-            ),
-            unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
-            ..Endpoint::new(
-                Verb::Write,
-                "config",
-                config::write,
-                "Configure the organization and token settings. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::List,
-            "map/teams",
-            map::list::<Team>,
-            "List the teams that have a policy mapping.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            config::write,
+            "Configure the organization and token settings. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::List,
+        "map/teams",
+        map::list::<Team>,
+        "List the teams that have a policy mapping.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "map/teams/{name}",
+        map::read::<Team>,
+        "Read a team's policies.",
+    ),
+    Endpoint {
+        fields: &[map::VALUE],
+        exists: Some(map::exists::<Team>),
+        ..Endpoint::new(
+            Verb::Write,
             "map/teams/{name}",
-            map::read::<Team>,
-            "Read a team's policies.",
-        ),
-        Endpoint {
-            fields: &[map::VALUE],
-            exists: Some(map::exists::<Team>),
-            ..Endpoint::new(
-                Verb::Write,
-                "map/teams/{name}",
-                map::write::<Team>,
-                "Map a team, by name or slug, to policies. The name \"default\" applies to \
-                 all members.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "map/teams/{name}",
-            map::delete::<Team>,
-            "Delete a team's policy mapping.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "map/users",
-            map::list::<User>,
-            "List the users that have a policy mapping.",
-        ),
-        Endpoint::new(
-            Verb::Read,
+            map::write::<Team>,
+            "Map a team, by name or slug, to policies. The name \"default\" applies to \
+             all members.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "map/teams/{name}",
+        map::delete::<Team>,
+        "Delete a team's policy mapping.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "map/users",
+        map::list::<User>,
+        "List the users that have a policy mapping.",
+    ),
+    Endpoint::new(
+        Verb::Read,
+        "map/users/{name}",
+        map::read::<User>,
+        "Read a user's policies.",
+    ),
+    Endpoint {
+        fields: &[map::VALUE],
+        exists: Some(map::exists::<User>),
+        ..Endpoint::new(
+            Verb::Write,
             "map/users/{name}",
-            map::read::<User>,
-            "Read a user's policies.",
-        ),
-        Endpoint {
-            fields: &[map::VALUE],
-            exists: Some(map::exists::<User>),
-            ..Endpoint::new(
-                Verb::Write,
-                "map/users/{name}",
-                map::write::<User>,
-                "Map a user to policies. The name \"default\" applies to all members.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "map/users/{name}",
-            map::delete::<User>,
-            "Delete a user's policy mapping.",
-        ),
-        Endpoint {
-            fields: &[TOKEN],
-            caller: EndpointAuth::Unauthenticated,
-            ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: Some(LOGINS),
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            map::write::<User>,
+            "Map a user to policies. The name \"default\" applies to all members.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "map/users/{name}",
+        map::delete::<User>,
+        "Delete a user's policy mapping.",
+    ),
+    Endpoint {
+        fields: &[TOKEN],
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
+    },
+];
 
 const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: true,

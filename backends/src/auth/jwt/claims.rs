@@ -98,7 +98,7 @@ impl Claims {
     /// Checks that the token is valid at `now`. As in Vault, the expiration and not-before leeways
     /// only stand in for a missing claim.
     pub fn check_times(&self, role: &Role, now: UnixMillis) -> Result<(), RequestError> {
-        let lead = leeway(role.not_before_leeway_s, JWT_LEEWAY_SECONDS_DEFAULT);
+        let lead = leeway(role.not_before_leeway, JWT_LEEWAY_SECONDS_DEFAULT);
         self.check_validity(role, now, lead)
     }
 
@@ -112,13 +112,13 @@ impl Claims {
     fn check_validity(&self, role: &Role, now: UnixMillis, lead: f64) -> Result<(), RequestError> {
         let (issued, not_before) = (self.time("iat")?, self.time("nbf")?);
         let start = issued.into_iter().chain(not_before).reduce(f64::max);
-        let lifetime = leeway(role.expiration_leeway_s, JWT_LEEWAY_SECONDS_DEFAULT);
+        let lifetime = leeway(role.expiration_leeway, JWT_LEEWAY_SECONDS_DEFAULT);
         let end = self.time("exp")?.or(start.map(|start| start + lifetime));
         let end = end.ok_or_else(|| {
             invalid_token("no issued at (iat), not before (nbf) or expiration time (exp) claim")
         })?;
         let start = start.unwrap_or(end - lead);
-        let skew = leeway(role.clock_skew_leeway_s, JWT_CLOCK_SKEW_SECONDS_DEFAULT);
+        let skew = leeway(role.clock_skew_leeway, JWT_CLOCK_SKEW_SECONDS_DEFAULT);
         let now = now.get() as f64 / 1_000.0;
         if now + skew < start {
             return Err(invalid_token(
@@ -135,11 +135,11 @@ impl Claims {
 
     /// Checks that the user authenticated within the role's `max_age`, if it has one.
     pub fn check_max_age(&self, role: &Role, now: UnixMillis) -> Result<(), RequestError> {
-        if role.max_age_s == 0 {
+        if role.max_age == 0 {
             return Ok(());
         }
-        let skew = leeway(role.clock_skew_leeway_s, JWT_CLOCK_SKEW_SECONDS_DEFAULT);
-        let earliest = now.as_seconds().saturating_sub(role.max_age_s) as f64 - skew;
+        let skew = leeway(role.clock_skew_leeway, JWT_CLOCK_SKEW_SECONDS_DEFAULT);
+        let earliest = now.as_seconds().saturating_sub(role.max_age) as f64 - skew;
         match self.time("auth_time")? {
             Some(time) if time >= earliest => Ok(()),
             _ => Err(invalid_token(

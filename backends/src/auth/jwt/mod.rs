@@ -14,9 +14,9 @@ mod tests;
 use tenure_core::types::ClusterVersion;
 
 use crate::{
-    auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
-    errors::{LOGIN_DENIED, NO_SUCH_PATH},
+    declare::Declared,
+    errors::LOGIN_DENIED,
 };
 
 /// The auth method under the name `jwt`.
@@ -35,23 +35,14 @@ pub static OIDC: Backend = backend(
 );
 
 const fn backend(name: &'static str, help: &'static str) -> Backend {
-    Backend {
-        name,
-        kind: MountKind::Auth,
-        version: None,
-        built_in: false,
-        help,
-        endpoints: ENDPOINTS,
-        no_such_path: NO_SUCH_PATH,
-        logins: Some(LoginSupport {
+    Backend::new(name, MountKind::Auth, help, ENDPOINTS)
+        .with_logins(LoginSupport {
             case_insensitive: false,
             refusal: LOGIN_DENIED,
             renew: login::renew,
-        }),
-        periodic: Some(oidc::delete_expired),
-        credentials: None,
-        min_cluster_version: ClusterVersion::V4,
-    }
+        })
+        .with_periodic(oidc::delete_expired)
+        .since(ClusterVersion::V4)
 }
 
 const ENDPOINTS: &[Endpoint] = &[
@@ -62,7 +53,7 @@ const ENDPOINTS: &[Endpoint] = &[
         "Read the configuration, without the client secret.",
     ),
     Endpoint {
-        fields: config::FIELDS,
+        fields: config::Config::FIELDS,
         unsupported: config::UNSUPPORTED,
         ..Endpoint::new(
             Verb::Write,
@@ -80,9 +71,7 @@ const ENDPOINTS: &[Endpoint] = &[
         "Read a role's bindings and token settings.",
     ),
     Endpoint {
-        fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
-            &role::FIELDS,
-        ),
+        fields: role::Role::FIELDS,
         unsupported: role::UNSUPPORTED,
         exists: Some(role::exists),
         ..Endpoint::new(

@@ -6,137 +6,24 @@ use serde_json::{Map, Value, json};
 use tenure_core::{
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
-    types::{Meta, Ttl},
+    types::Meta,
 };
 
 use super::claims::items;
 use crate::{
-    auth::token_fields::{self, OLD_NUM_USES, TokenFields},
+    auth::token_fields::{self, TokenFields},
     backend::Reply,
+    declare::{Declared, record},
     errors::NOT_FOUND,
-    fields::{Field, FieldKind},
+    fields::Field,
     records::Record,
     request::{Request, Scope},
+    setting::{Parsed, Setting},
     unsupported::Unsupported,
 };
 
 /// The metadata key under which every login records its role.
 pub(super) const ROLE_METADATA_KEY: &str = "role";
-
-const JWT: &str = "jwt";
-const OIDC: &str = "oidc";
-const STRING: &str = "string";
-const GLOB: &str = "glob";
-
-const ROLE_TYPE: Field = Field::new(
-    "role_type",
-    FieldKind::Choice(&[OIDC, JWT]),
-    "\"oidc\" (the default) for logins in a browser, or \"jwt\" for logins with a token.",
-);
-const AUDIENCES: Field = Field::new(
-    "bound_audiences",
-    FieldKind::StringList,
-    "Audiences, one of which the aud claim must contain. A jwt role without them accepts only \
-     tokens that have no audience.",
-)
-.restricts_unless_empty();
-const SUBJECT: Field = Field::new(
-    "bound_subject",
-    FieldKind::Text,
-    "Required value of the sub claim.",
-);
-const BOUND_CLAIMS: Field = Field::new(
-    "bound_claims",
-    FieldKind::Object,
-    "Claims that must all match. Each key is a claim name or a JSON pointer. Each value is a \
-     string, an integer or a boolean, or a list of alternatives.",
-);
-const BOUND_CLAIMS_TYPE: Field = Field::new(
-    "bound_claims_type",
-    FieldKind::Choice(&[STRING, GLOB]),
-    "\"string\" (the default) to compare bound_claims exactly, or \"glob\" to let * match any \
-     text.",
-);
-const USER_CLAIM: Field = Field::new(
-    "user_claim",
-    FieldKind::Text,
-    "Claim whose value names the entity alias. Required.",
-);
-const USER_CLAIM_POINTER: Field = Field::new(
-    "user_claim_json_pointer",
-    FieldKind::Bool,
-    "If true, user_claim can be a JSON pointer.",
-);
-const GROUPS_CLAIM: Field = Field::new(
-    "groups_claim",
-    FieldKind::Text,
-    "Claim name or JSON pointer whose values name the user's group aliases. If set, tokens must \
-     have this claim.",
-);
-const CLAIM_MAPPINGS: Field = Field::new(
-    "claim_mappings",
-    FieldKind::Map,
-    "Claims to copy to the metadata of the token and the entity alias. Each key is a claim name \
-     or a JSON pointer, and each value is a metadata key.",
-);
-const CLOCK_SKEW_LEEWAY: Field = Field::new(
-    "clock_skew_leeway",
-    FieldKind::Duration,
-    "Tolerance for the exp, nbf and iat claims. 0 means 60 seconds, and -1 means none.",
-);
-const EXPIRATION_LEEWAY: Field = Field::new(
-    "expiration_leeway",
-    FieldKind::Duration,
-    "How long a token without an exp claim is valid after nbf or iat. 0 means 150 seconds, and -1 \
-     means no time.",
-);
-const NOT_BEFORE_LEEWAY: Field = Field::new(
-    "not_before_leeway",
-    FieldKind::Duration,
-    "How long a token without nbf and iat claims is valid before exp. 0 means 150 seconds, and -1 \
-     means no time.",
-);
-const REDIRECT_URIS: Field = Field::new(
-    "allowed_redirect_uris",
-    FieldKind::StringList,
-    "Allowed values of redirect_uri. Required for oidc roles. The port of a loopback address is \
-     not compared.",
-);
-const SCOPES: Field = Field::new(
-    "oidc_scopes",
-    FieldKind::StringList,
-    "Scopes to request in addition to openid.",
-);
-const MAX_AGE: Field = Field::new(
-    "max_age",
-    FieldKind::Duration,
-    "Maximum time since the user authenticated at the OIDC provider. If 0, there is no limit.",
-);
-const VERBOSE_LOGGING: Field = Field::new(
-    "verbose_oidc_logging",
-    FieldKind::Bool,
-    "Stored for compatibility. It has no effect, because tokens and claims are never logged.",
-);
-
-pub(super) const FIELDS: [Field; 17] = [
-    ROLE_TYPE,
-    AUDIENCES,
-    SUBJECT,
-    BOUND_CLAIMS,
-    BOUND_CLAIMS_TYPE,
-    USER_CLAIM,
-    USER_CLAIM_POINTER,
-    GROUPS_CLAIM,
-    CLAIM_MAPPINGS,
-    CLOCK_SKEW_LEEWAY,
-    EXPIRATION_LEEWAY,
-    NOT_BEFORE_LEEWAY,
-    REDIRECT_URIS,
-    SCOPES,
-    MAX_AGE,
-    VERBOSE_LOGGING,
-    OLD_NUM_USES,
-];
 
 pub(super) const UNSUPPORTED: &[Unsupported] = &[
     token_fields::ALIAS_METADATA,
@@ -159,46 +46,99 @@ pub(super) const UNSUPPORTED: &[Unsupported] = &[
     Unsupported::ignored(&["poll_interval"]).with_default("0"),
 ];
 
-/// A stored role.
-#[derive(prost::Message)]
-pub(super) struct Role {
-    /// Whether `role_type` is `jwt`.
-    #[prost(bool, tag = "1")]
-    pub is_for_jwt: bool,
-    #[prost(string, repeated, tag = "2")]
-    pub bound_audiences: Vec<String>,
-    #[prost(string, tag = "3")]
-    pub bound_subject: String,
-    /// A JSON object, or empty.
-    #[prost(string, tag = "4")]
-    bound_claims_json: String,
-    /// Whether `bound_claims_type` is `glob`.
-    #[prost(bool, tag = "5")]
-    pub uses_globs: bool,
-    #[prost(string, tag = "6")]
-    pub user_claim: String,
-    #[prost(bool, tag = "7")]
-    pub user_claim_json_pointer: bool,
-    #[prost(string, tag = "8")]
-    pub groups_claim: String,
-    #[prost(btree_map = "string, string", tag = "9")]
-    pub claim_mappings: BTreeMap<String, String>,
-    #[prost(sint64, tag = "10")]
-    pub clock_skew_leeway_s: i64,
-    #[prost(sint64, tag = "11")]
-    pub expiration_leeway_s: i64,
-    #[prost(sint64, tag = "12")]
-    pub not_before_leeway_s: i64,
-    #[prost(string, repeated, tag = "13")]
-    pub redirect_uris: Vec<String>,
-    #[prost(string, repeated, tag = "14")]
-    pub scopes: Vec<String>,
-    #[prost(uint64, tag = "15")]
-    pub max_age_s: u64,
-    #[prost(bool, tag = "16")]
-    verbose_logging: bool,
-    #[prost(message, required, tag = "17")]
-    pub token: TokenFields,
+record! {
+    /// A stored role.
+    pub(super) struct Role {
+        /// "oidc" for logins in a browser, or "jwt" for logins with a token.
+        #[prost(bool, tag = 1)]
+        pub is_for_jwt: bool = Choice(&["oidc", "jwt"]).named("role_type").default(r#""oidc""#),
+            parse(unless_empty);
+        /// Audiences, one of which the aud claim must contain. A jwt role without them accepts only
+        /// tokens that have no audience.
+        #[prost(string, repeated, tag = 2)]
+        pub bound_audiences: Vec<String> = StringList.restricts_unless_empty();
+        /// Required value of the sub claim.
+        #[prost(string, tag = 3)]
+        pub bound_subject: String = Text.restricts();
+        /// Claims that must all match. Each key is a claim name or a JSON pointer. Each value is a
+        /// string, an integer or a boolean, or a list of alternatives.
+        #[prost(string, tag = 4)]
+        bound_claims: String = Object.restricts(), show(null_if_empty);
+        /// "string" to compare bound_claims exactly, or "glob" to let * match any text.
+        #[prost(bool, tag = 5)]
+        pub uses_globs: bool = Choice(&["string", "glob"])
+            .named("bound_claims_type")
+            .default(r#""string""#)
+            .restricts(),
+            parse(unless_empty);
+        /// Claim whose value names the entity alias. Required.
+        #[prost(string, tag = 6)]
+        pub user_claim: String = Text;
+        /// If true, user_claim can be a JSON pointer.
+        #[prost(bool, tag = 7)]
+        pub user_claim_json_pointer: bool = Bool;
+        /// Claim name or JSON pointer whose values name the user's group aliases. If set, tokens
+        /// must have this claim.
+        #[prost(string, tag = 8)]
+        pub groups_claim: String = Text.restricts();
+        /// Claims to copy to the metadata of the token and the entity alias. Each key is a claim
+        /// name or a JSON pointer, and each value is a metadata key.
+        #[prost(btree_map = "string, string", tag = 9)]
+        pub claim_mappings: BTreeMap<String, String> = Map,
+            parse(parse_mappings),
+            show(null_if_empty);
+        /// Tolerance for the exp, nbf and iat claims. 0 means 60 seconds, and -1 means none.
+        #[prost(sint64, tag = 10)]
+        pub clock_skew_leeway: i64 = Duration;
+        /// How long a token without an exp claim is valid after nbf or iat. 0 means 150 seconds,
+        /// and -1 means no time.
+        #[prost(sint64, tag = 11)]
+        pub expiration_leeway: i64 = Duration;
+        /// How long a token without nbf and iat claims is valid before exp. 0 means 150 seconds,
+        /// and -1 means no time.
+        #[prost(sint64, tag = 12)]
+        pub not_before_leeway: i64 = Duration;
+        /// Allowed values of redirect_uri. Required for oidc roles. The port of a loopback address
+        /// is not compared.
+        #[prost(string, repeated, tag = 13)]
+        pub allowed_redirect_uris: Vec<String> = StringList.restricts();
+        /// Scopes to request in addition to openid.
+        #[prost(string, repeated, tag = 14)]
+        pub oidc_scopes: Vec<String> = StringList;
+        /// Maximum time since the user authenticated at the OIDC provider. If 0, there is no limit.
+        #[prost(uint64, tag = 15)]
+        pub max_age: u64 = Duration.restricts();
+        /// Stored for compatibility. It has no effect, because tokens and claims are never logged.
+        #[prost(bool, tag = 16)]
+        verbose_oidc_logging: bool = Bool;
+    }
+    inputs {
+        /// Deprecated name of token_num_uses.
+        num_uses = Number.restricts();
+    }
+    groups {
+        #[prost(message, required, tag = 17)]
+        pub token: TokenFields;
+    }
+}
+
+/// Parses a choice that an empty string leaves unchanged.
+fn unless_empty(request: &Request<'_>, field: &Field) -> Parsed<bool> {
+    let is_empty = request.text(field)?.is_some_and(|text| text.is_empty());
+    Ok(bool::parse(request, field)?.filter(|_| !is_empty))
+}
+
+/// Parses claim mappings. `null` counts as an empty metadata key.
+fn parse_mappings(request: &Request<'_>, field: &Field) -> Parsed<BTreeMap<String, String>> {
+    let entry = |(claim, key): (String, Option<String>)| (claim, key.unwrap_or_default());
+    let mappings = request.map(field)?;
+    Ok(mappings.map(|mappings| mappings.into_iter().map(entry).collect()))
+}
+
+/// Returns an object, or `null` if it is empty, as Vault does.
+fn null_if_empty(object: &impl Setting, field: &Field) -> Value {
+    let object = Some(object.to_json(field)).filter(|object| *object != json!({}));
+    object.unwrap_or_default()
 }
 
 impl Record for Role {
@@ -208,68 +148,11 @@ impl Record for Role {
 impl Role {
     /// Returns `bound_claims`.
     pub fn bound_claims(&self) -> Result<Map<String, Value>, RequestError> {
-        if self.bound_claims_json.is_empty() {
+        if self.bound_claims.is_empty() {
             return Ok(Map::new());
         }
         let table = BackendRows::NAME;
-        serde_json::from_str(&self.bound_claims_json)
-            .map_err(|_| ReadError::Malformed { table }.into())
-    }
-
-    /// Updates the fields that the request contains.
-    fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        for (field, stored, value_if_true) in [
-            (&ROLE_TYPE, &mut self.is_for_jwt, JWT),
-            (&BOUND_CLAIMS_TYPE, &mut self.uses_globs, GLOB),
-        ] {
-            if let Some(choice) = request.text(field)?.filter(|choice| !choice.is_empty()) {
-                *stored = choice == value_if_true;
-            }
-        }
-        for (field, stored) in [
-            (&SUBJECT, &mut self.bound_subject),
-            (&USER_CLAIM, &mut self.user_claim),
-            (&GROUPS_CLAIM, &mut self.groups_claim),
-        ] {
-            if let Some(text) = request.text(field)? {
-                *stored = text;
-            }
-        }
-        for (field, stored) in [
-            (&AUDIENCES, &mut self.bound_audiences),
-            (&REDIRECT_URIS, &mut self.redirect_uris),
-            (&SCOPES, &mut self.scopes),
-        ] {
-            if let Some(list) = request.string_list(field)? {
-                *stored = list;
-            }
-        }
-        for (field, stored) in [
-            (&USER_CLAIM_POINTER, &mut self.user_claim_json_pointer),
-            (&VERBOSE_LOGGING, &mut self.verbose_logging),
-        ] {
-            *stored = request.boolean(field)?.unwrap_or(*stored);
-        }
-        for (field, stored) in [
-            (&CLOCK_SKEW_LEEWAY, &mut self.clock_skew_leeway_s),
-            (&EXPIRATION_LEEWAY, &mut self.expiration_leeway_s),
-            (&NOT_BEFORE_LEEWAY, &mut self.not_before_leeway_s),
-        ] {
-            *stored = signed_seconds(request, field)?.unwrap_or(*stored);
-        }
-        if let Some(age) = request.duration(&MAX_AGE)? {
-            self.max_age_s = age.as_seconds();
-        }
-        if let Some(object) = request.object(&BOUND_CLAIMS)? {
-            self.bound_claims_json = object.to_owned();
-        }
-        if let Some(mappings) = request.map(&CLAIM_MAPPINGS)? {
-            let mappings = mappings.into_iter();
-            let mappings = mappings.map(|(claim, key)| (claim, key.unwrap_or_default()));
-            self.claim_mappings = mappings.collect();
-        }
-        self.token.update_num_uses(request, &OLD_NUM_USES)?;
-        self.token.update(request)
+        serde_json::from_str(&self.bound_claims).map_err(|_| ReadError::Malformed { table }.into())
     }
 
     /// Rejects invalid values and combinations.
@@ -277,33 +160,39 @@ impl Role {
         let invalid =
             |field: Field, problem: &str| Err(RequestError::argument(field.name, problem));
         if self.user_claim.is_empty() {
-            return invalid(USER_CLAIM, "a user claim must be defined on the role");
+            return invalid(
+                Self::FIELD.user_claim,
+                "a user claim must be defined on the role",
+            );
         }
         let Ok(bound_claims) = self.bound_claims() else {
-            return invalid(BOUND_CLAIMS, "must be an object");
+            return invalid(Self::FIELD.bound_claims, "must be an object");
         };
         for value in bound_claims.values() {
             if self.uses_globs && !items(value).iter().all(Value::is_string) {
-                return invalid(BOUND_CLAIMS, "values must be strings if the type is glob");
+                return invalid(
+                    Self::FIELD.bound_claims,
+                    "values must be strings if the type is glob",
+                );
             }
             let is_scalar = |v: &Value| v.is_string() || v.is_boolean() || v.is_i64() || v.is_u64();
             if value.is_null() || !items(value).iter().all(is_scalar) {
                 let problem = "values must be strings, integers, booleans or lists of them; select \
                                a nested claim with a JSON pointer such as /a/b";
-                return invalid(BOUND_CLAIMS, problem);
+                return invalid(Self::FIELD.bound_claims, problem);
             }
         }
         let mut keys = BTreeSet::from([ROLE_METADATA_KEY]);
         if !self.claim_mappings.values().all(|key| keys.insert(key)) {
             let problem = "each metadata key can be used once, and \"role\" is reserved";
-            return invalid(CLAIM_MAPPINGS, problem);
+            return invalid(Self::FIELD.claim_mappings, problem);
         }
         if let Err(error) = Meta::new(keys.iter().map(|key| (key.to_string(), name.to_owned()))) {
-            return invalid(CLAIM_MAPPINGS, &error.to_string());
+            return invalid(Self::FIELD.claim_mappings, &error.to_string());
         }
-        if !self.is_for_jwt && self.redirect_uris.is_empty() {
+        if !self.is_for_jwt && self.allowed_redirect_uris.is_empty() {
             return invalid(
-                REDIRECT_URIS,
+                Self::FIELD.allowed_redirect_uris,
                 "must be set if role_type is oidc or unspecified",
             );
         }
@@ -321,17 +210,6 @@ impl Role {
     }
 }
 
-/// Returns a duration field that may be negative.
-fn signed_seconds(request: &Request<'_>, field: &Field) -> Result<Option<i64>, RequestError> {
-    let seconds = |ttl: Ttl| i64::try_from(ttl.as_seconds()).unwrap_or(i64::MAX);
-    if !request.is_negative(field) {
-        return Ok(request.duration(field)?.map(seconds));
-    }
-    let text = request.text(field)?.unwrap_or_default();
-    let size = text.trim_start_matches('-').parse().map_or(1, seconds);
-    Ok(Some(-size))
-}
-
 /// Returns the role's name in the path. Role names are case-insensitive.
 fn name(scope: &Scope<'_>) -> String {
     scope.segment("name").to_lowercase()
@@ -347,33 +225,9 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(&name(request))?.ok_or(NOT_FOUND)?;
-    let bound_claims = Some(role.bound_claims()?).filter(|claims| !claims.is_empty());
-    let mappings = Some(&role.claim_mappings).filter(|mappings| !mappings.is_empty());
-    let mut data = role.token.to_json();
-    for (field, value) in [
-        (ROLE_TYPE, json!(if role.is_for_jwt { JWT } else { OIDC })),
-        (AUDIENCES, json!(role.bound_audiences)),
-        (SUBJECT, json!(role.bound_subject)),
-        (BOUND_CLAIMS, json!(bound_claims)),
-        (
-            BOUND_CLAIMS_TYPE,
-            json!(if role.uses_globs { GLOB } else { STRING }),
-        ),
-        (USER_CLAIM, json!(role.user_claim)),
-        (USER_CLAIM_POINTER, json!(role.user_claim_json_pointer)),
-        (GROUPS_CLAIM, json!(role.groups_claim)),
-        (CLAIM_MAPPINGS, json!(mappings)),
-        (CLOCK_SKEW_LEEWAY, json!(role.clock_skew_leeway_s)),
-        (EXPIRATION_LEEWAY, json!(role.expiration_leeway_s)),
-        (NOT_BEFORE_LEEWAY, json!(role.not_before_leeway_s)),
-        (REDIRECT_URIS, json!(role.redirect_uris)),
-        (SCOPES, json!(role.scopes)),
-        (MAX_AGE, json!(role.max_age_s)),
-        (VERBOSE_LOGGING, json!(role.verbose_logging)),
-    ] {
-        data[field.name] = value;
-    }
-    Ok(Reply::json(data.to_string()))
+    // Claims that cannot be decoded must not read as if there were none.
+    role.bound_claims()?;
+    Ok(role.to_reply())
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -383,12 +237,13 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
-    let mut role = request.get::<Role>(&name)?.unwrap_or_default();
+    let mut role = request.get(&name)?.unwrap_or_else(Role::with_defaults);
+    role.token.update_num_uses(request, &Role::FIELD.num_uses)?;
     role.update(request)?;
     role.check(&name)?;
     request.put(&name, &role)?;
     let mut reply = Reply::default();
-    if request.boolean(&VERBOSE_LOGGING)? == Some(true) {
+    if request.boolean(&Role::FIELD.verbose_oidc_logging)? == Some(true) {
         let warning = "verbose_oidc_logging has no effect: tokens and claims are never logged";
         reply.warnings.push(warning.to_owned());
     }

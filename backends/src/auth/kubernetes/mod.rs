@@ -14,7 +14,7 @@ use prost::Message;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::{ClusterVersion, Meta},
+    types::Meta,
 };
 use zeroize::Zeroizing;
 
@@ -22,7 +22,8 @@ use self::{claims::ServiceAccount, config::Config, role::Role};
 use crate::{
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
-    errors::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
+    declare::Declared,
+    errors::{LOGIN_DENIED, NOT_CONFIGURED},
     fields::{Field, FieldKind},
     request::Request,
     unsupported::Unsupported,
@@ -43,78 +44,72 @@ const NAMESPACE_SELECTOR: Unsupported = Unsupported::rejected(
 );
 
 /// The auth method.
-pub static BACKEND: Backend = Backend {
-    name: "kubernetes",
-    kind: MountKind::Auth,
-    version: None,
-    built_in: false,
-    help: "Authenticates Kubernetes service accounts. A pod presents its service account \
-         token, which is verified with the Kubernetes cluster. Roles define which service \
-         accounts may log in.",
-    endpoints: &[
-        Endpoint::new(
-            Verb::Read,
+pub static BACKEND: Backend = Backend::new(
+    "kubernetes",
+    MountKind::Auth,
+    "Authenticates Kubernetes service accounts. A pod presents its service account \
+     token, which is verified with the Kubernetes cluster. Roles define which service \
+     accounts may log in.",
+    ENDPOINTS,
+)
+.with_logins(LoginSupport {
+    case_insensitive: false,
+    refusal: LOGIN_DENIED,
+    renew,
+});
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(
+        Verb::Read,
+        "config",
+        config::read,
+        "Read the Kubernetes configuration.",
+    ),
+    Endpoint {
+        fields: Config::FIELDS,
+        unsupported: &[ANNOTATIONS],
+        ..Endpoint::new(
+            Verb::Write,
             "config",
-            config::read,
-            "Read the Kubernetes configuration.",
-        ),
-        Endpoint {
-            fields: config::FIELDS,
-            unsupported: &[ANNOTATIONS],
-            ..Endpoint::new(
-                Verb::Write,
-                "config",
-                config::write,
-                "Replace the Kubernetes configuration. Omitted fields are reset to their \
-                 defaults.",
-            )
-        },
-        Endpoint::new(Verb::List, "role", role::list, "List all roles."),
-        Endpoint::new(
-            Verb::Read,
+            config::write,
+            "Replace the Kubernetes configuration. Omitted fields are reset to their \
+             defaults.",
+        )
+    },
+    Endpoint::new(Verb::List, "role", role::list, "List all roles."),
+    Endpoint::new(
+        Verb::Read,
+        "role/{name}",
+        role::read,
+        "Read a role's bindings and token settings.",
+    ),
+    Endpoint {
+        fields: Role::FIELDS,
+        exists: Some(role::exists),
+        unsupported: &[
+            NAMESPACE_SELECTOR,
+            token_fields::ALIAS_METADATA,
+            token_fields::STRICTLY_BIND_IP,
+        ],
+        ..Endpoint::new(
+            Verb::Write,
             "role/{name}",
-            role::read,
-            "Read a role's bindings and token settings.",
-        ),
-        Endpoint {
-            fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
-                &role::FIELDS,
-            ),
-            exists: Some(role::exists),
-            unsupported: &[
-                NAMESPACE_SELECTOR,
-                token_fields::ALIAS_METADATA,
-                token_fields::STRICTLY_BIND_IP,
-            ],
-            ..Endpoint::new(
-                Verb::Write,
-                "role/{name}",
-                role::write,
-                "Create or update a role. Omitted fields keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "role/{name}",
-            role::delete,
-            "Delete a role. Its tokens can no longer be renewed.",
-        ),
-        Endpoint {
-            fields: &[ROLE, JWT],
-            caller: EndpointAuth::Unauthenticated,
-            ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: Some(LoginSupport {
-        case_insensitive: false,
-        refusal: LOGIN_DENIED,
-        renew,
-    }),
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            role::write,
+            "Create or update a role. Omitted fields keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "role/{name}",
+        role::delete,
+        "Delete a role. Its tokens can no longer be renewed.",
+    ),
+    Endpoint {
+        fields: &[ROLE, JWT],
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
+    },
+];
 
 /// The data stored with a token for renewal. The service account token may expire long before a
 /// renewal.

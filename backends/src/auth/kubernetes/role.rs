@@ -1,60 +1,46 @@
 //! Kubernetes auth roles: the service accounts that may log in, and their token settings.
 
-use serde_json::json;
 use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::claims::ServiceAccount;
 use crate::{
-    auth::token_fields::{OLD_NUM_USES, TokenFields},
+    auth::token_fields::TokenFields,
     backend::Reply,
+    declare::{Declared, record},
     errors::{LOGIN_DENIED, NOT_FOUND},
-    fields::{Field, FieldKind},
     records::Record,
     request::{Request, Scope},
 };
 
-const NAMES: Field = Field::new(
-    "bound_service_account_names",
-    FieldKind::StringList,
-    "Names of the service accounts that may log in. * is a wildcard; a single * allows all names.",
-);
-const NAMESPACES: Field = Field::new(
-    "bound_service_account_namespaces",
-    FieldKind::StringList,
-    "Namespaces of the service accounts that may log in. * is a wildcard; a single * allows \
-     all namespaces.",
-);
-const AUDIENCE: Field = Field::new(
-    "audience",
-    FieldKind::Text,
-    "Audience that service account tokens must have. If empty, any audience is accepted.",
-);
-const BY_UID: &str = "serviceaccount_uid";
-const BY_NAME: &str = "serviceaccount_name";
-const ALIAS: Field = Field::new(
-    "alias_name_source",
-    FieldKind::Choice(&[BY_UID, BY_NAME]),
-    "Source of the entity alias name: \"serviceaccount_uid\" (the default), or \
-     \"serviceaccount_name\" for <namespace>/<name>, which stays the same if the account is \
-     recreated.",
-);
-
-pub(super) const FIELDS: [Field; 5] = [NAMES, NAMESPACES, AUDIENCE, ALIAS, OLD_NUM_USES];
-
-/// A stored role.
-#[derive(prost::Message)]
-pub(super) struct Role {
-    #[prost(string, repeated, tag = "1")]
-    names: Vec<String>,
-    #[prost(string, repeated, tag = "2")]
-    namespaces: Vec<String>,
-    #[prost(string, tag = "3")]
-    pub audience: String,
-    /// Whether the entity alias is `namespace/name` instead of the UID.
-    #[prost(bool, tag = "4")]
-    pub alias_by_name: bool,
-    #[prost(message, required, tag = "5")]
-    pub token: TokenFields,
+record! {
+    /// A stored role.
+    pub(super) struct Role {
+        /// Names of the service accounts that may log in. * is a wildcard; a single * allows all
+        /// names.
+        #[prost(string, repeated, tag = 1)]
+        names: Vec<String> = StringList.named("bound_service_account_names").restricts();
+        /// Namespaces of the service accounts that may log in. * is a wildcard; a single * allows
+        /// all namespaces.
+        #[prost(string, repeated, tag = 2)]
+        namespaces: Vec<String> = StringList.named("bound_service_account_namespaces").restricts();
+        /// Audience that service account tokens must have. If empty, any audience is accepted.
+        #[prost(string, tag = 3)]
+        pub audience: String = Text.restricts(), omit_if_empty();
+        /// Source of the entity alias name: "serviceaccount_uid", or "serviceaccount_name" for
+        /// <namespace>/<name>, which stays the same if the account is recreated.
+        #[prost(bool, tag = 4)]
+        pub alias_by_name: bool = Choice(&["serviceaccount_uid", "serviceaccount_name"])
+            .named("alias_name_source")
+            .default(r#""serviceaccount_uid""#);
+    }
+    inputs {
+        /// Deprecated name of token_num_uses.
+        num_uses = Number.restricts();
+    }
+    groups {
+        #[prost(message, required, tag = 5)]
+        pub token: TokenFields;
+    }
 }
 
 impl Record for Role {
@@ -105,17 +91,7 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(&name(request))?.ok_or(NOT_FOUND)?;
-    let mut data = role.token.to_json();
-    data[NAMES.name] = json!(role.names);
-    data[NAMESPACES.name] = json!(role.namespaces);
-    data[ALIAS.name] = json!(match role.alias_by_name {
-        true => BY_NAME,
-        false => BY_UID,
-    });
-    if !role.audience.is_empty() {
-        data[AUDIENCE.name] = json!(role.audience);
-    }
-    Ok(Reply::json(data.to_string()))
+    Ok(role.to_reply())
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -125,14 +101,13 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
-    let mut role = request.get::<Role>(&name)?.unwrap_or_default();
+    let mut role = request.get(&name)?.unwrap_or_else(Role::with_defaults);
+    role.token.update_num_uses(request, &Role::FIELD.num_uses)?;
+    role.update(request)?;
     for (field, stored) in [
-        (&NAMES, &mut role.names),
-        (&NAMESPACES, &mut role.namespaces),
+        (Role::FIELD.names, &role.names),
+        (Role::FIELD.namespaces, &role.namespaces),
     ] {
-        if let Some(names) = request.string_list(field)? {
-            *stored = names;
-        }
         let problem = match stored.len() {
             0 => "this field is required; use * to allow all",
             2.. if stored.iter().any(|name| name == "*") => {
@@ -142,14 +117,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         };
         return Err(RequestError::argument(field.name, problem));
     }
-    if let Some(audience) = request.text(&AUDIENCE)? {
-        role.audience = audience;
-    }
-    if let Some(source) = request.text(&ALIAS)? {
-        role.alias_by_name = source == BY_NAME;
-    }
-    role.token.update_num_uses(request, &OLD_NUM_USES)?;
-    role.token.update(request)?;
     request.put(&name, &role)?;
     Ok(Reply::default())
 }

@@ -8,102 +8,99 @@ mod tests;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::{ClusterVersion, Meta, Secret},
+    types::{Meta, Secret},
 };
 
 use self::password::PasswordHash;
 use crate::{
     auth::token_fields::{self, TokenFields},
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
-    errors::{NO_SUCH_PATH, NOT_FOUND, wrong_credentials},
-    fields::{Field, FieldKind},
+    declare::{Declared, record},
+    errors::{NOT_FOUND, wrong_credentials},
+    fields::Field,
     records::Record,
     request::{Request, Scope},
     unsupported::Unsupported,
 };
 
-const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.").secret();
+const PASSWORD: Field = User::FIELD.password;
 const PASSWORD_HASH: Unsupported = Unsupported::rejected(
     &["password_hash"],
     "bcrypt hashes cannot be imported; send password instead",
 );
 
 /// The auth method.
-pub static BACKEND: Backend = Backend {
-    name: "userpass",
-    kind: MountKind::Auth,
-    version: None,
-    built_in: false,
-    help: "Authenticates users with a username and password. Usernames are case-insensitive. \
-         After five consecutive failed logins, a user is locked out for 15 minutes, or until \
-         unlocked or given a new password; `user_lockout_config` changes this.",
-    endpoints: &[
-        Endpoint::new(Verb::List, "users", list, "List all users."),
-        Endpoint::new(
-            Verb::Read,
+pub static BACKEND: Backend = Backend::new(
+    "userpass",
+    MountKind::Auth,
+    "Authenticates users with a username and password. Usernames are case-insensitive. \
+     After five consecutive failed logins, a user is locked out for 15 minutes, or until \
+     unlocked or given a new password; `user_lockout_config` changes this.",
+    ENDPOINTS,
+)
+.with_logins(LOGINS);
+
+const ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new(Verb::List, "users", list, "List all users."),
+    Endpoint::new(
+        Verb::Read,
+        "users/{name}",
+        read,
+        "Read a user's token settings.",
+    ),
+    Endpoint {
+        fields: User::FIELDS,
+        unsupported: &[
+            PASSWORD_HASH,
+            token_fields::ALIAS_METADATA,
+            token_fields::STRICTLY_BIND_IP,
+        ],
+        exists: Some(exists),
+        ..Endpoint::new(
+            Verb::Write,
             "users/{name}",
-            read,
-            "Read a user's token settings.",
-        ),
-        Endpoint {
-            fields: &token_fields::appended_to::<{ 1 + token_fields::COUNT }>(&[PASSWORD]),
-            unsupported: &[
-                PASSWORD_HASH,
-                token_fields::ALIAS_METADATA,
-                token_fields::STRICTLY_BIND_IP,
-            ],
-            exists: Some(exists),
-            ..Endpoint::new(
-                Verb::Write,
-                "users/{name}",
-                write,
-                "Create or update a user. A new user requires a password. Omitted fields \
-                 keep their values.",
-            )
-        },
-        Endpoint::new(
-            Verb::Delete,
-            "users/{name}",
-            delete,
-            "Delete a user. The user's tokens can no longer be renewed.",
-        ),
-        Endpoint {
-            fields: &[PASSWORD.required()],
-            unsupported: &[PASSWORD_HASH],
-            ..Endpoint::new(
-                Verb::Write,
-                "users/{name}/password",
-                write_password,
-                "Change a user's password.",
-            )
-        },
-        Endpoint {
-            fields: &token_fields::POLICIES,
-            ..Endpoint::new(
-                Verb::Write,
-                "users/{name}/policies",
-                write_policies,
-                "Change a user's policies. Tokens with different policies can no longer be \
-                 renewed.",
-            )
-        },
-        Endpoint {
-            fields: &[PASSWORD.required()],
-            caller: EndpointAuth::Unauthenticated,
-            ..Endpoint::new(
-                Verb::Write,
-                "login/{name}",
-                log_in,
-                "Log in and receive a token.",
-            )
-        },
-    ],
-    no_such_path: NO_SUCH_PATH,
-    logins: Some(LOGINS),
-    periodic: None,
-    credentials: None,
-    min_cluster_version: ClusterVersion::V1,
-};
+            write,
+            "Create or update a user. A new user requires a password. Omitted fields \
+             keep their values.",
+        )
+    },
+    Endpoint::new(
+        Verb::Delete,
+        "users/{name}",
+        delete,
+        "Delete a user. The user's tokens can no longer be renewed.",
+    ),
+    Endpoint {
+        fields: &[PASSWORD.required()],
+        unsupported: &[PASSWORD_HASH],
+        ..Endpoint::new(
+            Verb::Write,
+            "users/{name}/password",
+            write_password,
+            "Change a user's password.",
+        )
+    },
+    Endpoint {
+        fields: &[TokenFields::FIELD.token_policies],
+        ..Endpoint::new(
+            Verb::Write,
+            "users/{name}/policies",
+            write_policies,
+            "Change a user's policies. Tokens with different policies can no longer be \
+             renewed.",
+        )
+    },
+    Endpoint {
+        fields: &[PASSWORD.required()],
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Write,
+            "login/{name}",
+            log_in,
+            "Log in and receive a token.",
+        )
+    },
+];
 
 const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: true,
@@ -111,15 +108,22 @@ const LOGINS: LoginSupport = LoginSupport {
     refusal: wrong_credentials("invalid username or password"),
 };
 
-/// A stored user.
-#[derive(prost::Message)]
-#[prost(skip_debug)]
-struct User {
-    /// If `None`, every password is rejected.
-    #[prost(message, optional, tag = "1")]
-    password: Option<PasswordHash>,
-    #[prost(message, required, tag = "2")]
-    token: TokenFields,
+record! {
+    /// A stored user.
+    struct User {}
+    inputs {
+        /// The user's password.
+        password = Text.secret().write_only();
+    }
+    groups {
+        #[prost(message, required, tag = 2)]
+        token: TokenFields;
+    }
+    internal {
+        /// If `None`, every password is rejected.
+        #[prost(message, optional, tag = 1)]
+        password: Option<PasswordHash>;
+    }
 }
 
 impl Record for User {
@@ -154,7 +158,7 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let user = find(request)?.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(user.token.to_json().to_string()))
+    Ok(user.to_reply())
 }
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -167,8 +171,8 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if found.is_none() && password.is_none() {
         return Err(no_password());
     }
-    let mut user = found.unwrap_or_default();
-    user.token.update(request)?;
+    let mut user = found.unwrap_or_else(User::with_defaults);
+    user.update(request)?;
     // Hash last, so that errors in other fields are reported before the slow computation.
     if let Some(password) = password {
         user.password = Some(PasswordHash::new(request, &password)?);

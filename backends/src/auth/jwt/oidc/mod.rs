@@ -135,7 +135,7 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
     let redirect_uri = non_empty(request, &REDIRECT_URI)?;
     let redirect_uri = redirect_uri
         .ok_or_else(|| RequestError::argument(REDIRECT_URI.name, "this field is required"))?;
-    let mut allowed_uris = role.redirect_uris.iter();
+    let mut allowed_uris = role.allowed_redirect_uris.iter();
     if !allowed_uris.any(|allowed| is_same_redirect(allowed, &redirect_uri)) {
         // Vault's clients recognize this case by the empty URL.
         return Ok(Reply {
@@ -153,13 +153,13 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
 }
 
 fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> String {
-    let scopes = role.scopes.iter().map(String::as_str);
+    let scopes = role.oidc_scopes.iter().map(String::as_str);
     let scopes = std::iter::once("openid").chain(scopes.filter(|scope| *scope != "openid"));
     let scope = scopes.collect::<Vec<_>>().join(" ");
     let challenge = digest(&SHA256, state.code_verifier(config).as_bytes());
     let challenge = URL_SAFE_NO_PAD.encode(challenge);
     let (nonce, parameter) = (state.nonce(config), state.to_parameter(config));
-    let max_age = role.max_age_s.to_string();
+    let max_age = role.max_age.to_string();
     let mut parameters = vec![
         ("client_id", config.client_id.as_str()),
         ("redirect_uri", state.redirect_uri.as_str()),
@@ -178,7 +178,7 @@ fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> Stri
     if config.uses_form_post() {
         parameters.push(("response_mode", "form_post"));
     }
-    if role.max_age_s > 0 {
+    if role.max_age > 0 {
         parameters.push(("max_age", max_age.as_str()));
     }
     encode_parameters(&parameters)
