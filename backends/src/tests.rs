@@ -1,6 +1,9 @@
 //! Tests that run against the endpoint tables of all backends. They cover backend logic only; the
 //! server's tests cover standbys, sealed nodes, gRPC and HTTP.
 
+mod declarations;
+mod record;
+
 use std::collections::BTreeSet;
 
 use tenure_core::{
@@ -163,9 +166,9 @@ fn tables_are_well_formed() {
                     "{name} {path}: this verb takes no fields"
                 );
             }
-            let names: BTreeSet<_> = endpoint.fields.iter().map(|field| field.name).collect();
-            assert_eq!(names.len(), endpoint.fields.len(), "{name} {path}");
-            for field in endpoint.fields {
+            let mut names = BTreeSet::new();
+            for field in endpoint.fields.iter().flat_map(Field::spellings) {
+                assert!(names.insert(field.name), "{name} {path}: {}", field.name);
                 is_sentence(field.help);
             }
             if endpoint.caller == EndpointAuth::Unauthenticated {
@@ -194,7 +197,7 @@ fn tables_are_well_formed() {
             for endpoint in backend.endpoints_at(path) {
                 let verb = format!("{}: ", endpoint.verb.name());
                 assert!(help.contains(&verb), "{name} {path}");
-                let fields = endpoint.fields.iter();
+                let fields = endpoint.fields.iter().flat_map(Field::spellings);
                 fields.for_each(|field| assert!(help.contains(field.name), "{name} {path}"));
             }
         }
@@ -297,9 +300,12 @@ fn missing_or_invalid_field_is_rejected_by_name() {
             if field.required {
                 rejected(field, &data);
             }
-            for value in invalid_values(field) {
-                data[field.name] = value;
-                rejected(field, &data);
+            for spelling in field.spellings() {
+                for value in invalid_values(field) {
+                    data[spelling.name] = value;
+                    rejected(&spelling, &data);
+                }
+                data[spelling.name] = valid_value(field);
             }
         }
     });

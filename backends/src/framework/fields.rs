@@ -20,7 +20,7 @@ pub struct Field {
     pub default: Option<&'static str>,
     /// Older names that are still accepted.
     pub legacy_names: &'static [&'static str],
-    /// Whether the value is stored but never returned.
+    /// Whether the value is stored, but a read of the same path does not return it.
     pub write_only: bool,
     /// Whether the value limits who is admitted or what is granted, so that ignoring it would allow
     /// more than the operator intended.
@@ -146,6 +146,11 @@ impl Field {
         std::iter::once(field).chain(legacy)
     }
 
+    /// Returns whether the field is a list that rejects a value with only blank entries.
+    pub fn rejects_blank_entries(&self) -> bool {
+        self.blanks != BlankEntries::Dropped
+    }
+
     /// Marks the field as required.
     pub const fn required(self) -> Self {
         Self {
@@ -178,7 +183,7 @@ impl Field {
         }
     }
 
-    /// Marks the field as stored but never returned.
+    /// Marks the field as stored, but left out of read responses.
     pub const fn write_only(self) -> Self {
         Self {
             write_only: true,
@@ -196,7 +201,8 @@ impl Field {
         }
     }
 
-    /// Marks the field as one that restricts access.
+    /// Marks the field as one that restricts access. For a list of strings, this also declares that
+    /// an empty list allows nothing; otherwise use [`Self::restricts_unless_empty`].
     pub const fn restricts(self) -> Self {
         Self {
             restricts: true,

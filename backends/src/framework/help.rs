@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use tenure_core::types::ClusterVersion;
+
 use super::{
     backend::{Backend, Endpoint, Verb},
     fields::{Field, FieldKind},
@@ -43,6 +45,29 @@ impl FieldKind {
     }
 }
 
+impl Field {
+    /// Returns the help, followed by the default, the legacy names and the needed cluster version.
+    pub fn description(&self) -> String {
+        let mut text = self.help.to_owned();
+        if let Some(default) = self.default {
+            let _ = write!(text, " Default: `{default}`.");
+        }
+        for name in self.legacy_names {
+            let _ = write!(text, " Deprecated name: `{name}`.");
+        }
+        if let Some(version) = released_version(self.min_cluster_version) {
+            let _ = write!(text, " Requires cluster version {version}.");
+        }
+        text
+    }
+}
+
+/// Returns the cluster version that operators need for a feature of `version`, if they need one.
+/// No cluster is at version 2 or 3, because one release added them together with version 4.
+pub fn released_version(version: ClusterVersion) -> Option<ClusterVersion> {
+    (version > ClusterVersion::V1).then(|| version.max(ClusterVersion::V4))
+}
+
 impl Backend {
     /// Returns the backend's description and its paths.
     pub fn help_text(&self) -> String {
@@ -82,12 +107,9 @@ impl Backend {
         if !fields.is_empty() {
             out.push_str("\n## PARAMETERS\n");
         }
-        for Field {
-            name, kind, help, ..
-        } in fields
-        {
-            let _ = write!(out, "\n    {name} ({})\n\n", kind.name());
-            wrap(&mut out, "        ", help);
+        for field in fields {
+            let _ = write!(out, "\n    {} ({})\n\n", field.name, field.kind.name());
+            wrap(&mut out, "        ", &field.description());
         }
         out.push_str("\n## DESCRIPTION\n\n");
         wrap(&mut out, "", self.help);
