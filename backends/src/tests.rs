@@ -2,6 +2,7 @@
 //! server's tests cover standbys, sealed nodes, gRPC and HTTP.
 
 mod declarations;
+mod example_engine;
 mod record;
 
 use std::collections::BTreeSet;
@@ -138,6 +139,14 @@ fn send(
 
 fn is_denied(rejected: &ErrorSummary) -> bool {
     matches!(rejected, Some(("PERMISSION_DENIED" | "SUDO_REQUIRED", _)))
+}
+
+#[test]
+fn the_guide_shows_the_example_engine_as_it_compiles() {
+    let guide = include_str!("../../docs/internals/writing-a-backend.md");
+    assert!(guide.contains(include_str!("tests/example_engine.rs")));
+    let directory = format!("secrets/{}/mod.rs", example_engine::BACKEND.name);
+    assert!(guide.contains(&directory));
 }
 
 #[test]

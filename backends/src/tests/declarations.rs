@@ -176,7 +176,7 @@ fn for_each_example(mut check: impl FnMut(&mut Example<'_>, Value)) {
 
 #[test]
 fn no_restriction_is_lost_in_parsing() {
-    let key = |backend, field: &Field| (mount_type(backend), field.name, field.help);
+    let key = |backend, field: &Field| (mount_type(backend), field.help);
     let restricting = all_fields().filter(|(_, field)| field.restricts);
     let mut untested: BTreeSet<_> = restricting.map(|(one, field)| key(one, field)).collect();
     assert!(untested.len() > 100, "{untested:?}");
@@ -192,7 +192,7 @@ fn no_restriction_is_lost_in_parsing() {
         }
         let unsupported = example.endpoint.unsupported.iter();
         let unsupported = unsupported.flat_map(|fields| fields.names.iter().copied());
-        let unsupported = unsupported.filter(|name| sounds_restricting(name));
+        let unsupported = unsupported.filter(|name| name.starts_with("bound_"));
         cases.extend(unsupported.map(|name| (name, false)));
         for (name, may_become_empty) in cases {
             let mut lost = example.lost_values(name, MISTYPED);
@@ -211,8 +211,8 @@ fn no_restriction_is_lost_in_parsing() {
             }
         }
     });
-    for (mount_type, name, _) in untested {
-        faults.push(format!("{mount_type}: add a write with {name} to EXAMPLES"));
+    for (mount_type, help) in untested {
+        faults.push(format!("{mount_type}: add a write to EXAMPLES for: {help}"));
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

@@ -1,7 +1,7 @@
 //! `config/sts/{account_id}`: the IAM roles that Tenure assumes to look up principals in other AWS
 //! accounts.
 
-use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVersion};
+use tenure_core::{request_error::RequestError, types::ClusterVersion};
 
 use super::principal::Principal;
 use crate::{
@@ -46,7 +46,6 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    cluster_version::require(request.context.view, ClusterVersion::V3, "config/sts")?;
     let account = request.segment(ACCOUNT);
     let mut role = request.get(account)?.unwrap_or_else(StsRole::with_defaults);
     role.update(request)?;
