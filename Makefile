@@ -52,7 +52,7 @@ test-scripts:
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
-	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check && tests/sdk/services --guides'
+	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check && tests/sdk/services --guides && tests/clients/node/run --lint'
 
 # A workspace build enables the features of every crate and test, which hides a missing one.
 test-features:

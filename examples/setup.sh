@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares a dev cluster for the examples, and prints their AppRole credentials as shell commands.
+# Prepares a dev cluster for the Node example, and prints its AppRole credentials as shell commands.
 set -euo pipefail
 {
   tenure secrets enable transit

@@ -1,11 +1,15 @@
 import { readFileSync } from "node:fs";
-import { Channel, ClientOptions, credentials, Metadata } from "@grpc/grpc-js";
-import { AuthServiceClient, LoginAppRoleResponse } from "./tenure/v1/auth";
+import { Channel, ChannelCredentials, ClientOptions, credentials } from "@grpc/grpc-js";
 
-// If a DNS name resolves to all nodes, use "dns:///name:8200" instead.
-const target = "ipv4:" + process.env.TENURE_ADDR!.replaceAll("http://", "");
-// Only for a dev cluster. Otherwise use credentials.createSsl.
-const security = credentials.createInsecure();
+const nodes = process.env.TENURE_ADDR!.split(",").map((address) => new URL(address));
+// Use one DNS name that resolves to all nodes, or their IPv4 addresses. Every node's certificate must
+// be valid for the first address.
+const target = (nodes.length === 1 ? "dns:///" : "ipv4:") + nodes.map((node) => node.host).join(",");
+const caFile = process.env.TENURE_CACERT;
+// Only a dev cluster has no TLS.
+const security = nodes.every((node) => node.protocol === "http:")
+  ? credentials.createInsecure()
+  : credentials.createSsl(caFile ? readFileSync(caFile) : null);
 export const channel = new Channel(target, security, {
   "grpc.service_config": readFileSync("../service_config.json", "utf8"),
   "grpc.keepalive_time_ms": 10_000,
@@ -14,20 +18,11 @@ export const channel = new Channel(target, security, {
 });
 
 /** Creates a service's client on the shared channel. */
-export function connect<C>(Client: new (target: string, security: any, options: ClientOptions) => C): C {
+export function connect<C>(Client: new (target: string, security: ChannelCredentials, options: ClientOptions) => C): C {
   return new Client(target, security, { channelOverride: channel });
 }
 
 /** Starts a unary call, and returns its response as a promise. */
 export function call<R>(start: (done: (error: Error | null, response: R) => void) => unknown): Promise<R> {
   return new Promise((resolve, reject) => start((error, response) => (error ? reject(error) : resolve(response))));
-}
-
-/** Logs in, and returns metadata that holds the token. */
-export async function logIn(): Promise<Metadata> {
-  const request = { roleId: process.env.ROLE_ID, secretId: process.env.SECRET_ID };
-  const login = await call<LoginAppRoleResponse>((done) => connect(AuthServiceClient).loginAppRole(request, done));
-  const metadata = new Metadata();
-  metadata.set("authorization", `Bearer ${login.auth?.clientToken}`);
-  return metadata;
 }

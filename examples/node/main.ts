@@ -1,21 +1,29 @@
-// Logs in, writes and reads a secret, and encrypts and decrypts a message.
+// Logs in, writes and reads a secret, encrypts and decrypts a message, and then follows the secret.
 import { randomUUID } from "node:crypto";
-import { call, channel, connect, logIn } from "./connect";
+import { call, channel, connect } from "./connect";
+import { Session } from "./session";
 import { GetSecretResponse, KvServiceClient } from "./tenure/v1/kv";
 import { DecryptResponse, EncryptResponse, TransitServiceClient } from "./tenure/v1/transit";
+import { watch } from "./watch";
 
 async function main() {
-  const token = await logIn();
+  const session = await Session.start();
 
   const [kv, path] = [connect(KvServiceClient), "example/node"];
-  await call((done) => kv.putSecret({ path, data: { password: "abc" }, requestId: randomUUID() }, token, done));
-  const { secret } = await call<GetSecretResponse>((done) => kv.getSecret({ path }, token, done));
+  await call((done) => kv.putSecret({ path, data: { password: "abc" }, requestId: randomUUID() }, session.token, done));
+  const { secret } = await call<GetSecretResponse>((done) => kv.getSecret({ path }, session.token, done));
   console.log(`version ${secret?.version}: ${secret?.data?.password}`);
 
   const [transit, key, plaintext] = [connect(TransitServiceClient), "example", Buffer.from("hello")];
-  const { ciphertext } = await call<EncryptResponse>((done) => transit.encrypt({ key, plaintext }, token, done));
-  const decrypted = await call<DecryptResponse>((done) => transit.decrypt({ key, ciphertext }, token, done));
-  console.log(`decrypted: ${decrypted.plaintext}`);
+  const { ciphertext } = await call<EncryptResponse>((done) => transit.encrypt({ key, plaintext }, session.token, done));
+  const decrypted = await call<DecryptResponse>((done) => transit.decrypt({ key, ciphertext }, session.token, done));
+  console.log(`decrypted: ${decrypted.plaintext?.toString()}`);
+
+  for await (const { latest, version, data } of watch(session, "secret", path)) {
+    if (!latest || !data) continue;
+    const { password } = JSON.parse(data.toString()) as { password?: string };
+    console.log(`watched version ${version}: ${password}`);
+  }
 }
 
-main().finally(() => channel.close());
+void main().finally(() => channel.close());

@@ -106,8 +106,10 @@ def main(binary: str, example: str, writer: str) -> None:
             os.environ["TENURE_ADDR"] = ",".join(nodes)
             exports = subprocess.check_output([EXAMPLES / "setup.sh"], text=True)
             os.environ.update(re.findall(r"(\w+)=(\S+)", exports))
-            output = subprocess.check_output(shlex.split(example), text=True, timeout=TIMEOUT_SECONDS)
-            assert output == "version 1: abc\ndecrypted: hello\n", output
+            with spawn(shlex.split(example), home / "example") as process:
+                output = (home / "example").read_text
+                wait_until("the example prints", lambda: output().count("\n") >= 2 or process.poll() is not None)
+                assert output().startswith("version 1: abc\ndecrypted: hello\n"), output()
             check_writer(shlex.split(writer), nodes, unseal_key, home / "versions")
 
 

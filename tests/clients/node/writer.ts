@@ -1,10 +1,11 @@
 // Writes a secret forever through the example's channel, and prints each new version.
 import { randomUUID } from "node:crypto";
-import { call, connect, logIn } from "./connect";
+import { call, connect } from "./connect";
+import { Session } from "./session";
 import { GetSecretResponse, KvServiceClient } from "./tenure/v1/kv";
 
 async function main() {
-  const [token, kv, path] = [await logIn(), connect(KvServiceClient), "example/writer"];
+  const [{ token }, kv, path] = [await Session.start(), connect(KvServiceClient), "example/writer"];
   for (;;) {
     await call((done) => kv.putSecret({ path, json: "{}", requestId: randomUUID() }, token, done));
     const { secret } = await call<GetSecretResponse>((done) => kv.getSecret({ path }, token, done));
@@ -12,4 +13,4 @@ async function main() {
   }
 }
 
-main();
+void main();
