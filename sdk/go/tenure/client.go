@@ -33,7 +33,7 @@ var _ grpc.ClientConnInterface = (*Client)(nil)
 
 // New creates a client. Later options override earlier ones.
 func New(options ...Option) (*Client, error) {
-	settings := settings{timeout: defaultTimeout, log: defaultLogger{}}
+	settings := settings{timeout: defaultTimeout, attemptTimeout: defaultAttemptTimeout, log: defaultLogger{}}
 	for _, option := range options {
 		option(&settings)
 	}

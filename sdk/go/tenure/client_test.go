@@ -66,7 +66,8 @@ func TestAWriteToAnUnreachableClusterIsNotApplied(t *testing.T) {
 func TestAHungNodeIsSkipped(t *testing.T) {
 	t.Parallel()
 	hung, other := newFake(t).on("KvService/GetSecret", script{hang}), newFake(t).on("KvService/GetSecret", secretVersion(1))
-	expect(t, must(newClient(t, hung.address+","+other.address).KV("").Get(ctx, "a")).Version, 1)
+	client := newClient(t, hung.address+","+other.address, withAttemptTimeout(100*time.Millisecond))
+	expect(t, must(client.KV("").Get(ctx, "a")).Version, 1)
 }
 
 func TestCancelingAndClosingInterruptACall(t *testing.T) {

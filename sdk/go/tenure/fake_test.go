@@ -160,8 +160,14 @@ type quiet struct{}
 func (quiet) Debug(string, ...any) {}
 func (quiet) Warn(string, ...any)  {}
 
+func withAttemptTimeout(timeout time.Duration) Option {
+	return func(s *settings) { s.attemptTimeout = timeout }
+}
+
+// newClient returns a client that does not repeat a slow attempt, which would use up a script.
 func newClient(t *testing.T, address string, options ...Option) *Client {
-	client := must(New(append([]Option{WithAddresses(address), WithTimeout(testTimeout), WithLogger(quiet{})}, options...)...))
+	defaults := []Option{WithAddresses(address), WithTimeout(testTimeout), withAttemptTimeout(testTimeout), WithLogger(quiet{})}
+	client := must(New(append(defaults, options...)...))
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }

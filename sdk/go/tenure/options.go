@@ -11,7 +11,10 @@ import (
 	"time"
 )
 
-const defaultTimeout = 10 * time.Second
+const (
+	defaultTimeout        = 10 * time.Second
+	defaultAttemptTimeout = 3 * time.Second
+)
 
 // Option is a setting of [New].
 type Option func(*settings)
@@ -21,6 +24,8 @@ type settings struct {
 	token     Secret
 	timeout   time.Duration
 	log       Logger
+	// attemptTimeout is how long a call first waits for one node before it tries another.
+	attemptTimeout time.Duration
 
 	tls                                   *tls.Config
 	caFile, certFile, keyFile, serverName string

@@ -219,7 +219,7 @@ func (s *Session) logIn(ctx context.Context) (*login, error) {
 	// Start the watch before the token has leases, so that it misses no revocation.
 	tried := make(chan struct{})
 	if l.scope.spawn(func(ctx context.Context) { l.watchRevocations(ctx, info.Accessor, tried) }) {
-		sleep(ctx, attemptTimeout, tried)
+		sleep(ctx, l.client.transport.attemptTimeout, tried)
 	}
 	// Another login would yield another unusable token, so this one counts as failed.
 	if l.life.isRevoked() && time.Since(requestedAt) < ttl {
@@ -246,7 +246,7 @@ func (l *login) watchRevocations(ctx context.Context, accessor string, tried cha
 	defer markTried()
 	watch := l.client.WatchLeases(ctx, &tenurev1.WatchRequest{Accessor: accessor, EndsOnly: true})
 	defer watch.Close()
-	watch.stream.timeout = attemptTimeout
+	watch.stream.timeout = l.client.transport.attemptTimeout
 	for delays := (backoff{firstRetry}); ; {
 		message, err := watch.Next()
 		switch {

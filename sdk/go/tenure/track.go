@@ -57,7 +57,7 @@ func track[T any](ctx context.Context, s *Session, kv KV, path string, read func
 // follow reads the secret after each change, until the watch fails.
 func (t tracker[T]) follow(ctx context.Context, watch *KVWatch, delays *backoff) error {
 	defer watch.Close()
-	watch.stream.timeout = attemptTimeout
+	watch.stream.timeout = watch.stream.client.transport.attemptTimeout
 	for {
 		changes, err := watch.Next()
 		if err != nil {

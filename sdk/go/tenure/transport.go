@@ -16,10 +16,8 @@ import (
 )
 
 const (
-	// attemptTimeout is how long a call first waits for one node before it tries another.
-	attemptTimeout = 3 * time.Second
-	firstBackoff   = 25 * time.Millisecond
-	maxBackoff     = time.Second
+	firstBackoff = 25 * time.Millisecond
+	maxBackoff   = time.Second
 	// maxCallTime is shorter than the time for which the server remembers a request ID.
 	maxCallTime = 9 * time.Minute
 	// drainTime is how long calls can finish on a connection that was replaced.
@@ -134,7 +132,7 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 func (t *transport) retry(ctx context.Context, repeatable bool, send func(context.Context, *node, *grpc.ClientConn) *Error) error {
 	var (
 		first     = int(t.preferred.Load())
-		limit     = attemptTimeout
+		limit     = t.attemptTimeout
 		delays    = backoff{firstBackoff}
 		applied   bool
 		responded bool

@@ -14,8 +14,6 @@ const (
 	trustRefreshInterval = time.Minute
 	// minTrustRefreshInterval limits the reads that peers with unknown certificates can cause.
 	minTrustRefreshInterval = time.Second
-	// trustRefreshWait is how long a handshake waits for a refresh.
-	trustRefreshWait = 5 * time.Second
 )
 
 // trustStore holds the CA certificates of a pki mount. It trusts only issuers whose key the mount
@@ -100,7 +98,8 @@ func (t *trustStore) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) e
 	case t.wanted <- struct{}{}:
 	default:
 	}
-	sleep(t.scope.ctx, trustRefreshWait, done)
+	// The refresh may have to skip a node that hangs.
+	sleep(t.scope.ctx, 2*t.client.transport.attemptTimeout, done)
 	options.Roots = t.roots.Load()
 	if _, err := chain[0].Verify(options); err != nil {
 		return fmt.Errorf("tenure: failed to verify the peer's certificate with the issuers of %s: %w", t.mount, err)
