@@ -52,7 +52,7 @@ test-scripts:
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
-	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check && tests/sdk/services --guides && tests/clients/node/run --lint'
+	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/services --guides && tests/clients/node/run --lint' $(TENURE)
 
 # A workspace build enables the features of every crate and test, which hides a missing one.
 test-features:
@@ -105,7 +105,7 @@ test-sdks: build test-setup #: S=sdks the session scenarios and each guide's ser
 
 test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO
 	export TENURE_TEST_GO="$${TENURE_TEST_GO:-$$(.ci/go-latest)}"; [ -n "$$TENURE_TEST_GO" ] && \
-	  .ci/isolated sh -c 'sdk/go/check && tests/sdk/run "$$0" go' $(TENURE)
+	  .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/run "$$0" go' $(TENURE)
 
 test-migrate: build test-setup #: S=migrate `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
 	tests/migrate/run $(TENURE)
