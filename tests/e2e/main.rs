@@ -3,6 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout, clippy::print_stderr, clippy::indexing_slicing)]
 
+#[macro_use]
+mod failure;
+
 mod agent;
 mod api;
 mod auth;
@@ -29,8 +32,9 @@ use std::time::Duration;
 use tenure_client::Secret;
 use tenure_client::proto::CreateTokenRequest;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
+use crate::failure::{Failure, TestResult};
 use crate::support::http_client;
 
 /// A test that takes longer than this is considered hung.
@@ -44,9 +48,26 @@ fn other_nodes_of(index: usize) -> [usize; 2] {
     [(index + 1) % 3, (index + 2) % 3]
 }
 
-/// Runs one test. `name` labels its output and its directory.
-fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
-    let scenario = Scenario::new(name);
+/// Returns the name of the running test, which the test harness gives to its thread.
+fn test_name() -> String {
+    std::thread::current().name().unwrap_or("e2e").to_owned()
+}
+
+/// Reports that a test cannot run on this machine. That is a failure if `TENURE_TEST_SKIP_NOTHING`
+/// is set, as it is when CI runs as root.
+fn report_skipped(reason: &str) {
+    let report = format!("{}: SKIPPED: {reason}", test_name());
+    assert!(
+        std::env::var_os("TENURE_TEST_SKIP_NOTHING").is_none(),
+        "{report}"
+    );
+    // Write directly, because the test harness captures `eprintln!`.
+    let _ = writeln!(std::io::stderr(), "{report}");
+}
+
+/// Runs one test in a new scenario, which is named after the test.
+fn run(body: impl AsyncFnOnce(&Scenario) -> TestResult) {
+    let scenario = Scenario::new(&test_name());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -56,39 +77,39 @@ fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
         .block_on(async { tokio::time::timeout(TEST_TIMEOUT, body(&scenario)).await });
     match result {
         Ok(Ok(())) => {}
-        Ok(Err(reason)) => scenario.fail(reason),
+        Ok(Err(failure)) => scenario.fail(failure.to_string()),
         Err(_) => scenario.fail(format!("timed out after {TEST_TIMEOUT:?}")),
     }
 }
 
 /// Starts three nodes with the default election timeout, for tests in which the leader changes.
-async fn three_nodes(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn three_nodes(scenario: &Scenario) -> TestResult<ServerCluster> {
     start(scenario, ServerOptions::new(3)?.with_elections()).await
 }
 
 /// Starts three nodes that keep their leader, for tests of replication and forwarding.
-async fn stable_cluster(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn stable_cluster(scenario: &Scenario) -> TestResult<ServerCluster> {
     start(scenario, ServerOptions::new(3)?).await
 }
 
 /// A cluster of one node, for tests whose subject is not replication.
-async fn single_node(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn single_node(scenario: &Scenario) -> TestResult<ServerCluster> {
     start(scenario, ServerOptions::new(1)?).await
 }
 
-async fn start(scenario: &Scenario, options: ServerOptions) -> Outcome<ServerCluster> {
+async fn start(scenario: &Scenario, options: ServerOptions) -> TestResult<ServerCluster> {
     let cluster = ServerCluster::start(scenario.dir(), &scenario.logs(), options).await?;
     write_service_policy(&cluster).await?;
     scenario.log("the cluster is ready");
     Ok(cluster)
 }
 
-async fn write_service_policy(cluster: &ServerCluster) -> Outcome<()> {
-    let written = cluster
+async fn write_service_policy(cluster: &ServerCluster) -> TestResult {
+    cluster
         .client()?
         .write_policy("service", SERVICE_POLICY)
-        .await;
-    written.map(drop).map_err(text)
+        .await?;
+    Ok(())
 }
 
 /// The policy of most test tokens, in addition to `default`. It allows creating child tokens and
@@ -116,7 +137,7 @@ fn seconds(seconds: i64) -> Option<prost_types::Duration> {
 async fn create_token(
     client: &tenure_client::Client,
     request: CreateTokenRequest,
-) -> Outcome<(Secret, String)> {
+) -> TestResult<(Secret, String)> {
     let auth = client
         .create_token(request)
         .await
@@ -124,24 +145,14 @@ async fn create_token(
     Ok((Secret::new(auth.client_token), auth.accessor))
 }
 
-/// Fails with `message` unless `condition` is true.
-fn ensure(condition: bool, message: impl FnOnce() -> String) -> Outcome<()> {
-    if condition { Ok(()) } else { Err(message()) }
-}
-
 /// Runs a command with `input` on standard input, and returns its output.
-fn run_with_input(command: &mut Command, input: &str) -> Outcome<Output> {
+fn run_with_input(command: &mut Command, input: &str) -> TestResult<Output> {
     command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(text)?;
+    let mut child = command.spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
         // A command that does not read its input may already have exited.
         let _ = stdin.write_all(input.as_bytes());
     }
-    child.wait_with_output().map_err(text)
-}
-
-/// Converts an error to a string, for use with `map_err`.
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
+    Ok(child.wait_with_output()?)
 }

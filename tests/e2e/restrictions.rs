@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tenure_client::proto::{Texts, WriteTokenRoleRequest};
-use tenure_tests::server_cluster::Outcome;
 
 use crate::api::request_fields::{DevServer, ROOT};
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 /// The restricting fields that all auth methods share.
 const TOKEN_FIELDS: &str = "token_bound_cidrs bound_cidrs token_num_uses token_max_ttl max_ttl \
@@ -189,7 +188,7 @@ fn mount_of(path: &str) -> String {
 }
 
 /// Mounts every backend, creates the objects named `fixed`, and returns a CA certificate.
-async fn prepare(server: &mut DevServer) -> Outcome<Value> {
+async fn prepare(server: &mut DevServer) -> TestResult<Value> {
     for (group, kinds) in [
         ("auth", "approle aws cert github jwt kubernetes userpass"),
         ("mounts", "aws database pki totp transit"),
@@ -204,7 +203,7 @@ async fn prepare(server: &mut DevServer) -> Outcome<Value> {
         ("auth/userpass/users/fixed", json!({ "password": "p" })),
         ("transit/keys/fixed", json!({})),
     ] {
-        server.grpc_write(path, &body).await.map_err(text)?;
+        server.grpc_write(path, &body).await?;
     }
     let (path, body) = (
         "pki/root/generate/internal",
@@ -221,7 +220,7 @@ struct Writer {
 
 impl Writer {
     /// Returns the object as it reads back, or `None` if the write was rejected as invalid.
-    async fn write(&mut self, pattern: &str, body: &Value) -> Outcome<Option<Value>> {
+    async fn write(&mut self, pattern: &str, body: &Value) -> TestResult<Option<Value>> {
         self.count += 1;
         let name = format!("name{}", self.count);
         let path = pattern.trim_start_matches('!').replace("NAME", &name);
@@ -236,9 +235,7 @@ impl Writer {
             if [400, 501].contains(&response.status) {
                 return Ok(None);
             }
-            ensure(response.status < 300, || {
-                format!("{path}: {}", response.json())
-            })?;
+            ensure!(response.status < 300, "{path}: {}", response.json());
             // A token that lost a restriction has the policies of one that never had it.
             if path == "auth/token/create" {
                 return Ok(Some(response.json()["auth"]["policies"].clone()));
@@ -249,11 +246,16 @@ impl Writer {
         }
         let read = self.server.expect(200, "GET", &path, Value::Null).await?;
         let object = read["data"].to_string().replace(&name, "");
-        serde_json::from_str(&object).map(Some).map_err(text)
+        Ok(serde_json::from_str(&object).map(Some)?)
     }
 
     /// Returns the values of `field` that are accepted, although they are no restriction.
-    async fn lost_values(&mut self, path: &str, base: &Value, field: &str) -> Outcome<Vec<Value>> {
+    async fn lost_values(
+        &mut self,
+        path: &str,
+        base: &Value,
+        field: &str,
+    ) -> TestResult<Vec<Value>> {
         let with = |value: &Value| {
             let mut body = base.clone();
             body[field] = value.clone();
@@ -305,24 +307,22 @@ fn documented_restrictions(document: &Value) -> BTreeSet<(String, String)> {
 
 #[test]
 fn no_restriction_is_lost_in_parsing() {
-    run("restrictions::parsing", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         let certificate = prepare(&mut server).await?.to_string();
         let specification = "sys/internal/specs/openapi";
         let document = (server.expect(200, "GET", specification, Value::Null)).await?;
         let mut unlisted = documented_restrictions(&document);
-        ensure(unlisted.len() > 70, || {
-            format!("too few fields: {unlisted:?}")
-        })?;
+        ensure!(unlisted.len() > 70, "too few fields: {unlisted:?}");
         let mut writer = Writer { server, count: 0 };
         let mut faults = Vec::new();
         for (path, base, fields) in TABLE {
             let base = base.replace("CERT", &certificate);
-            let base: Value = serde_json::from_str(&base).map_err(text)?;
+            let base: Value = serde_json::from_str(&base)?;
             // Otherwise every value would be rejected, whatever its field does with it.
             for _protocol in 0..2 {
                 let written = writer.write(path, &base).await?;
-                ensure(written.is_some(), || format!("{path}: invalid body"))?;
+                ensure!(written.is_some(), "{path}: invalid body");
             }
             for field in fields_of(fields) {
                 let name = field.trim_start_matches('?');
@@ -341,13 +341,14 @@ fn no_restriction_is_lost_in_parsing() {
                 .iter()
                 .map(|(mount, name)| format!("{mount}: add {name} to TABLE")),
         );
-        ensure(faults.is_empty(), || faults.join("\n"))
+        ensure!(faults.is_empty(), "{}", faults.join("\n"));
+        Ok(())
     });
 }
 
 #[test]
 fn blank_entries_are_rejected_only_where_they_would_widen_access() {
-    run("restrictions::blank_entries", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         let certificate = prepare(&mut server).await?;
         // As in Vault, an empty string or list removes a restriction.
@@ -373,9 +374,7 @@ fn blank_entries_are_rejected_only_where_they_would_widen_access() {
             ..Default::default()
         };
         let written = server.grpc.write_token_role(blank).await;
-        ensure(written.is_err(), || {
-            "a blank CIDR block was stored".to_owned()
-        })?;
+        ensure!(written.is_err(), "a blank CIDR block was stored");
         server.cli_as(ROOT, 2, "token role write a -bound-cidrs=,")?;
         server.cli_as(ROOT, 0, "token role write a -bound-cidrs=")?;
 
@@ -383,13 +382,14 @@ fn blank_entries_are_rejected_only_where_they_would_widen_access() {
         (server.expect(204, "POST", "sys/quotas/config", exempt)).await?;
         let config = (server.expect(200, "GET", "sys/quotas/config", Value::Null)).await?;
         let exempt = &config["data"]["rate_limit_exempt_paths"];
-        ensure(*exempt == json!([]), || format!("exempt: {exempt}"))
+        ensure!(*exempt == json!([]), "exempt: {exempt}");
+        Ok(())
     });
 }
 
 #[test]
 fn a_denied_list_entry_is_denied_in_every_spelling() {
-    run("restrictions::denied_entries", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         (server.expect(
             204,
@@ -402,11 +402,7 @@ fn a_denied_list_entry_is_denied_in_every_spelling() {
             policy = "write"
             denied_parameters = { token_policies = ["admin"] token_bound_cidrs = ["0.0.0.0/0"] }
         }"#;
-        server
-            .grpc
-            .write_policy("roles", rule)
-            .await
-            .map_err(text)?;
+        server.grpc.write_policy("roles", rule).await?;
         let body = json!({ "policies": ["roles"] });
         let token = (server.expect(200, "POST", "auth/token/create", body)).await?;
         let token = token["auth"]["client_token"].as_str().unwrap_or_default();

@@ -22,7 +22,7 @@ pub fn scale() -> usize {
         .max(1)
 }
 
-/// Returns whether `TENURE_TEST_SLOW` is set, as it is by `make test-slow`. Tests then assume a quiet
+/// Returns whether `TENURE_TEST_SLOW` is set, as it is by `make suite S=slow`. Tests then assume a quiet
 /// machine: they check their time bounds, and sweeps try every case.
 pub fn is_slow_run() -> bool {
     std::env::var_os("TENURE_TEST_SLOW").is_some()
@@ -67,8 +67,10 @@ impl Scenario {
                 .unwrap_or_default();
             Random::new(now.as_nanos() as u64).below(1 << 48)
         });
+        // Tests create Unix sockets in the directory, and their paths are limited to 108 bytes.
+        let short_name = name.rsplit("::").next().unwrap_or(name);
         let dir = tempfile::Builder::new()
-            .prefix(&format!("tenure-{name}-"))
+            .prefix(&format!("tenure-{short_name:.32}-"))
             .tempdir()
             .expect("failed to create a temporary directory")
             .keep();

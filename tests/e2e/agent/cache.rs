@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tenure_client::{Client, Secret, proto};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use tenure_tests::{Scenario, ports};
 
 use super::auth::{APPROLE, setup_approle};
 use super::{Agent, wait_for_new_content};
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, run, text, three_nodes};
+use crate::{TestResult, run, three_nodes};
 
 const PROXY: &str = r#"
 cache { use_auto_auth_token = true }
@@ -33,7 +33,7 @@ pub(super) struct AgentFixture {
 }
 
 impl AgentFixture {
-    pub async fn new(scenario: &Scenario) -> Outcome<Self> {
+    pub async fn new(scenario: &Scenario) -> TestResult<Self> {
         let cluster = three_nodes(scenario).await?;
         let dir = scenario.dir();
         let role = json!({"token_ttl": "1h", "token_policies": "default,service"});
@@ -51,183 +51,176 @@ impl AgentFixture {
         })
     }
 
-    pub async fn http(&self, token: &str) -> Outcome<Http> {
+    pub async fn http(&self, token: &str) -> TestResult<Http> {
         Http::unix(&self.socket, token).await
     }
 }
 
 /// Checks that the `X-Cache` header is `cache` (hit or miss), and returns the JSON body.
-pub(super) fn expect_cache(cache: &str, response: HttpResponse) -> Outcome<Value> {
+pub(super) fn expect_cache(cache: &str, response: HttpResponse) -> TestResult<Value> {
     let response = response.must_be(200)?;
     let expected = format!("x-cache: {}", cache.to_lowercase());
-    ensure(response.head.contains(&expected), || {
-        format!("{response:?}")
-    })?;
+    ensure!(response.head.contains(&expected), "{response:?}");
     Ok(response.json())
 }
 
 #[test]
 fn leased_responses_are_cached() {
-    run(
-        "agent::cache::leased_responses_are_cached",
-        async |scenario| {
-            let fixture = AgentFixture::new(scenario).await?;
-            let root = fixture.cluster.root().expose().to_owned();
-            let (grant, request) = ("sys/leases/grant/app", r#"{"ttl":"50s"}"#);
+    run(async |scenario| {
+        let fixture = AgentFixture::new(scenario).await?;
+        let root = fixture.cluster.root().expose().to_owned();
+        let (grant, request) = ("sys/leases/grant/app", r#"{"ttl":"50s"}"#);
+        let mut http = fixture.http("").await?;
+        let first = expect_cache("miss", http.request("POST", grant, request).await?)?;
+        let again = http.request("POST", grant, request).await?;
+        ensure!(again.head.contains("age: "), "{again:?}");
+        let again = expect_cache("hit", again)?;
+        ensure!(
+            first["lease_id"] == again["lease_id"] && first["request_id"] == again["request_id"],
+            "{first} {again}"
+        );
+        let remaining_ttl = again["lease_duration"].as_i64().unwrap_or_default();
+        ensure!((1..=50).contains(&remaining_ttl), "{again}");
+        let other = expect_cache(
+            "miss",
+            http.request("POST", grant, r#"{"ttl":"49s"}"#).await?,
+        )?;
+        ensure!(first["lease_id"] != other["lease_id"], "{other}");
+
+        // Identical concurrent requests are coalesced.
+        let requests = (0..20).map(|_| async {
             let mut http = fixture.http("").await?;
-            let first = expect_cache("miss", http.request("POST", grant, request).await?)?;
-            let again = http.request("POST", grant, request).await?;
-            ensure(again.head.contains("age: "), || format!("{again:?}"))?;
-            let again = expect_cache("hit", again)?;
-            ensure(
-                first["lease_id"] == again["lease_id"]
-                    && first["request_id"] == again["request_id"],
-                || format!("{first} {again}"),
-            )?;
-            let remaining_ttl = again["lease_duration"].as_i64().unwrap_or_default();
-            ensure((1..=50).contains(&remaining_ttl), || again.to_string())?;
-            let other = expect_cache(
-                "miss",
-                http.request("POST", grant, r#"{"ttl":"49s"}"#).await?,
-            )?;
-            ensure(first["lease_id"] != other["lease_id"], || other.to_string())?;
+            http.request("POST", "sys/leases/grant/many", "{}")
+                .await?
+                .must_be(200)
+        });
+        for response in join_all(requests).await {
+            response?;
+        }
+        let client = fixture.cluster.client()?;
+        let created = client.count_leases("many").await?;
+        ensure!(created == 1, "{created} leases");
 
-            // Identical concurrent requests are coalesced.
-            let requests = (0..20).map(|_| async {
-                let mut http = fixture.http("").await?;
-                http.request("POST", "sys/leases/grant/many", "{}")
-                    .await?
-                    .must_be(200)
-            });
-            for response in join_all(requests).await {
-                response?;
-            }
-            let client = fixture.cluster.client()?;
-            let created = client.count_leases("many").await.map_err(text)?;
-            ensure(created == 1, || format!("{created} leases"))?;
-
-            // Requests with a token that the agent does not manage are not cached.
-            http.with_token(&root);
-            for _ in 0..2 {
-                expect_cache("miss", http.request("POST", grant, request).await?)?;
-            }
-
-            // Revoking through the agent evicts the entry. Revoking a token also evicts the entries
-            // that it created.
-            let body = json!({"lease_id": first["lease_id"]}).to_string();
-            let revoked = http.request("PUT", "sys/leases/revoke", &body).await?;
-            ensure(revoked.status < 300, || format!("{revoked:?}"))?;
-            http.with_token("");
-            let second = expect_cache("miss", http.request("POST", grant, request).await?)?;
-            let create = http.request("POST", "auth/token/create", r#"{"ttl":"12m"}"#);
-            let child = expect_cache("miss", create.await?)?["auth"]["client_token"].clone();
-            let child = child.as_str().unwrap_or_default().to_owned();
-            http.with_token(&child);
-            let child_lease = expect_cache("miss", http.request("POST", grant, request).await?)?;
-            ensure(child_lease["lease_id"] != second["lease_id"], || {
-                "two tokens shared a cached lease".into()
-            })?;
-            expect_cache("hit", http.request("POST", grant, request).await?)?;
-            let body = json!({ "token": child }).to_string();
-            let revoke = http
-                .with_token(&root)
-                .request("POST", "auth/token/revoke", &body);
-            revoke.await?.must_be(204)?;
-            let gone = http
-                .with_token(&child)
-                .request("POST", grant, request)
-                .await?;
-            gone.must_be(403)?;
-
-            // A revocation that bypasses the agent also evicts the entry.
-            let lease_id = second["lease_id"].as_str().unwrap_or_default();
-            client.revoke_lease(lease_id).await.map_err(text)?;
-            http.with_token("");
-            wait_until("the agent evicts the lease", WAIT_TIMEOUT, async || {
-                let mut http = fixture.http("").await?;
-                let now = http
-                    .request("POST", grant, request)
-                    .await?
-                    .must_be(200)?
-                    .json();
-                ensure(now["lease_id"] != second["lease_id"], || now.to_string())
-            })
-            .await?;
-            let second = expect_cache("hit", http.request("POST", grant, request).await?)?;
-
-            // Clear the entry explicitly.
-            let clear = json!({"type": "lease", "value": second["lease_id"]}).to_string();
-            let cleared = http
-                .with_token("")
-                .send("POST", "/agent/v1/cache-clear", "", &clear);
-            cleared.await?.must_be(200)?;
+        // Requests with a token that the agent does not manage are not cached.
+        http.with_token(&root);
+        for _ in 0..2 {
             expect_cache("miss", http.request("POST", grant, request).await?)?;
+        }
 
-            for message in [
-                "cache: received request: path=/v1/sys/leases/grant/app method=POST",
-                "cache: using auto auth token: path=/v1/sys/leases/grant/app method=POST",
-                "cache.leasecache: forwarding request: path=/v1/sys/leases/grant/app method=POST",
-                "cache.apiproxy: forwarding request: path=/v1/sys/leases/grant/app method=POST",
-                "cache.leasecache: processing lease response: path=/v1/sys/leases/grant/app method=POST",
-                "cache.leasecache: storing response into the cache: path=/v1/sys/leases/grant/app method=POST",
-                "cache.leasecache: returning cached response: path=/v1/sys/leases/grant/app",
-                "cache.leasecache: processing auth response: path=/v1/auth/token/create method=POST",
-                "cache.leasecache: setting parent context: path=/v1/auth/token/create method=POST",
-                "cache.leasecache: triggered caching eviction from revocation request",
-                "cache.leasecache: received cache-clear request: type=lease namespace= value=app/",
-                "cache.leasecache: successfully cleared matching cache entries",
-                "cache.leasecache: context cancelled; stopping renewer: path=/v1/sys/leases/grant/app",
-                "cache: auto-auth token is allowed to be used; configuring inmem sink",
-                "cache.leasecache: storing auto-auth token into the cache",
-                "cache.leasecache: initiating renewal: path=/v1/sys/leases/grant/app method=POST",
-                "cache.leasecache: secret renewed: path=/v1/sys/leases/grant/app",
-            ] {
-                fixture.agent.wait_for_log(message, 1).await?;
-            }
-            let log = fixture.agent.log()?;
-            for secret in [&root, &child, &fixture.token] {
-                ensure(!log.contains(secret.as_str()), || {
-                    "a token is in the log".into()
-                })?;
-            }
-            fixture.agent.stop()
-        },
-    );
+        // Revoking through the agent evicts the entry. Revoking a token also evicts the entries
+        // that it created.
+        let body = json!({"lease_id": first["lease_id"]}).to_string();
+        let revoked = http.request("PUT", "sys/leases/revoke", &body).await?;
+        ensure!(revoked.status < 300, "{revoked:?}");
+        http.with_token("");
+        let second = expect_cache("miss", http.request("POST", grant, request).await?)?;
+        let create = http.request("POST", "auth/token/create", r#"{"ttl":"12m"}"#);
+        let child = expect_cache("miss", create.await?)?["auth"]["client_token"].clone();
+        let child = child.as_str().unwrap_or_default().to_owned();
+        http.with_token(&child);
+        let child_lease = expect_cache("miss", http.request("POST", grant, request).await?)?;
+        ensure!(
+            child_lease["lease_id"] != second["lease_id"],
+            "two tokens shared a cached lease"
+        );
+        expect_cache("hit", http.request("POST", grant, request).await?)?;
+        let body = json!({ "token": child }).to_string();
+        let revoke = http
+            .with_token(&root)
+            .request("POST", "auth/token/revoke", &body);
+        revoke.await?.must_be(204)?;
+        let gone = http
+            .with_token(&child)
+            .request("POST", grant, request)
+            .await?;
+        gone.must_be(403)?;
+
+        // A revocation that bypasses the agent also evicts the entry.
+        let lease_id = second["lease_id"].as_str().unwrap_or_default();
+        client.revoke_lease(lease_id).await?;
+        http.with_token("");
+        wait_until("the agent evicts the lease", WAIT_TIMEOUT, async || {
+            let mut http = fixture.http("").await?;
+            let now = http
+                .request("POST", grant, request)
+                .await?
+                .must_be(200)?
+                .json();
+            ensure!(now["lease_id"] != second["lease_id"], "{now}");
+            Ok(())
+        })
+        .await?;
+        let second = expect_cache("hit", http.request("POST", grant, request).await?)?;
+
+        // Clear the entry explicitly.
+        let clear = json!({"type": "lease", "value": second["lease_id"]}).to_string();
+        let cleared = http
+            .with_token("")
+            .send("POST", "/agent/v1/cache-clear", "", &clear);
+        cleared.await?.must_be(200)?;
+        expect_cache("miss", http.request("POST", grant, request).await?)?;
+
+        for message in [
+            "cache: received request: path=/v1/sys/leases/grant/app method=POST",
+            "cache: using auto auth token: path=/v1/sys/leases/grant/app method=POST",
+            "cache.leasecache: forwarding request: path=/v1/sys/leases/grant/app method=POST",
+            "cache.apiproxy: forwarding request: path=/v1/sys/leases/grant/app method=POST",
+            "cache.leasecache: processing lease response: path=/v1/sys/leases/grant/app method=POST",
+            "cache.leasecache: storing response into the cache: path=/v1/sys/leases/grant/app method=POST",
+            "cache.leasecache: returning cached response: path=/v1/sys/leases/grant/app",
+            "cache.leasecache: processing auth response: path=/v1/auth/token/create method=POST",
+            "cache.leasecache: setting parent context: path=/v1/auth/token/create method=POST",
+            "cache.leasecache: triggered caching eviction from revocation request",
+            "cache.leasecache: received cache-clear request: type=lease namespace= value=app/",
+            "cache.leasecache: successfully cleared matching cache entries",
+            "cache.leasecache: context cancelled; stopping renewer: path=/v1/sys/leases/grant/app",
+            "cache: auto-auth token is allowed to be used; configuring inmem sink",
+            "cache.leasecache: storing auto-auth token into the cache",
+            "cache.leasecache: initiating renewal: path=/v1/sys/leases/grant/app method=POST",
+            "cache.leasecache: secret renewed: path=/v1/sys/leases/grant/app",
+        ] {
+            fixture.agent.wait_for_log(message, 1).await?;
+        }
+        let log = fixture.agent.log()?;
+        for secret in [&root, &child, &fixture.token] {
+            ensure!(!log.contains(secret.as_str()), "a token is in the log");
+        }
+        fixture.agent.stop()
+    });
 }
 
 #[test]
 fn programs_call_the_cluster_through_the_agent() {
-    run("agent::cache::programs", async |scenario| {
+    run(async |scenario| {
         let mut fixture = AgentFixture::new(scenario).await?;
         let health = "/v1/sys/health";
         let mut http = Http::plain(fixture.tcp_address, "").await?;
         let rejected = http.send("GET", health, "", "").await?.must_be(412)?;
         let message = "missing 'x-vault-request' header";
-        ensure(rejected.body.to_lowercase().contains(message), || {
+        ensure!(
+            rejected.body.to_lowercase().contains(message),
+            "{}",
             rejected.body
-        })?;
+        );
         let header = "x-vault-request: true\r\n";
         http.send("GET", health, header, "").await?.must_be(200)?;
 
         // gRPC calls use the agent's token, which is never revealed.
         let client = Client::builder()
             .address(format!("http://{}", fixture.tcp_address))
-            .build()
-            .map_err(text)?;
-        let token_info = client.lookup_self().await.map_err(text)?;
-        ensure(
+            .build()?;
+        let token_info = client.lookup_self().await?;
+        ensure!(
             token_info.id.is_empty() && token_info.path == "auth/approle/login",
-            || format!("{token_info:?}"),
-        )?;
+            "{token_info:?}"
+        );
         let request = || proto::GrantLeaseRequest {
             path: "rpc".into(),
             ..Default::default()
         };
-        let one = client.grant_lease(request()).await.map_err(text)?;
-        let same = client.grant_lease(request()).await.map_err(text)?;
-        ensure(one.lease_id == same.lease_id, || {
-            format!("{one:?} {same:?}")
-        })?;
+        let one = client.grant_lease(request()).await?;
+        let same = client.grant_lease(request()).await?;
+        ensure!(one.lease_id == same.lease_id, "{one:?} {same:?}");
         // No form of HTTP token lookup reveals the agent's token either.
         let mut root = Http::connect(&fixture.cluster, 0, fixture.cluster.root().expose()).await?;
         let policy = r#"path "auth/token/lookup" { capabilities = ["update"] }
@@ -245,26 +238,24 @@ fn programs_call_the_cluster_through_the_agent() {
             let path = format!("/v1/auth/token/{path}");
             let mut http = fixture.http("").await?;
             let response = http.send(method, &path, headers, "").await?.must_be(200)?;
-            ensure(
+            ensure!(
                 response.body.contains("auth/approle/login")
                     && !response.body.contains(&fixture.token),
-                || format!("{method} {path} {headers}: the agent revealed its token"),
-            )?;
+                "{method} {path} {headers}: the agent revealed its token"
+            );
         }
         let rejected = client.read("secret/none", b"").await;
-        ensure(rejected.is_err(), || {
-            "an unauthorized read succeeded".into()
-        })?;
+        ensure!(rejected.is_err(), "an unauthorized read succeeded");
 
         // Streams are relayed.
         let root = Secret::new(fixture.cluster.root().expose());
-        let root_client = client.with_token(root).map_err(text)?;
-        let mut snapshot = root_client.save_snapshot().await.map_err(text)?;
+        let root_client = client.with_token(root)?;
+        let mut snapshot = root_client.save_snapshot().await?;
         let mut bytes = 0;
-        while let Some(chunk) = snapshot.next_chunk().await.map_err(text)? {
+        while let Some(chunk) = snapshot.next_chunk().await? {
             bytes += chunk.as_ref().len();
         }
-        ensure(bytes > 1_000, || format!("{bytes} bytes"))?;
+        ensure!(bytes > 1_000, "{bytes} bytes");
 
         // During a failover, a write succeeds and is applied exactly once.
         let active = fixture.cluster.wait_active().await?;
@@ -275,8 +266,8 @@ fn programs_call_the_cluster_through_the_agent() {
             .await?;
         expect_cache("miss", created)?;
         let live = fixture.cluster.client()?;
-        let created = live.count_leases("survivor").await.map_err(text)?;
-        ensure(created == 1, || format!("{created} leases"))?;
+        let created = live.count_leases("survivor").await?;
+        ensure!(created == 1, "{created} leases");
         fixture.agent.stop()
     });
 }

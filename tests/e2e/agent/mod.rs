@@ -14,11 +14,9 @@ use std::process::{Command, ExitStatus};
 
 use tenure_tests::Process;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, WAIT_TIMEOUT, tenure_binary, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, tenure_binary, wait_until};
 
-use crate::{ensure, text};
+use crate::TestResult;
 
 /// A running agent.
 pub struct Agent {
@@ -32,7 +30,7 @@ impl Agent {
         cluster: &ServerCluster,
         name: &str,
         config: &str,
-    ) -> Outcome<Self> {
+    ) -> TestResult<Self> {
         Self::start_with(scenario, cluster, name, config, |_| {})
     }
 
@@ -43,10 +41,10 @@ impl Agent {
         name: &str,
         config: &str,
         customize: impl FnOnce(&mut Command),
-    ) -> Outcome<Self> {
+    ) -> TestResult<Self> {
         let path = scenario.dir().join(format!("{name}.hcl"));
         let stanza = cluster_stanza(cluster, scenario.dir())?;
-        std::fs::write(&path, format!("{config}\n{stanza}")).map_err(text)?;
+        std::fs::write(&path, format!("{config}\n{stanza}"))?;
         let mut command = tenure_tests::command(tenure_binary()?);
         command
             .arg("agent")
@@ -54,7 +52,7 @@ impl Agent {
             .arg("-log-level=debug")
             .current_dir(scenario.dir());
         customize(&mut command);
-        let process = Process::spawn(command, &scenario.logs(), name).map_err(text)?;
+        let process = Process::spawn(command, &scenario.logs(), name)?;
         Ok(Self { process })
     }
 
@@ -64,45 +62,47 @@ impl Agent {
     }
 
     /// Returns the agent's log so far.
-    pub fn log(&self) -> Outcome<String> {
-        std::fs::read_to_string(self.process.stderr()).map_err(text)
+    pub fn log(&self) -> TestResult<String> {
+        Ok(std::fs::read_to_string(self.process.stderr())?)
     }
 
     /// Waits until the log contains `message` at least `times` times.
-    pub async fn wait_for_log(&self, message: &str, times: usize) -> Outcome<()> {
+    pub async fn wait_for_log(&self, message: &str, times: usize) -> TestResult {
         wait_until(
             &format!("the agent logs {message:?}"),
             WAIT_TIMEOUT,
             async || {
                 let log = self.log()?;
-                ensure(log.matches(message).count() >= times, || log)
+                ensure!(log.matches(message).count() >= times, "{log}");
+                Ok(())
             },
         )
-        .await
+        .await?;
+        Ok(())
     }
 
     /// Waits for the agent to exit.
-    pub fn wait_exit(&mut self) -> Outcome<ExitStatus> {
-        self.process.wait_exit(WAIT_TIMEOUT)
+    pub fn wait_exit(&mut self) -> TestResult<ExitStatus> {
+        Ok(self.process.wait_exit(WAIT_TIMEOUT)?)
     }
 
     /// Sends SIGTERM and checks that the agent exits cleanly.
-    pub fn stop(mut self) -> Outcome<()> {
+    pub fn stop(mut self) -> TestResult {
         self.process.terminate();
         let exit = self.process.wait_exit(WAIT_TIMEOUT)?;
-        ensure(exit.success(), || {
-            format!(
-                "the agent exited with {exit}\n{}",
-                self.process.log_tail(20)
-            )
-        })
+        ensure!(
+            exit.success(),
+            "the agent exited with {exit}\n{}",
+            self.process.log_tail(20)
+        );
+        Ok(())
     }
 }
 
 /// Returns the `vault` stanza for a cluster, and writes its CA certificate to `directory`.
-pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> Outcome<String> {
+pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> TestResult<String> {
     let ca_path = directory.join("agent-ca.pem");
-    std::fs::write(&ca_path, cluster.ca.pem()).map_err(text)?;
+    std::fs::write(&ca_path, cluster.ca.pem())?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
     let (addresses, ca_path) = (addresses.join(","), ca_path.display());
     Ok(format!(
@@ -111,14 +111,14 @@ pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> Outcome<Stri
 }
 
 /// Waits until a file is non-empty and differs from `old`, and returns its contents.
-pub async fn wait_for_new_content(path: &Path, old: &str) -> Outcome<String> {
-    wait_until(
+pub async fn wait_for_new_content(path: &Path, old: &str) -> TestResult<String> {
+    Ok(wait_until(
         &format!("{} is written", path.display()),
         WAIT_TIMEOUT,
         async || {
-            let found = std::fs::read_to_string(path).map_err(text)?;
+            let found = std::fs::read_to_string(path)?;
             match found.is_empty() || found == old {
-                true => Err(format!(
+                true => Err(failure!(
                     "the file is empty or unchanged ({} bytes)",
                     found.len()
                 )),
@@ -126,5 +126,5 @@ pub async fn wait_for_new_content(path: &Path, old: &str) -> Outcome<String> {
             }
         },
     )
-    .await
+    .await?)
 }

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::auth::{APPROLE, setup_approle};
 use super::{Agent, cluster_stanza, wait_for_new_content};
 use crate::http_client::Http;
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 const POLICY: &str = r#"
 path "kv/*" { capabilities = ["read", "list"] }
@@ -17,7 +17,7 @@ path "sys/leases/revoke" { capabilities = ["update"] }
 "#;
 
 /// Starts a cluster with a secret, and a role that lets the agent read it.
-async fn start_cluster_with_secret(scenario: &Scenario) -> Outcome<(ServerCluster, Http)> {
+async fn start_cluster_with_secret(scenario: &Scenario) -> TestResult<(ServerCluster, Http)> {
     let cluster = crate::single_node(scenario).await?;
     let role = json!({"token_ttl": "1h", "token_policies": "default,templates"});
     let mut http = setup_approle(&cluster, scenario.dir(), role).await?;
@@ -33,7 +33,7 @@ async fn start_cluster_with_secret(scenario: &Scenario) -> Outcome<(ServerCluste
     Ok((cluster, http))
 }
 
-async fn write_password(http: &mut Http, password: &str) -> Outcome<()> {
+async fn write_password(http: &mut Http, password: &str) -> TestResult {
     let body = json!({"data": {"password": password}}).to_string();
     let written = http.request("POST", "kv/data/app", &body).await?;
     written.must_be(200).map(|_| ())
@@ -58,7 +58,7 @@ template {
 
 #[test]
 fn files_follow_their_secrets() {
-    run("agent::template::files_follow", async |scenario| {
+    run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
         let dir = scenario.dir();
         let agent = Agent::start(
@@ -69,16 +69,17 @@ fn files_follow_their_secrets() {
         )?;
         let (static_file, leased_file) = (dir.join("out/static"), dir.join("out/leased"));
         let first = wait_for_new_content(&static_file, "").await?;
-        ensure(first == "one", || first)?;
+        ensure!(first == "one", "{first}");
         write_password(&mut http, "two").await?;
         let second = wait_for_new_content(&static_file, "one").await?;
-        ensure(second == "two", || second)?;
+        ensure!(second == "two", "{second}");
         wait_until(
             "the command has run once for each change",
             WAIT_TIMEOUT,
             async || {
-                let seen = std::fs::read_to_string(dir.join("seen")).map_err(text)?;
-                ensure(seen == "onetwo", || seen)
+                let seen = std::fs::read_to_string(dir.join("seen"))?;
+                ensure!(seen == "onetwo", "{seen}");
+                Ok(())
             },
         )
         .await?;
@@ -88,10 +89,10 @@ fn files_follow_their_secrets() {
         let mut service = Http::unix(&dir.join("agent.sock"), "").await?;
         let body = json!({ "lease_id": lease }).to_string();
         let revoked = service.request("PUT", "sys/leases/revoke", &body).await?;
-        ensure(revoked.status < 300, || format!("{revoked:?}"))?;
+        ensure!(revoked.status < 300, "{revoked:?}");
         wait_for_new_content(&leased_file, &lease).await?;
         let log = agent.log()?;
-        ensure(!log.contains("[ERROR]"), || log)?;
+        ensure!(!log.contains("[ERROR]"), "{log}");
         agent.stop()
     });
 }
@@ -109,7 +110,7 @@ exec {
 /// Also checks that the agent exits with the child's exit code.
 #[test]
 fn a_program_gets_secrets_and_signals() {
-    run("agent::template::a_program", async |scenario| {
+    run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
         let config = format!("{APPROLE}{EXEC_CONFIG}");
         let path = |command: &mut std::process::Command| {
@@ -118,39 +119,35 @@ fn a_program_gets_secrets_and_signals() {
         let mut agent = Agent::start_with(scenario, &cluster, "agent", &config, path)?;
         let seen = scenario.dir().join("seen");
         let first = wait_for_new_content(&seen, "").await?;
-        ensure(first == "one\n", || first)?;
+        ensure!(first == "one\n", "{first}");
         write_password(&mut http, "two").await?;
         let second = wait_for_new_content(&seen, "one\n").await?;
-        ensure(second == "one\ntwo\n", || second)?;
+        ensure!(second == "one\ntwo\n", "{second}");
         agent.process().terminate();
         let exit = agent.wait_exit()?;
-        ensure(exit.code() == Some(5), || {
-            format!("the agent exited with {exit}")
-        })
+        ensure!(exit.code() == Some(5), "the agent exited with {exit}");
+        Ok(())
     });
 }
 
 #[test]
 fn init_container_exits_after_rendering() {
-    run(
-        "agent::template::init_container_exits_after",
-        async |scenario| {
-            let (cluster, _http) = start_cluster_with_secret(scenario).await?;
-            let once = "exit_after_auth = true\n";
-            let config = format!("{once}{APPROLE}{FILE_TEMPLATES}");
-            let path = |command: &mut std::process::Command| {
-                command.env("PATH", "/usr/bin:/bin");
-            };
-            let mut agent = Agent::start_with(scenario, &cluster, "agent", &config, path)?;
-            let exit = agent.wait_exit()?;
-            ensure(exit.success(), || format!("the agent exited with {exit}"))?;
-            for file in ["token", "out/static", "out/leased", "seen"] {
-                let path = scenario.dir().join(file);
-                ensure(path.exists(), || format!("{file} was not written"))?;
-            }
-            Ok(())
-        },
-    );
+    run(async |scenario| {
+        let (cluster, _http) = start_cluster_with_secret(scenario).await?;
+        let once = "exit_after_auth = true\n";
+        let config = format!("{once}{APPROLE}{FILE_TEMPLATES}");
+        let path = |command: &mut std::process::Command| {
+            command.env("PATH", "/usr/bin:/bin");
+        };
+        let mut agent = Agent::start_with(scenario, &cluster, "agent", &config, path)?;
+        let exit = agent.wait_exit()?;
+        ensure!(exit.success(), "the agent exited with {exit}");
+        for file in ["token", "out/static", "out/leased", "seen"] {
+            let path = scenario.dir().join(file);
+            ensure!(path.exists(), "{file} was not written");
+        }
+        Ok(())
+    });
 }
 
 const REVOCABLE_TEMPLATES: &str = r#"
@@ -166,72 +163,66 @@ template {
 
 #[test]
 fn external_revocation_rerenders_files() {
-    run(
-        "agent::template::external_revocation_rerenders",
-        async |scenario| {
-            let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
-            let agent = Agent::start(
-                scenario,
-                &cluster,
-                "agent",
-                &format!("{APPROLE}{REVOCABLE_TEMPLATES}"),
-            )?;
-            for (file, path, field) in [
-                ("child", "auth/token/revoke", "token"),
-                ("fixed", "sys/leases/revoke", "lease_id"),
-            ] {
-                let file = scenario.dir().join(file);
-                let old = wait_for_new_content(&file, "").await?;
-                http.request("POST", path, &json!({ field: old }).to_string())
-                    .await?
-                    .must_be(204)?;
-                wait_for_new_content(&file, &old).await?;
-            }
-            agent.stop()
-        },
-    );
+    run(async |scenario| {
+        let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
+        let agent = Agent::start(
+            scenario,
+            &cluster,
+            "agent",
+            &format!("{APPROLE}{REVOCABLE_TEMPLATES}"),
+        )?;
+        for (file, path, field) in [
+            ("child", "auth/token/revoke", "token"),
+            ("fixed", "sys/leases/revoke", "lease_id"),
+        ] {
+            let file = scenario.dir().join(file);
+            let old = wait_for_new_content(&file, "").await?;
+            http.request("POST", path, &json!({ field: old }).to_string())
+                .await?
+                .must_be(204)?;
+            wait_for_new_content(&file, &old).await?;
+        }
+        agent.stop()
+    });
 }
 
 #[test]
 fn sighup_reloads_templates_and_keeps_their_leases() {
-    run(
-        "agent::template::sighup_reloads_templates",
-        async |scenario| {
-            let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
-            let dir = scenario.dir();
-            let mut agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
-            wait_for_new_content(&dir.join("token"), "").await?;
-            let stanzas = cluster_stanza(&cluster, dir)?
-                + APPROLE
-                + "template { source = \"source\"\n destination = \"file\" }";
-            std::fs::write(dir.join("agent.hcl"), stanzas).map_err(text)?;
-            let mut reload = |body: &str| {
-                let source =
-                    r#"{{ with secret "sys/leases/grant/app" "renewable=false" }}SHOWN{{ end }}"#;
-                std::fs::write(dir.join("source"), source.replace("SHOWN", body)).map_err(text)?;
-                agent.process().hang_up();
-                Ok::<_, String>(())
-            };
-            let file = dir.join("file");
-            reload("{{ .LeaseID }}")?;
-            let lease = wait_for_new_content(&file, "").await?;
-            reload("id={{ .LeaseID }}")?;
-            let second = wait_for_new_content(&file, &lease).await?;
-            ensure(second == format!("id={lease}"), || second.clone())?;
+    run(async |scenario| {
+        let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
+        let dir = scenario.dir();
+        let mut agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
+        wait_for_new_content(&dir.join("token"), "").await?;
+        let stanzas = cluster_stanza(&cluster, dir)?
+            + APPROLE
+            + "template { source = \"source\"\n destination = \"file\" }";
+        std::fs::write(dir.join("agent.hcl"), stanzas)?;
+        let mut reload = |body: &str| {
+            let source =
+                r#"{{ with secret "sys/leases/grant/app" "renewable=false" }}SHOWN{{ end }}"#;
+            std::fs::write(dir.join("source"), source.replace("SHOWN", body))?;
+            agent.process().hang_up();
+            TestResult::Ok(())
+        };
+        let file = dir.join("file");
+        reload("{{ .LeaseID }}")?;
+        let lease = wait_for_new_content(&file, "").await?;
+        reload("id={{ .LeaseID }}")?;
+        let second = wait_for_new_content(&file, &lease).await?;
+        ensure!(second == format!("id={lease}"), "{second}");
 
-            reload("{{ if }}")?;
-            agent
-                .wait_for_log(
-                    "failed to reload the templates; keeping the previous ones",
-                    1,
-                )
-                .await?;
-            http.request("POST", &format!("sys/leases/revoke/{lease}"), "")
-                .await?
-                .must_be(204)?;
-            let third = wait_for_new_content(&file, &second).await?;
-            ensure(third.starts_with("id=app/"), || third)?;
-            agent.stop()
-        },
-    );
+        reload("{{ if }}")?;
+        agent
+            .wait_for_log(
+                "failed to reload the templates; keeping the previous ones",
+                1,
+            )
+            .await?;
+        http.request("POST", &format!("sys/leases/revoke/{lease}"), "")
+            .await?
+            .must_be(204)?;
+        let third = wait_for_new_content(&file, &second).await?;
+        ensure!(third.starts_with("id=app/"), "{third}");
+        agent.stop()
+    });
 }

@@ -10,12 +10,12 @@ use std::process::Command;
 use tenure_client::Secret;
 use tenure_tests::moto::{AwsKey, Moto};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
+    ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 use tenure_tests::{Process, Scenario, ensure_installed, ports};
 
 use super::Agent;
-use crate::{ensure, run, run_with_input, start, text};
+use crate::{TestResult, run, run_with_input, start};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/agent");
 const CONFIG: &str = include_str!("../../seeds/agent/vault-agent.hcl");
@@ -24,21 +24,15 @@ const CREATE_TOKEN: &str = "vault token create -ttl=12m";
 
 #[test]
 fn tutorial_works_with_the_tenure_cli() {
-    run(
-        "agent::tutorial::tutorial_works_with_the_tenure",
-        async |scenario| run_tutorial(scenario, &tenure_binary()?).await,
-    );
+    run(async |scenario| run_tutorial(scenario, &tenure_binary()?).await);
 }
 
 #[test]
 fn tutorial_works_with_the_openbao_cli() {
-    run(
-        "agent::tutorial::tutorial_works_with_the_openbao",
-        async |scenario| run_tutorial(scenario, &ensure_installed("bao", &[])?).await,
-    );
+    run(async |scenario| run_tutorial(scenario, &ensure_installed("bao", &[])?).await);
 }
 
-async fn run_tutorial(scenario: &Scenario, program: &Path) -> Outcome<()> {
+async fn run_tutorial(scenario: &Scenario, program: &Path) -> TestResult {
     let moto = Moto::start(&scenario.logs())?;
     let options = ServerOptions {
         tls: false,
@@ -62,39 +56,39 @@ async fn run_tutorial(scenario: &Scenario, program: &Path) -> Outcome<()> {
         .node(standby)?
         .ensure_rejects(&Secret::new(token))
         .await?;
-    ensure(moto.grants_read_access(&key)?, || {
-        "clearing the cache revoked a key".into()
-    })?;
+    ensure!(
+        moto.grants_read_access(&key)?,
+        "clearing the cache revoked a key"
+    );
     scenario.log("step 5: cache entries are evicted");
 
     let cached_lease = table_value(&client.run_line(READ_CREDENTIALS)?, "lease_id")?;
     server.run_line("vault lease revoke -prefix aws/creds/readonly")?;
     wait_until("all IAM users are deleted", WAIT_TIMEOUT, async || {
         let users = moto.users()?;
-        ensure(users.is_empty(), || format!("{users:?}"))
+        ensure!(users.is_empty(), "{users:?}");
+        Ok(())
     })
     .await?;
-    ensure(!moto.grants_read_access(&key)?, || {
-        "the key still works".into()
-    })?;
+    ensure!(!moto.grants_read_access(&key)?, "the key still works");
     // The revocation bypassed the agent, which still evicts the entry.
     client.wait_for_logs(&["evicting index from cache"]).await?;
-    ensure(
+    ensure!(
         table_value(&client.run_line(READ_CREDENTIALS)?, "lease_id")? != cached_lease,
-        || "a revoked key was returned".into(),
-    )?;
+        "a revoked key was returned"
+    );
     scenario.log("step 6: everything is revoked");
 
     let log = client.agent.log()?;
     for secret in [&key.secret, "pAssw0rd", "hvs."] {
-        ensure(!log.contains(secret), || format!("{secret} is in the log"))?;
+        ensure!(!log.contains(secret), "{secret} is in the log");
     }
     client.agent.stop()?;
     check_request_header_is_required(scenario, client.terminal).await
 }
 
 /// Runs step 2 of the tutorial, which configures the auth methods and the AWS secrets engine.
-fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Outcome<()> {
+fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> TestResult {
     server.export_key(&moto.admin);
     server.export("AWS_ENDPOINT_URL", &moto.url());
     server.export("CLIENT_ROLE_ARN", &moto.role);
@@ -116,21 +110,22 @@ fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Out
         "Success! Data written to: aws/config/lease",
         "Success! Data written to: aws/roles/readonly",
     ];
-    ensure(printed.lines().eq(expected), || printed.clone())
+    ensure!(printed.lines().eq(expected), "{printed}");
+    Ok(())
 }
 
 /// Runs the tutorial's section on request forgery protection.
-async fn check_request_header_is_required(scenario: &Scenario, terminal: Terminal) -> Outcome<()> {
+async fn check_request_header_is_required(scenario: &Scenario, terminal: Terminal) -> TestResult {
     let config = CONFIG.replace("tls_disable", "require_request_header");
     let mut client = AgentHost::start(scenario, terminal, "guarded", &config).await?;
     let rejected = client.run_line("curl $VAULT_AGENT_ADDR/v1/aws/creds/readonly")?;
-    ensure(
+    ensure!(
         rejected.contains("missing 'X-Vault-Request' header"),
-        || rejected,
-    )?;
+        "{rejected}"
+    );
     let line = r#"curl --header "X-Vault-Request: true" $VAULT_AGENT_ADDR/v1/aws/creds/readonly"#;
     let response = client.run_line(line)?;
-    ensure(response.contains("access_key"), || response)?;
+    ensure!(response.contains("access_key"), "{response}");
     // The CLIs send the header automatically.
     client.run_line(READ_CREDENTIALS)?;
     client.agent.stop()
@@ -143,9 +138,9 @@ struct Terminal {
 }
 
 impl Terminal {
-    fn open(home: PathBuf, vault: &Path, server: &str) -> Outcome<Self> {
-        std::fs::create_dir_all(&home).map_err(text)?;
-        symlink(vault, home.join("vault")).map_err(text)?;
+    fn open(home: PathBuf, vault: &Path, server: &str) -> TestResult<Self> {
+        std::fs::create_dir_all(&home)?;
+        symlink(vault, home.join("vault"))?;
         let variables = BTreeMap::from([
             ("HOME", home.display().to_string()),
             ("PATH", format!("{}:/usr/bin:/bin", home.display())),
@@ -171,9 +166,9 @@ impl Terminal {
     }
 
     /// Runs a shell command that must succeed, and returns its output.
-    fn run_line(&self, line: &str) -> Outcome<String> {
+    fn run_line(&self, line: &str) -> TestResult<String> {
         let output = run_with_input(self.command("bash").args(["-ec", line]), "")?;
-        ensure(output.status.success(), || format!("$ {line}\n{output:?}"))?;
+        ensure!(output.status.success(), "$ {line}\n{output:?}");
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
@@ -193,16 +188,16 @@ impl AgentHost {
         mut terminal: Terminal,
         name: &str,
         config: &str,
-    ) -> Outcome<Self> {
+    ) -> TestResult<Self> {
         let (address, home) = (ports::free_address(), terminal.variables["HOME"].clone());
         let config = config
             .replace("<home>", &home)
             .replace("<agent>", &address.to_string());
         let config = config.replace("<server>", &terminal.variables["VAULT_ADDR"]);
-        std::fs::write(terminal.home.join("vault-agent.hcl"), config).map_err(text)?;
+        std::fs::write(terminal.home.join("vault-agent.hcl"), config)?;
         let mut command = terminal.command(tenure_binary()?);
         command.args(["agent", "-config=vault-agent.hcl", "-log-level=debug"]);
-        let process = Process::spawn(command, &scenario.logs(), name).map_err(text)?;
+        let process = Process::spawn(command, &scenario.logs(), name)?;
         terminal.variables.remove("VAULT_AGENT_ADDR");
         let mut client = Self {
             terminal,
@@ -240,7 +235,7 @@ impl AgentHost {
     }
 
     /// Runs the first half of step 4. Returns the AWS key and its lease ID.
-    async fn request_aws_credentials(&mut self, moto: &Moto) -> Outcome<(AwsKey, String)> {
+    async fn request_aws_credentials(&mut self, moto: &Moto) -> TestResult<(AwsKey, String)> {
         let output = self.run_line(READ_CREDENTIALS)?;
         ensure_rows(
             &output,
@@ -255,9 +250,7 @@ impl AgentHost {
             secret: table_value(&output, "secret_key")?,
             token: String::new(),
         };
-        ensure(moto.grants_read_access(&key)?, || {
-            "AWS rejects the key".into()
-        })?;
+        ensure!(moto.grants_read_access(&key)?, "AWS rejects the key");
         let request = "path=/v1/aws/creds/readonly method=GET";
         self.wait_for_cache_miss_logs(request, "lease").await?;
         self.wait_for_logs(&[
@@ -275,14 +268,12 @@ impl AgentHost {
             "[DEBUG] cache.leasecache: returning cached response: path=/v1/aws/creds/readonly",
         ])
         .await?;
-        ensure(moto.users()?.len() == 1, || {
-            "a second IAM user was created".into()
-        })?;
+        ensure!(moto.users()?.len() == 1, "a second IAM user was created");
         Ok((key, lease))
     }
 
     /// Runs the second half of step 4. Returns the token that the student created.
-    async fn request_tokens(&mut self) -> Outcome<String> {
+    async fn request_tokens(&mut self) -> TestResult<String> {
         let output = self
             .run_line(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
         ensure_rows(
@@ -322,7 +313,7 @@ impl AgentHost {
     }
 
     /// Runs step 5 of the tutorial, which evicts cache entries by clearing and by revoking them.
-    async fn evict(&mut self, lease: &str, token: &str) -> Outcome<()> {
+    async fn evict(&mut self, lease: &str, token: &str) -> TestResult {
         let post = |data: &str, path: &str| {
             format!("curl --fail --request POST --data '{data}' $VAULT_AGENT_ADDR/{path}")
         };
@@ -357,19 +348,19 @@ impl AgentHost {
         self.run_line("rm .*-token").map(drop)
     }
 
-    fn expect_new_token(&mut self, old: &str) -> Outcome<String> {
+    fn expect_new_token(&mut self, old: &str) -> TestResult<String> {
         let token = table_value(&self.run_line(CREATE_TOKEN)?, "token")?;
-        ensure(token != old, || "the old token is still returned".into())?;
+        ensure!(token != old, "the old token is still returned");
         Ok(token)
     }
 
-    fn run_line(&mut self, line: &str) -> Outcome<String> {
+    fn run_line(&mut self, line: &str) -> TestResult<String> {
         self.log_offset = self.agent.log()?.len();
         self.terminal.run_line(line)
     }
 
     /// Waits until the agent has logged all of `expected` since the last command.
-    async fn wait_for_logs(&self, expected: &[&str]) -> Outcome<()> {
+    async fn wait_for_logs(&self, expected: &[&str]) -> TestResult {
         wait_until(
             "the agent logs what the tutorial shows",
             WAIT_TIMEOUT,
@@ -377,13 +368,14 @@ impl AgentHost {
                 // OpenBao's CLI uses both PUT and POST for writes.
                 let log = self.agent.log()?[self.log_offset..].replace("method=PUT", "method=POST");
                 let missing = expected.iter().find(|line| !log.contains(**line));
-                missing.map_or(Ok(()), |line| Err(format!("{line:?} isn't in\n{log}")))
+                missing.map_or(Ok(()), |line| Err(failure!("{line:?} isn't in\n{log}")))
             },
         )
-        .await
+        .await?;
+        Ok(())
     }
 
-    async fn wait_for_cache_miss_logs(&self, request: &str, kind: &str) -> Outcome<()> {
+    async fn wait_for_cache_miss_logs(&self, request: &str, kind: &str) -> TestResult {
         self.wait_for_logs(&[
             &format!("[INFO]  cache: received request: {request}"),
             &format!("[DEBUG] cache.leasecache: forwarding request: {request}"),
@@ -395,7 +387,7 @@ impl AgentHost {
         .await
     }
 
-    async fn wait_for_eviction_logs(&self, path: &str) -> Outcome<()> {
+    async fn wait_for_eviction_logs(&self, path: &str) -> TestResult {
         self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: successfully cleared matching cache entries",
             &format!("[DEBUG] cache.leasecache: context cancelled; stopping renewer: path={path}"),
@@ -406,17 +398,19 @@ impl AgentHost {
 }
 
 /// Returns the value of a row in a CLI output table.
-fn table_value(table: &str, key: &str) -> Outcome<String> {
+fn table_value(table: &str, key: &str) -> TestResult<String> {
     let mut rows = table.lines().filter_map(|line| line.split_once("  "));
     let found = rows.find(|(name, _)| *name == key);
     let (_, value) = found.ok_or_else(|| format!("there is no {key} in\n{table}"))?;
     Ok(value.trim().to_owned())
 }
 
-fn ensure_rows(table: &str, rows: &[(&str, &str)]) -> Outcome<()> {
+fn ensure_rows(table: &str, rows: &[(&str, &str)]) -> TestResult {
     rows.iter().try_for_each(|(key, value)| {
-        ensure(table_value(table, key)? == *value, || {
-            format!("{key} isn't {value} in\n{table}")
-        })
+        ensure!(
+            table_value(table, key)? == *value,
+            "{key} isn't {value} in\n{table}"
+        );
+        Ok(())
     })
 }

@@ -7,14 +7,13 @@ use serde_json::{Value, json};
 use tenure_client::{Client, proto};
 use tenure_tests::ports;
 use tenure_tests::postgres::{self, Postgres};
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
 
 use super::auth::{APPROLE, setup_approle};
 use super::{Agent, wait_for_new_content};
-use crate::cluster::partition::report_skipped;
 use crate::http_client::Http;
 use crate::operations::backup::{restore, save};
-use crate::{ensure, run, single_node, text, three_nodes};
+use crate::{TestResult, report_skipped, run, single_node, three_nodes};
 
 const NO_POLLING: &str = "template_config { static_secret_render_interval = \"24h\" }\n";
 const WATCHING: &str = "watching the secret for changes";
@@ -40,15 +39,15 @@ fn kv2() -> Value {
     json!({"type": "kv", "options": {"version": "2"}})
 }
 
-async fn post(http: &mut Http, requests: &[(&str, Value)]) -> Outcome<()> {
+async fn post(http: &mut Http, requests: &[(&str, Value)]) -> TestResult {
     for (path, body) in requests {
         let response = http.request("POST", path, &body.to_string()).await?;
-        ensure(response.status < 300, || format!("{path}: {response:?}"))?;
+        ensure!(response.status < 300, "{path}: {response:?}");
     }
     Ok(())
 }
 
-async fn put(client: &Client, mount: &str, value: &str) -> Outcome<()> {
+async fn put(client: &Client, mount: &str, value: &str) -> TestResult {
     wait_until("the secret is written", WAIT_TIMEOUT, async || {
         let request = proto::PutSecretRequest {
             mount: mount.to_owned(),
@@ -58,24 +57,27 @@ async fn put(client: &Client, mount: &str, value: &str) -> Outcome<()> {
         };
         client.put_secret(request).await.map(drop)
     })
-    .await
+    .await?;
+    Ok(())
 }
 
-async fn wait_for_content(path: &Path, expected: &str) -> Outcome<()> {
+async fn wait_for_content(path: &Path, expected: &str) -> TestResult {
     wait_until(
         &format!("the file contains {expected:?}"),
         WAIT_TIMEOUT,
         async || {
-            let found = std::fs::read_to_string(path).map_err(text)?;
-            ensure(found == expected, || found)
+            let found = std::fs::read_to_string(path)?;
+            ensure!(found == expected, "{found}");
+            Ok(())
         },
     )
-    .await
+    .await?;
+    Ok(())
 }
 
 #[test]
 fn changes_arrive_across_a_login_and_a_restore() {
-    run("agent::watch::changes_arrive", async |scenario| {
+    run(async |scenario| {
         let (cluster, dir) = (single_node(scenario).await?, scenario.dir());
         let mut http = setup_approle(&cluster, dir, role()).await?;
         post(
@@ -123,7 +125,7 @@ fn changes_arrive_across_a_login_and_a_restore() {
         wait_for_content(&dir.join("kv2"), "three").await?;
 
         // A restore ends the watch with COMPACTED.
-        restore(&root, &snapshot, false).await.map_err(text)?;
+        restore(&root, &snapshot, false).await?;
         wait_for_content(&dir.join("kv2"), "two").await?;
         put(&root, "kv", "four").await?;
         wait_for_content(&dir.join("kv2"), "four").await?;
@@ -133,7 +135,7 @@ fn changes_arrive_across_a_login_and_a_restore() {
 
 #[test]
 fn changes_arrive_after_a_failover() {
-    run("agent::watch::failover", async |scenario| {
+    run(async |scenario| {
         let (mut cluster, dir) = (three_nodes(scenario).await?, scenario.dir());
         let mut http = setup_approle(&cluster, dir, role()).await?;
         post(
@@ -164,7 +166,7 @@ fn changes_arrive_after_a_failover() {
 
 #[test]
 fn rejected_watch_falls_back_to_polling() {
-    run("agent::watch::rejected_watch", async |scenario| {
+    run(async |scenario| {
         let (cluster, dir) = (single_node(scenario).await?, scenario.dir());
         let mut http = setup_approle(&cluster, dir, role()).await?;
         // A watch needs permission to read the data.
@@ -198,11 +200,10 @@ fn rejected_watch_falls_back_to_polling() {
 /// because they need the same database.
 #[test]
 fn rotated_password_arrives_and_typed_calls_are_proxied() {
-    let name = "agent::watch::rotated_password";
     if postgres::bin_dir().is_none() {
-        return report_skipped(name, "PostgreSQL isn't installed");
+        return report_skipped("PostgreSQL isn't installed");
     }
-    run(name, async |scenario| {
+    run(async |scenario| {
         let database = Postgres::start(&scenario.logs())?;
         database
             .sql("CREATE ROLE keeper SUPERUSER LOGIN PASSWORD 'pw'; CREATE ROLE ledger LOGIN")?;
@@ -250,14 +251,14 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
         agent.wait_for_log(WATCHING, 1).await?;
         post(&mut http, &[("database/rotate-role/ledger", json!({}))]).await?;
         let new = wait_for_new_content(&dir.join("file"), &old).await?;
-        ensure(database.can_log_in("ledger", &new), || {
-            "the rendered password does not work".into()
-        })?;
+        ensure!(
+            database.can_log_in("ledger", &new),
+            "the rendered password does not work"
+        );
 
         let service = Client::builder()
             .address(format!("http://{address}"))
-            .build()
-            .map_err(text)?;
+            .build()?;
         check_secrets_are_not_cached(&service, &cluster.client()?).await?;
         check_credentials_are_cached_until_revoked(&service, &mut http, dir).await?;
         agent.stop()
@@ -265,29 +266,31 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
 }
 
 /// `service` calls the agent without a token.
-async fn check_secrets_are_not_cached(service: &Client, root: &Client) -> Outcome<()> {
+async fn check_secrets_are_not_cached(service: &Client, root: &Client) -> TestResult {
     let mut watch = service.kv_watch(proto::KvServiceWatchRequest {
         path: "kv/data/app".to_owned(),
         ..Default::default()
     });
-    watch.next().await.map_err(text)?;
+    watch.next().await?;
     for value in ["one", "two"] {
         put(root, "kv", value).await?;
-        let secret = service.get_secret("kv", "app").await.map_err(text)?;
+        let secret = service.get_secret("kv", "app").await?;
         wait_until("the watch delivers the value", WAIT_TIMEOUT, async || {
-            let events = watch.next().await.map_err(text)?.events;
+            let events = watch.next().await?.events;
             let data = events
                 .into_iter()
                 .filter_map(|event| event.data)
                 .next_back()
                 .unwrap_or_default();
             let data = String::from_utf8_lossy(&data);
-            ensure(data.contains(&format!("\"{value}\"")), || data.to_string())
+            ensure!(data.contains(&format!("\"{value}\"")), "{data}");
+            Ok(())
         })
         .await?;
-        ensure(secret.data.values().eq([value]), || {
-            format!("the read did not return {value}")
-        })?;
+        ensure!(
+            secret.data.values().eq([value]),
+            "the read did not return {value}"
+        );
     }
     Ok(())
 }
@@ -296,26 +299,25 @@ async fn check_credentials_are_cached_until_revoked(
     service: &Client,
     root: &mut Http,
     dir: &Path,
-) -> Outcome<()> {
-    let read = |file: &str| std::fs::read_to_string(dir.join(file)).map_err(text);
+) -> TestResult {
+    let read = |file: &str| std::fs::read_to_string(dir.join(file));
     let request = proto::LoginAppRoleRequest {
         role_id: read("role-id")?,
         secret_id: read("secret-id")?.trim().to_owned(),
         ..Default::default()
     };
-    let obtain = async |field: &str| -> Outcome<String> {
+    let obtain = async |field: &str| -> TestResult<String> {
         Ok(match field {
             "token" => {
                 service
                     .login_approle(request.clone())
-                    .await
-                    .map_err(text)?
+                    .await?
                     .auth
                     .client_token
             }
             _ => {
                 let issued = service.issue_database_credential("database", "app").await;
-                issued.map_err(text)?.lease.unwrap_or_default().lease_id
+                issued?.lease.unwrap_or_default().lease_id
             }
         })
     };
@@ -324,14 +326,14 @@ async fn check_credentials_are_cached_until_revoked(
         ("lease_id", "sys/leases/revoke"),
     ] {
         let first = obtain(field).await?;
-        ensure(obtain(field).await? == first, || {
-            format!("the {field} was not cached")
-        })?;
+        ensure!(obtain(field).await? == first, "the {field} was not cached");
         post(root, &[(revoke_path, json!({ field: first }))]).await?;
         wait_until("the revoked entry is evicted", WAIT_TIMEOUT, async || {
-            ensure(obtain(field).await? != first, || {
-                format!("the revoked {field} is served")
-            })
+            ensure!(
+                obtain(field).await? != first,
+                "the revoked {field} is served"
+            );
+            Ok(())
         })
         .await?;
     }

@@ -10,19 +10,19 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tonic::{Code, Request};
 
 use crate::support::raw_grpc;
-use crate::{ensure, run, start, text};
+use crate::{TestResult, run, start};
 
 #[test]
 fn gzip_is_supported_within_size_limits() {
-    run("compression::gzip_is_supported_within", async |scenario| {
+    run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let bearer = format!("Bearer {}", cluster.root().expose());
         let mut client = PolicyServiceClient::new(raw_grpc::channel(&cluster, 0)?)
             .send_compressed(Gzip)
             .accept_compressed(Gzip);
-        fn authorized<T>(bearer: &str, message: T) -> Result<Request<T>, String> {
+        fn authorized<T>(bearer: &str, message: T) -> TestResult<Request<T>> {
             let mut request = Request::new(message);
-            let value = bearer.parse().map_err(text)?;
+            let value = bearer.parse()?;
             request.metadata_mut().insert("authorization", value);
             Ok(request)
         }
@@ -34,33 +34,24 @@ fn gzip_is_supported_within_size_limits() {
             allow_slashes_in_identity_templates: false,
             allow_wildcards_in_identity_templates: false,
         };
-        client
-            .write_policy(authorized(&bearer, written)?)
-            .await
-            .map_err(text)?;
+        client.write_policy(authorized(&bearer, written)?).await?;
         let read = ReadPolicyRequest {
             name: "squeezed".to_owned(),
         };
-        let read = client
-            .read_policy(authorized(&bearer, read)?)
-            .await
-            .map_err(text)?;
-        ensure(read.get_ref().policy == rule.repeat(100), || {
-            "the policy read back differs".into()
-        })?;
+        let read = client.read_policy(authorized(&bearer, read)?).await?;
+        ensure!(
+            read.get_ref().policy == rule.repeat(100),
+            "the policy read back differs"
+        );
         let list = ListPoliciesRequest::default();
-        let list = client
-            .list_policies(authorized(&bearer, list)?)
-            .await
-            .map_err(text)?;
+        let list = client.list_policies(authorized(&bearer, list)?).await?;
         let names = &list.get_ref().names;
-        ensure(names.contains(&"squeezed".to_owned()), || {
-            format!("{names:?}")
-        })?;
+        ensure!(names.contains(&"squeezed".to_owned()), "{names:?}");
         let encoding = list.metadata().get("grpc-encoding");
-        ensure(encoding.is_some_and(|encoding| encoding == "gzip"), || {
-            format!("the list's encoding is {encoding:?}")
-        })?;
+        ensure!(
+            encoding.is_some_and(|encoding| encoding == "gzip"),
+            "the list's encoding is {encoding:?}"
+        );
 
         // 64 KiB on the wire, 64 MiB in memory.
         let bomb = WritePolicyRequest {
@@ -71,9 +62,7 @@ fn gzip_is_supported_within_size_limits() {
         };
         let rejected = client.write_policy(authorized(&bearer, bomb)?).await;
         let status = rejected.err().ok_or("a decompression bomb was accepted")?;
-        ensure(status.code() == Code::ResourceExhausted, || {
-            format!("{status:?}")
-        })?;
+        ensure!(status.code() == Code::ResourceExhausted, "{status:?}");
         raw_grpc::details(&status).map(drop)
     });
 }

@@ -8,13 +8,13 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value,
 };
 use tenure_client::proto::CreateTokenRequest;
-use tenure_tests::server_cluster::{Outcome, ServerOptions};
+use tenure_tests::server_cluster::ServerOptions;
 use tenure_tests::sweep_step;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{TestResult, create_token, run, start, token_request};
 
 /// Methods that would change the node or the cluster itself.
 const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
@@ -38,7 +38,7 @@ const UNRESTRICTED_METHODS: [&str; 13] = [
 /// Catches bugs such as a panic when slicing a path, or a missing authorization check.
 #[test]
 fn every_field_of_every_rpc() {
-    run("sweep::every_field_of_every_rpc", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
@@ -74,35 +74,29 @@ fn every_field_of_every_rpc() {
             }
             check_responds(&channel).await?;
         }
-        ensure(calls * sweep_step() > 1_000, || {
-            format!("only {calls} messages")
-        })?;
-        ensure(failures.is_empty(), || {
-            failures.truncate(40);
-            failures.join("\n")
-        })?;
+        ensure!(calls * sweep_step() > 1_000, "only {calls} messages");
+        failures.truncate(40);
+        ensure!(failures.is_empty(), "{failures:#?}");
         for node in &mut cluster.nodes {
-            ensure(node.is_running(), || format!("{} died", node.name))?;
+            ensure!(node.is_running(), "{} died", node.name);
             node.ensure_accepts(&valid_token).await?;
-            let log = std::fs::read_to_string(node.process()?.stderr()).map_err(text)?;
-            ensure(!log.contains("panicked"), || {
-                format!("{} panicked", node.name)
-            })?;
+            let log = std::fs::read_to_string(node.process()?.stderr())?;
+            ensure!(!log.contains("panicked"), "{} panicked", node.name);
         }
         Ok(())
     });
 }
 
 /// Checks that the node still responds.
-async fn check_responds(channel: &Channel) -> Outcome<()> {
+async fn check_responds(channel: &Channel) -> TestResult {
     let path = "/tenure.v1.SealService/GetSealStatus";
-    let result = raw_grpc::call(channel, path, Vec::new(), None).await;
-    result.map(drop).map_err(text)
+    raw_grpc::call(channel, path, Vec::new(), None).await?;
+    Ok(())
 }
 
 /// Checks that a call succeeded, or failed without effect with a client error and Tenure's error
 /// details.
-fn check_no_server_error(label: &str, result: &Result<Bytes, Status>) -> Outcome<()> {
+fn check_no_server_error(label: &str, result: &Result<Bytes, Status>) -> TestResult {
     let Err(status) = result else {
         return Ok(());
     };
@@ -119,16 +113,13 @@ fn check_no_server_error(label: &str, result: &Result<Bytes, Status>) -> Outcome
             | Code::Unimplemented
             | Code::ResourceExhausted
     );
-    ensure(
+    ensure!(
         is_expected && applied == "no" && !status.message().is_empty(),
-        || {
-            format!(
-                "{label}: {:?} {reason} applied={applied}: {}",
-                status.code(),
-                status.message()
-            )
-        },
-    )
+        "{label}: {:?} {reason} applied={applied}: {}",
+        status.code(),
+        status.message()
+    );
+    Ok(())
 }
 
 /// Checks that a token without policies is denied. It may instead get `InvalidArgument` if root
@@ -139,7 +130,7 @@ fn check_denied(
     label: &str,
     root: &Result<Bytes, Status>,
     unprivileged: &Result<Bytes, Status>,
-) -> Outcome<()> {
+) -> TestResult {
     if UNRESTRICTED_METHODS
         .iter()
         .any(|name| path.ends_with(&format!("/{name}")))
@@ -149,15 +140,17 @@ fn check_denied(
     let code = |result: &Result<Bytes, Status>| result.as_ref().err().map(Status::code);
     let is_invalid_for_both =
         code(root) == Some(Code::InvalidArgument) && code(unprivileged) == code(root);
-    ensure(
+    ensure!(
         is_invalid_for_both || code(unprivileged) == Some(Code::PermissionDenied),
-        || format!("{label}, without a policy: {:?}", code(unprivileged)),
-    )
+        "{label}, without a policy: {:?}",
+        code(unprivileged)
+    );
+    Ok(())
 }
 
 /// Returns the unary methods and their request types.
-fn methods() -> Outcome<Vec<(String, MessageDescriptor)>> {
-    let pool = DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).map_err(text)?;
+fn methods() -> TestResult<Vec<(String, MessageDescriptor)>> {
+    let pool = DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET)?;
     let mut methods = Vec::new();
     for service in pool.services() {
         if !service.full_name().starts_with("tenure.v1.") {

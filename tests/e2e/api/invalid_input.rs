@@ -6,11 +6,11 @@ use tenure_client::Secret;
 use tenure_client::proto::{
     CreateTokenRequest, GrantLeaseRequest, JoinRequest, LookupTokenRequest, RenewTokenRequest,
 };
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 use tonic::{Code, Status};
 
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, seconds, start, text, token_request};
+use crate::{TestResult, create_token, run, seconds, start, token_request};
 
 const TOKEN_SERVICE: &str = "/tenure.v1.TokenService/";
 
@@ -69,7 +69,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
 /// TTLs.
 #[test]
 fn bad_input_changes_nothing() {
-    run("input::bad_input_changes_nothing", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
@@ -87,28 +87,24 @@ fn bad_input_changes_nothing() {
         }
         failures.ensure_empty()?;
         let after = list_accessors(&cluster).await?;
-        ensure(before == after, || {
-            format!("{} tokens became {}", before.len(), after.len())
-        })?;
+        ensure!(
+            before == after,
+            "{} tokens became {}",
+            before.len(),
+            after.len()
+        );
         for node in &mut cluster.nodes {
-            ensure(node.is_running(), || format!("{} died", node.name))?;
+            ensure!(node.is_running(), "{} died", node.name);
             node.ensure_accepts(&valid_token).await?;
-            let log = std::fs::read_to_string(node.process()?.stderr()).map_err(text)?;
-            ensure(!log.contains("panicked"), || {
-                format!("{} panicked", node.name)
-            })?;
+            let log = std::fs::read_to_string(node.process()?.stderr())?;
+            ensure!(!log.contains("panicked"), "{} panicked", node.name);
         }
         Ok(())
     });
 }
 
-async fn list_accessors(cluster: &ServerCluster) -> Outcome<Vec<String>> {
-    let rows = cluster
-        .client()?
-        .list_accessors(1000, "")
-        .await
-        .map_err(text)?
-        .tokens;
+async fn list_accessors(cluster: &ServerCluster) -> TestResult<Vec<String>> {
+    let rows = cluster.client()?.list_accessors(1000, "").await?.tokens;
     let mut all: Vec<String> = rows.into_iter().map(|row| row.accessor).collect();
     all.sort();
     Ok(all)
@@ -119,19 +115,24 @@ async fn list_accessors(cluster: &ServerCluster) -> Outcome<Vec<String>> {
 struct Failures(Vec<String>);
 
 impl Failures {
-    fn record<T>(&mut self, outcome: Outcome<T>) {
-        self.0.extend(outcome.err());
+    fn record<T>(&mut self, outcome: TestResult<T>) {
+        self.0
+            .extend(outcome.err().map(|failure| failure.to_string()));
     }
 
-    fn ensure_empty(self) -> Outcome<()> {
-        ensure(self.0.is_empty(), || {
-            format!("{} checks failed:\n{}", self.0.len(), self.0.join("\n"))
-        })
+    fn ensure_empty(self) -> TestResult {
+        ensure!(
+            self.0.is_empty(),
+            "{} checks failed:\n{}",
+            self.0.len(),
+            self.0.join("\n")
+        );
+        Ok(())
     }
 }
 
 /// Checks that bad input was rejected with a client error code and Tenure's error details.
-fn check_rejected(label: &str, result: Result<impl Sized, Status>) -> Outcome<Code> {
+fn check_rejected(label: &str, result: Result<impl Sized, Status>) -> TestResult<Code> {
     let status = result
         .err()
         .ok_or_else(|| format!("{label}: unexpectedly succeeded"))?;
@@ -149,16 +150,13 @@ fn check_rejected(label: &str, result: Result<impl Sized, Status>) -> Outcome<Co
             | Code::Unimplemented
             | Code::ResourceExhausted
     );
-    ensure(is_expected && applied == "no", || {
-        format!(
-            "{label}: {:?} {reason} applied={applied}: {}",
-            status.code(),
-            status.message()
-        )
-    })?;
-    ensure(!status.message().is_empty(), || {
-        format!("{label}: no message")
-    })?;
+    ensure!(
+        is_expected && applied == "no",
+        "{label}: {:?} {reason} applied={applied}: {}",
+        status.code(),
+        status.message()
+    );
+    ensure!(!status.message().is_empty(), "{label}: no message");
     Ok(status.code())
 }
 
@@ -167,7 +165,7 @@ async fn check_malformed_messages(
     cluster: &ServerCluster,
     index: usize,
     failures: &mut Failures,
-) -> Outcome<()> {
+) -> TestResult {
     let channel = raw_grpc::channel(cluster, index)?;
     let root = cluster.root();
     for path in raw_grpc::methods() {
@@ -205,9 +203,9 @@ async fn check_malformed_messages(
         let result = raw_grpc::call(&channel, path, Vec::new(), Some(root.expose())).await;
         // The gRPC layer returns this status, so it has no Tenure error details.
         let code = result.err().map(|status| status.code());
-        failures.record(ensure(code == Some(Code::Unimplemented), || {
-            format!("{path}: {code:?}")
-        }));
+        if code != Some(Code::Unimplemented) {
+            failures.0.push(format!("{path}: {code:?}"));
+        }
     }
     Ok(())
 }
@@ -240,7 +238,7 @@ async fn check_lease_fields(
     cluster: &ServerCluster,
     index: usize,
     failures: &mut Failures,
-) -> Outcome<()> {
+) -> TestResult {
     let root = cluster.root_at(index)?;
     let valid = || GrantLeaseRequest {
         path: "bad-input".to_owned(),
@@ -315,7 +313,7 @@ async fn check_lease_fields(
     }
     failures.record(match root.count_leases("").await {
         Ok(0) => Ok(()),
-        other => Err(format!("leases of bad input: {other:?}")),
+        other => Err(failure!("leases of bad input: {other:?}")),
     });
     Ok(())
 }
@@ -324,14 +322,13 @@ async fn check_lease_fields(
 fn check_rejected_by_sdk(
     label: &str,
     result: Result<impl Sized, tenure_client::Error>,
-) -> Outcome<()> {
+) -> TestResult {
     let error = result
         .err()
         .ok_or_else(|| format!("{label}: unexpectedly succeeded"))?;
     let is_expected = matches!(error.code(), Code::InvalidArgument | Code::NotFound);
-    ensure(is_expected && error.reason().is_some(), || {
-        format!("{label}: {error}")
-    })
+    ensure!(is_expected && error.reason().is_some(), "{label}: {error}");
+    Ok(())
 }
 
 /// Sends extreme values in every field of `CreateToken`.
@@ -339,7 +336,7 @@ async fn check_create_token_fields(
     cluster: &ServerCluster,
     index: usize,
     failures: &mut Failures,
-) -> Outcome<()> {
+) -> TestResult {
     let channel = raw_grpc::channel(cluster, index)?;
     let root = cluster.root();
     let long = "x".repeat(100_000);
@@ -572,9 +569,11 @@ async fn check_create_token_fields(
         .await;
         let code = check_rejected(&format!("CreateToken: {label}"), result);
         failures.record(code.and_then(|code| {
-            ensure(code == Code::InvalidArgument, || {
-                format!("CreateToken: {label}: {code:?}")
-            })
+            ensure!(
+                code == Code::InvalidArgument,
+                "CreateToken: {label}: {code:?}"
+            );
+            Ok(())
         }));
     }
     Ok(())
@@ -593,7 +592,7 @@ async fn check_invalid_identifiers(
     valid_token: &Secret,
     accessor: &str,
     failures: &mut Failures,
-) -> Outcome<()> {
+) -> TestResult {
     let channel = raw_grpc::channel(cluster, index)?;
     let root = cluster.root();
     let call = async |path: String, bytes: Vec<u8>| {
@@ -714,7 +713,7 @@ async fn check_invalid_tokens(
     cluster: &ServerCluster,
     index: usize,
     failures: &mut Failures,
-) -> Outcome<()> {
+) -> TestResult {
     let channel = raw_grpc::channel(cluster, index)?;
     let mut first: Option<(Code, String, String)> = None;
     let long = "t".repeat(5_000);
@@ -748,18 +747,20 @@ async fn check_invalid_tokens(
             let reason = match raw_grpc::details(&status) {
                 Ok((reason, _)) => reason,
                 Err(error) => {
-                    failures.record::<()>(Err(format!("{name} with a bad token: {error}")));
+                    failures.record::<()>(Err(failure!("{name} with a bad token: {error}")));
                     continue;
                 }
             };
             let observed = (status.code(), reason, status.message().to_owned());
-            failures.record(ensure(observed.0 == Code::Unauthenticated, || {
-                format!("{name}: {observed:?}")
-            }));
+            if observed.0 != Code::Unauthenticated {
+                failures.0.push(format!("{name}: {observed:?}"));
+            }
             let first = first.get_or_insert_with(|| observed.clone());
-            failures.record(ensure(*first == observed, || {
-                format!("errors are distinguishable: {first:?}, {observed:?}")
-            }));
+            if *first != observed {
+                failures.0.push(format!(
+                    "errors are distinguishable: {first:?}, {observed:?}"
+                ));
+            }
         }
     }
     Ok(())

@@ -2,115 +2,106 @@
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
-use tenure_tests::server_cluster::{Outcome, ServerOptions};
+use tenure_tests::server_cluster::ServerOptions;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
 use crate::support::raw_grpc;
-use crate::{ensure, run, start, text};
+use crate::{TestResult, run, start};
 
 const TOKEN_SERVICE: &str = "/tenure.v1.TokenService/";
 
 /// A client without compiled descriptors uses reflection to create a token and look it up.
 #[test]
 fn a_generic_client_uses_reflection() {
-    run(
-        "reflection::a_generic_client_uses_reflection",
-        async |scenario| {
-            let cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let channel = raw_grpc::channel(&cluster, 0)?;
-            let services = reflect(&channel, MessageRequest::ListServices(String::new())).await?;
-            let Some(MessageResponse::ListServicesResponse(list)) = services.message_response
-            else {
-                return Err("no list of services".into());
-            };
-            let names: Vec<String> = list
-                .service
-                .into_iter()
-                .map(|service| service.name)
-                .collect();
-            for name in [
-                "AuthService",
-                "TokenService",
-                "LeaseService",
-                "SealService",
-                "ClusterService",
-                "KeyService",
-            ] {
-                ensure(names.contains(&format!("tenure.v1.{name}")), || {
-                    format!("{names:?}")
-                })?;
-            }
-            ensure(names.contains(&"grpc.health.v1.Health".to_owned()), || {
-                format!("{names:?}")
-            })?;
+    run(async |scenario| {
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let channel = raw_grpc::channel(&cluster, 0)?;
+        let services = reflect(&channel, MessageRequest::ListServices(String::new())).await?;
+        let Some(MessageResponse::ListServicesResponse(list)) = services.message_response else {
+            bail!("no list of services");
+        };
+        let names: Vec<String> = list
+            .service
+            .into_iter()
+            .map(|service| service.name)
+            .collect();
+        for name in [
+            "AuthService",
+            "TokenService",
+            "LeaseService",
+            "SealService",
+            "ClusterService",
+            "KeyService",
+        ] {
+            ensure!(names.contains(&format!("tenure.v1.{name}")), "{names:?}");
+        }
+        ensure!(
+            names.contains(&"grpc.health.v1.Health".to_owned()),
+            "{names:?}"
+        );
 
-            let mut pool = DescriptorPool::new();
-            fetch_descriptors(&channel, &mut pool, "tenure.v1.TokenService").await?;
-            fetch_descriptors(&channel, &mut pool, "google.rpc.ErrorInfo").await?;
-            ensure(
-                pool.get_message_by_name("google.rpc.RetryInfo").is_some(),
-                || "reflection lacks the error details".into(),
-            )?;
-            let service = pool
-                .get_service_by_name("tenure.v1.TokenService")
-                .ok_or("no service")?;
-            let method = |name: &str| {
-                let found = service.methods().find(|method| method.name() == name);
-                found.ok_or_else(|| format!("no method {name}"))
-            };
-            let create = method("CreateToken")?;
-            let mut message = DynamicMessage::new(create.input());
-            message.set_field_by_name("display_name", Value::String("generic".into()));
-            message.set_field_by_name(
-                "policies",
-                Value::List(vec![Value::String("default".into())]),
-            );
-            let root = cluster.root();
-            let path = format!("{TOKEN_SERVICE}CreateToken");
-            let result = raw_grpc::call(
-                &channel,
-                &path,
-                message.encode_to_vec(),
-                Some(root.expose()),
-            )
-            .await;
-            let created =
-                DynamicMessage::decode(create.output(), result.map_err(text)?).map_err(text)?;
-            let auth = created.get_field_by_name("auth").ok_or("no auth")?;
-            let auth = auth.as_message().ok_or("auth is not a message")?;
-            let token = auth
-                .get_field_by_name("client_token")
-                .ok_or("no client_token")?;
-            let token = token
-                .as_str()
-                .ok_or("client_token is not a string")?
-                .to_owned();
+        let mut pool = DescriptorPool::new();
+        fetch_descriptors(&channel, &mut pool, "tenure.v1.TokenService").await?;
+        fetch_descriptors(&channel, &mut pool, "google.rpc.ErrorInfo").await?;
+        ensure!(
+            pool.get_message_by_name("google.rpc.RetryInfo").is_some(),
+            "reflection lacks the error details"
+        );
+        let service = pool
+            .get_service_by_name("tenure.v1.TokenService")
+            .ok_or("no service")?;
+        let method = |name: &str| {
+            let found = service.methods().find(|method| method.name() == name);
+            found.ok_or_else(|| format!("no method {name}"))
+        };
+        let create = method("CreateToken")?;
+        let mut message = DynamicMessage::new(create.input());
+        message.set_field_by_name("display_name", Value::String("generic".into()));
+        message.set_field_by_name(
+            "policies",
+            Value::List(vec![Value::String("default".into())]),
+        );
+        let root = cluster.root();
+        let path = format!("{TOKEN_SERVICE}CreateToken");
+        let result = raw_grpc::call(
+            &channel,
+            &path,
+            message.encode_to_vec(),
+            Some(root.expose()),
+        )
+        .await;
+        let created = DynamicMessage::decode(create.output(), result?)?;
+        let auth = created.get_field_by_name("auth").ok_or("no auth")?;
+        let auth = auth.as_message().ok_or("auth is not a message")?;
+        let token = auth
+            .get_field_by_name("client_token")
+            .ok_or("no client_token")?;
+        let token = token
+            .as_str()
+            .ok_or("client_token is not a string")?
+            .to_owned();
 
-            let lookup = method("LookupSelf")?;
-            let path = format!("{TOKEN_SERVICE}LookupSelf");
-            let result = raw_grpc::call(&channel, &path, Vec::new(), Some(&token))
-                .await
-                .map_err(text)?;
-            let found = DynamicMessage::decode(lookup.output(), result).map_err(text)?;
-            let info = found.get_field_by_name("token").ok_or("no token")?;
-            let info = info.as_message().ok_or("token is not a message")?;
-            let name = info
-                .get_field_by_name("display_name")
-                .ok_or("no display_name")?;
-            ensure(name.as_str() == Some("token-generic"), || {
-                format!("{name:?}")
-            })
-        },
-    );
+        let lookup = method("LookupSelf")?;
+        let path = format!("{TOKEN_SERVICE}LookupSelf");
+        let result = raw_grpc::call(&channel, &path, Vec::new(), Some(&token)).await?;
+        let found = DynamicMessage::decode(lookup.output(), result)?;
+        let info = found.get_field_by_name("token").ok_or("no token")?;
+        let info = info.as_message().ok_or("token is not a message")?;
+        let name = info
+            .get_field_by_name("display_name")
+            .ok_or("no display_name")?;
+        ensure!(name.as_str() == Some("token-generic"), "{name:?}");
+        Ok(())
+    });
 }
 
 async fn reflect(
     channel: &tonic::transport::Channel,
     request: MessageRequest,
-) -> Outcome<ServerReflectionResponse> {
+) -> TestResult<ServerReflectionResponse> {
     let request = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(request),
@@ -119,13 +110,8 @@ async fn reflect(
     let responses = client
         .server_reflection_info(tokio_stream::once(request))
         .await;
-    let next = responses
-        .map_err(text)?
-        .into_inner()
-        .message()
-        .await
-        .map_err(text)?;
-    next.ok_or_else(|| "reflection sent no response".to_owned())
+    let next = responses?.into_inner().message().await?;
+    Ok(next.ok_or_else(|| "reflection sent no response".to_owned())?)
 }
 
 /// Older tools use the v1alpha reflection service.
@@ -135,32 +121,26 @@ fn reflection_supports_v1alpha() {
         ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
     };
-    run(
-        "reflection::reflection_supports_v1alpha",
-        async |scenario| {
-            let cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let mut client = ServerReflectionClient::new(raw_grpc::channel(&cluster, 0)?);
-            let request = ServerReflectionRequest {
-                host: String::new(),
-                message_request: Some(MessageRequest::FileContainingSymbol(
-                    "tenure.v1.TokenService".to_owned(),
-                )),
-            };
-            let responses = client.server_reflection_info(tokio_stream::once(request));
-            let mut responses = responses.await.map_err(text)?.into_inner();
-            let response = responses
-                .message()
-                .await
-                .map_err(text)?
-                .ok_or("no response")?;
-            match response.message_response {
-                Some(MessageResponse::FileDescriptorResponse(found)) => {
-                    ensure(!found.file_descriptor_proto.is_empty(), || "no file".into())
-                }
-                other => Err(format!("{other:?}")),
+    run(async |scenario| {
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let mut client = ServerReflectionClient::new(raw_grpc::channel(&cluster, 0)?);
+        let request = ServerReflectionRequest {
+            host: String::new(),
+            message_request: Some(MessageRequest::FileContainingSymbol(
+                "tenure.v1.TokenService".to_owned(),
+            )),
+        };
+        let responses = client.server_reflection_info(tokio_stream::once(request));
+        let mut responses = responses.await?.into_inner();
+        let response = responses.message().await?.ok_or("no response")?;
+        match response.message_response {
+            Some(MessageResponse::FileDescriptorResponse(found)) => {
+                ensure!(!found.file_descriptor_proto.is_empty(), "no file");
+                Ok(())
             }
-        },
-    );
+            other => Err(failure!("{other:?}")),
+        }
+    });
 }
 
 /// Fetches the file that defines a symbol, and all its imports.
@@ -168,16 +148,16 @@ async fn fetch_descriptors(
     channel: &tonic::transport::Channel,
     pool: &mut DescriptorPool,
     symbol: &str,
-) -> Outcome<()> {
+) -> TestResult {
     let mut pending_requests = vec![MessageRequest::FileContainingSymbol(symbol.to_owned())];
     let mut files: Vec<prost_types::FileDescriptorProto> = Vec::new();
     while let Some(request) = pending_requests.pop() {
         let response = reflect(channel, request).await?;
         let Some(MessageResponse::FileDescriptorResponse(found)) = response.message_response else {
-            return Err(format!("reflection doesn't know {symbol}: {response:?}"));
+            bail!("reflection doesn't know {symbol}: {response:?}");
         };
         for bytes in found.file_descriptor_proto {
-            let file = prost_types::FileDescriptorProto::decode(bytes.as_slice()).map_err(text)?;
+            let file = prost_types::FileDescriptorProto::decode(bytes.as_slice())?;
             if files.iter().any(|known| known.name == file.name) {
                 continue;
             }
@@ -191,5 +171,5 @@ async fn fetch_descriptors(
         }
     }
     let set = prost_types::FileDescriptorSet { file: files };
-    pool.add_file_descriptor_set(set).map_err(text)
+    Ok(pool.add_file_descriptor_set(set)?)
 }

@@ -6,11 +6,11 @@ use std::process::Output;
 use serde_json::{Value, json};
 use tenure_client::{Client, Secret, proto};
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
 use crate::http_client::Http;
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 pub const ROOT: &str = "request-fields-root";
 
@@ -24,28 +24,25 @@ pub struct DevServer {
 }
 
 impl DevServer {
-    pub async fn start(scenario: &Scenario) -> Outcome<Self> {
+    pub async fn start(scenario: &Scenario) -> TestResult<Self> {
         let (socket, home) = (free_address(), scenario.dir().to_owned());
         let mut command = tenure_tests::command(tenure_binary()?);
         command.args(["server", "-dev", "-dev-no-store-token"]);
         command.arg(format!("-dev-listen-address={socket}"));
         command.arg(format!("-dev-root-token-id={ROOT}"));
         command.env("HOME", &home).env("TMPDIR", &home);
-        let process = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
+        let process = Process::spawn(command, &scenario.logs(), "dev")?;
         let http = wait_until("secret/ is mounted", WAIT_TIMEOUT, async || {
             let mut http = Http::plain(socket, ROOT).await?;
             http.request("GET", "sys/mounts/secret", "")
                 .await?
                 .must_be(200)?;
-            Ok::<_, String>(http)
+            TestResult::Ok(http)
         })
         .await?;
         let address = format!("http://{socket}");
         let grpc = Client::builder().addresses([address.as_str()]);
-        let grpc = grpc
-            .token(Secret::new(ROOT.to_owned()))
-            .build()
-            .map_err(text)?;
+        let grpc = grpc.token(Secret::new(ROOT.to_owned())).build()?;
         Ok(Self {
             _process: process,
             address,
@@ -62,7 +59,7 @@ impl DevServer {
         method: &str,
         path: &str,
         body: Value,
-    ) -> Outcome<Value> {
+    ) -> TestResult<Value> {
         let body = if body.is_null() {
             String::new()
         } else {
@@ -89,7 +86,7 @@ impl DevServer {
     }
 
     /// Runs the CLI, checks its exit code, and returns its standard output and standard error.
-    pub fn cli_as(&self, token: &str, code: i32, line: &str) -> Outcome<(String, String)> {
+    pub fn cli_as(&self, token: &str, code: i32, line: &str) -> TestResult<(String, String)> {
         let mut command = tenure_tests::command(tenure_binary()?);
         command.args(line.split(' ')).env("HOME", &self.home);
         command
@@ -99,35 +96,31 @@ impl DevServer {
             status,
             stdout,
             stderr,
-        } = command.output().map_err(text)?;
+        } = command.output()?;
         let [out, err] = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        ensure(status.code() == Some(code), || {
-            format!("{line}: {status}: {out} {err}")
-        })?;
+        ensure!(status.code() == Some(code), "{line}: {status}: {out} {err}");
         Ok((out, err))
     }
 
-    fn cli(&self, line: &str) -> Outcome<(String, String)> {
+    fn cli(&self, line: &str) -> TestResult<(String, String)> {
         self.cli_as(ROOT, 0, line)
     }
 }
 
-fn ensure_contains(whole: impl ToString, part: &str) -> Outcome<()> {
+fn ensure_contains(whole: impl ToString, part: &str) -> TestResult {
     let whole = whole.to_string();
-    ensure(whole.contains(part), || {
-        format!("{part:?} is not in {whole}")
-    })
+    ensure!(whole.contains(part), "{part:?} is not in {whole}");
+    Ok(())
 }
 
-fn ensure_equal(found: &Value, expected: &Value) -> Outcome<()> {
-    ensure(found == expected, || {
-        format!("{found}, expected {expected}")
-    })
+fn ensure_equal(found: &Value, expected: &Value) -> TestResult {
+    ensure!(found == expected, "{found}, expected {expected}");
+    Ok(())
 }
 
 #[test]
 fn unsupported_fields_are_rejected_and_change_nothing() {
-    run("request_fields::rejected", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         for line in [
             "auth enable userpass",
@@ -198,7 +191,7 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
                 .expect(404, "GET", read.unwrap_or(path), Value::Null)
                 .await?;
             body[field] = default;
-            let written = server.grpc_write(path, &body).await.map_err(text)?;
+            let written = server.grpc_write(path, &body).await?;
             ensure_equal(&json!(written.warnings), &json!([]))?;
         }
         let in_batch = json!({ "batch_input": [{ "plaintext": "YQ==", "nonce": "YQ==" }] });
@@ -252,7 +245,7 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
 
 #[test]
 fn ignored_fields_are_named_and_aliases_are_used() {
-    run("request_fields::ignored", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         for line in [
             "secrets enable transit",
@@ -361,7 +354,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
 /// a resource if one of these settings differs.
 #[test]
 fn settings_read_back_as_they_were_written() {
-    run("request_fields::read_back", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         let flags = ["seal_wrap", "local", "external_entropy_access"];
         let config = json!({
@@ -385,7 +378,7 @@ fn settings_read_back_as_they_were_written() {
             ))?;
             let over_http = server.expect(200, "GET", path, Value::Null).await?["data"].take();
             let over_grpc = server.cli(&format!("{group} list -format=json"))?.0;
-            let over_grpc: Value = serde_json::from_str(&over_grpc).map_err(text)?;
+            let over_grpc: Value = serde_json::from_str(&over_grpc)?;
             ensure_equal(&over_http["http/"]["type"], &json!(kind))?;
             for mount in [
                 &over_http["http/"],
@@ -435,20 +428,20 @@ fn settings_read_back_as_they_were_written() {
 
 #[test]
 fn identity_options_apply_over_http_and_grpc() {
-    run("request_fields::identity_options", async |scenario| {
+    run(async |scenario| {
         const SLASHES: &str = "allow_slashes_in_identity_templates";
         const WILDCARDS: &str = "allow_wildcards_in_identity_templates";
         let mut server = DevServer::start(scenario).await?;
         let rule = r#"path "secret/{{identity.entity.metadata.project}}/*" { policy = "read" }"#;
         let body = json!({ "policy": rule, SLASHES: true });
         (server.expect(204, "PUT", "sys/policies/acl/http", body)).await?;
-        let read = server.grpc.get_policy("http").await.map_err(text)?;
+        let read = server.grpc.get_policy("http").await?;
         ensure_equal(
             &json!(read.allow_slashes_in_identity_templates),
             &json!(true),
         )?;
         let file = server.home.join("policy.hcl");
-        std::fs::write(&file, rule).map_err(text)?;
+        std::fs::write(&file, rule)?;
         let flag = "-allow-wildcards-in-identity-templates";
         server.cli(&format!("policy write {flag} cli {}", file.display()))?;
         let read = (server.expect(200, "GET", "sys/policy/cli", Value::Null)).await?;
@@ -466,7 +459,7 @@ fn identity_options_apply_over_http_and_grpc() {
         server.cli("auth enable -path=tuned userpass")?;
         (server.expect(204, "POST", "sys/auth/tuned/tune", config)).await?;
         let listed = server.cli("auth list -format=json")?.0;
-        let listed: Value = serde_json::from_str(&listed).map_err(text)?;
+        let listed: Value = serde_json::from_str(&listed)?;
         let entity = json!({ "policies": "http", "metadata": { "project": "acme/shop" } });
         let entity = (server.expect(200, "POST", "identity/entity", entity)).await?["data"].take();
         for name in ["http", "cli", "tuned"] {
@@ -495,7 +488,7 @@ fn identity_options_apply_over_http_and_grpc() {
 
 #[test]
 fn the_cli_prints_every_part_of_a_response() {
-    run("request_fields::cli_output", async |scenario| {
+    run(async |scenario| {
         let server = DevServer::start(scenario).await?;
         let mut token = server
             .cli("write -wrap-ttl=1m -field=wrapping_token sys/wrapping/wrap k=kept")?
@@ -541,7 +534,7 @@ fn the_cli_prints_every_part_of_a_response() {
                 "ignored: extra",
             )?;
             let out = server.cli(&line.replace("FORMAT", "-format=json"))?.0;
-            let out: Value = serde_json::from_str(&out).map_err(text)?;
+            let out: Value = serde_json::from_str(&out)?;
             ensure_contains(&out["warnings"], "ignored: extra")?;
         }
         let (out, err) = server.cli("write -field=token auth/token/create extra=1")?;
@@ -552,8 +545,7 @@ fn the_cli_prints_every_part_of_a_response() {
         std::fs::write(
             &batch,
             r#"{"batch_input":[{"plaintext":"YQ=="},{"plaintext":"!"}]}"#,
-        )
-        .map_err(text)?;
+        )?;
         let line = format!("write transit/encrypt/k @{}", batch.display());
         let (out, err) = server.cli_as(ROOT, 2, &line)?;
         ensure_contains(out, "vault:v1:")?;
@@ -563,13 +555,12 @@ fn the_cli_prints_every_part_of_a_response() {
 
 #[test]
 fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
-    run("request_fields::own_leases", async |scenario| {
+    run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         server
             .grpc
             .write_policy("service", crate::SERVICE_POLICY)
-            .await
-            .map_err(text)?;
+            .await?;
         let token = server.cli("token create -policy=service -field=token")?.0;
         let grant = "write -field=lease_id sys/leases/grant/app ttl=1h";
         let other = server.cli(grant)?.0;
@@ -608,14 +599,11 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
 
         server.http.with_token(ROOT);
         server.expect(204, "POST", path, Value::Null).await?;
-        let root_response = server
-            .grpc
-            .revoke_prefix_with_response("app")
-            .await
-            .map_err(text)?;
-        ensure(
+        let root_response = server.grpc.revoke_prefix_with_response("app").await?;
+        ensure!(
             root_response == proto::RevokePrefixResponse::default(),
-            || format!("{root_response:?}"),
-        )
+            "{root_response:?}"
+        );
+        Ok(())
     });
 }

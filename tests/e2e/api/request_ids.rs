@@ -8,13 +8,12 @@ use tenure_client::proto::{
 };
 use tenure_client::{Client, Code, Error};
 use tenure_tests::scale;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
 use crate::{
-    create_token, ensure, run, seconds, single_node, stable_cluster, text, three_nodes,
-    token_request,
+    TestResult, create_token, run, seconds, single_node, stable_cluster, three_nodes, token_request,
 };
 
 const CLIENTS: usize = 12;
@@ -27,11 +26,11 @@ const REQUESTS: usize = 40;
 /// read set. Concurrent duplicates would then not conflict, and each would be applied.
 #[test]
 fn concurrent_duplicates_are_applied_once() {
-    run("requests::concurrent_duplicates_are", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         for round in 0..3 * scale() {
             let clients = (0..CLIENTS).map(|number| cluster.root_at(number % 3));
-            let senders = DuplicateSenders::start(clients.collect::<Outcome<_>>()?, round);
+            let senders = DuplicateSenders::start(clients.collect::<Result<_, _>>()?, round);
             senders.finish(&cluster).await?;
         }
         Ok(())
@@ -42,7 +41,7 @@ fn concurrent_duplicates_are_applied_once() {
 /// response was lost is not applied again.
 #[test]
 fn duplicates_are_applied_once_across_failover() {
-    run("requests::duplicates_are_applied_once", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         for round in 0..2 * scale() {
             let active = cluster.wait_active().await?;
@@ -53,7 +52,7 @@ fn duplicates_are_applied_once_across_failover() {
                     .with_deadline(WAIT_TIMEOUT)
                     .with_retry_window(WAIT_TIMEOUT))
             });
-            let senders = DuplicateSenders::start(clients.collect::<Outcome<_>>()?, round);
+            let senders = DuplicateSenders::start(clients.collect::<TestResult<_>>()?, round);
             senders.wait_in_progress().await?;
             cluster.node_mut(active)?.kill();
             senders.finish(&cluster).await?;
@@ -69,7 +68,7 @@ fn duplicates_are_applied_once_across_failover() {
 /// Clients that send the same requests.
 struct DuplicateSenders {
     round: usize,
-    clients: JoinSet<Outcome<Vec<String>>>,
+    clients: JoinSet<TestResult<Vec<String>>>,
     /// All clients reach this barrier after a quarter of their requests.
     in_progress: Arc<Barrier>,
 }
@@ -104,36 +103,37 @@ impl DuplicateSenders {
         }
     }
 
-    async fn wait_in_progress(&self) -> Outcome<()> {
-        let all = tokio::time::timeout(WAIT_TIMEOUT, self.in_progress.wait()).await;
-        all.map(drop).map_err(text)
+    async fn wait_in_progress(&self) -> TestResult {
+        tokio::time::timeout(WAIT_TIMEOUT, self.in_progress.wait()).await?;
+        Ok(())
     }
 
     /// Checks that all clients received the same IDs and that nothing extra was created.
-    async fn finish(mut self, cluster: &ServerCluster) -> Outcome<()> {
+    async fn finish(mut self, cluster: &ServerCluster) -> TestResult {
         let round = self.round;
         let mut first: Option<Vec<String>> = None;
         while let Some(ids) = self.clients.join_next().await {
-            let ids = ids.map_err(text)??;
+            let ids = ids??;
             let first = first.get_or_insert_with(|| ids.clone());
             let differs = first.iter().zip(&ids).position(|(a, b)| a != b);
-            ensure(differs.is_none(), || {
-                format!("round {round}: request {differs:?} was applied more than once")
-            })?;
+            ensure!(
+                differs.is_none(),
+                "round {round}: request {differs:?} was applied more than once"
+            );
         }
         let client = cluster.client()?.with_retry_window(WAIT_TIMEOUT);
-        let leases = client
-            .count_leases(&lease_path(round))
-            .await
-            .map_err(text)?;
-        ensure(leases == REQUESTS as u64 / 2, || {
-            format!("round {round}: {leases} leases")
-        })?;
+        let leases = client.count_leases(&lease_path(round)).await?;
+        ensure!(
+            leases == REQUESTS as u64 / 2,
+            "round {round}: {leases} leases"
+        );
         // The root token, plus the tokens from all rounds so far.
         let (tokens, expected) = (count_tokens(&client).await?, 1 + (round + 1) * REQUESTS / 2);
-        ensure(tokens == expected, || {
-            format!("round {round}: {tokens} tokens, not {expected}")
-        })
+        ensure!(
+            tokens == expected,
+            "round {round}: {tokens} tokens, not {expected}"
+        );
+        Ok(())
     }
 }
 
@@ -162,10 +162,10 @@ async fn send(client: &Client, round: usize, number: usize) -> Result<String, Er
     Ok(client.grant_lease(request).await?.lease_id)
 }
 
-async fn count_tokens(client: &Client) -> Outcome<usize> {
+async fn count_tokens(client: &Client) -> TestResult<usize> {
     let (mut count, mut page) = (0, String::new());
     loop {
-        let response = client.list_accessors(1000, &page).await.map_err(text)?;
+        let response = client.list_accessors(1000, &page).await?;
         count += response.tokens.len();
         page = response.next_page_token;
         if page.is_empty() {
@@ -179,7 +179,7 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
 /// created a secret needs `create`, not `update`, although the secret now exists.
 #[test]
 fn saved_response_is_authorized_by_current_policies() {
-    run("requests::saved_response_is_authorized", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = create_token(&root, token_request("caller")).await?;
@@ -190,18 +190,17 @@ fn saved_response_is_authorized_by_current_policies() {
         };
         let (child, _) = create_token(&client, request.clone()).await?;
         let (again, _) = create_token(&client, request.clone()).await?;
-        ensure(child.expose() == again.expose(), || {
-            "the request was applied twice".to_owned()
-        })?;
+        ensure!(
+            child.expose() == again.expose(),
+            "the request was applied twice"
+        );
         let deny_policy = r#"path "none" { capabilities = ["deny"] }"#;
-        root.write_policy("service", deny_policy)
-            .await
-            .map_err(text)?;
+        root.write_policy("service", deny_policy).await?;
         match client.create_token(request).await {
             Err(error) if error.code() == Code::PermissionDenied => {}
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.to_string().into()),
             Ok(_) => {
-                return Err("the saved token was returned to an unauthorized caller".to_owned());
+                bail!("the saved token was returned to an unauthorized caller");
             }
         }
 
@@ -210,20 +209,20 @@ fn saved_response_is_authorized_by_current_policies() {
             r#type: "kv".to_owned(),
             ..MountRequest::default()
         };
-        root.mount(mount).await.map_err(text)?;
+        root.mount(mount).await?;
         let create = r#"path "kv/*" { capabilities = ["create"] }"#;
-        root.write_policy("service", create).await.map_err(text)?;
+        root.write_policy("service", create).await?;
         let write = |request_id: &str| WriteRequest {
             path: "kv/a".to_owned(),
             data: br#"{"k":"v"}"#.to_vec(),
             request_id: request_id.to_owned(),
         };
-        client.write(write("write-1")).await.map_err(text)?;
-        client.write(write("write-1")).await.map_err(text)?;
+        client.write(write("write-1")).await?;
+        client.write(write("write-1")).await?;
         match client.write(write("write-2")).await {
             Err(error) if error.code() == Code::PermissionDenied => Ok(()),
-            Err(error) => Err(error.to_string()),
-            Ok(_) => Err("a create-only token overwrote a secret".to_owned()),
+            Err(error) => Err(error.to_string().into()),
+            Ok(_) => Err(failure!("a create-only token overwrote a secret")),
         }
     });
 }
@@ -231,7 +230,7 @@ fn saved_response_is_authorized_by_current_policies() {
 /// Every call that accepts a request ID must honour it, because the client retries those calls.
 #[test]
 fn repeated_patch_creates_one_version() {
-    run("requests::repeated_patch_creates_one", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let mount = MountRequest {
@@ -239,22 +238,22 @@ fn repeated_patch_creates_one_version() {
             r#type: "kv-v2".to_owned(),
             ..MountRequest::default()
         };
-        root.mount(mount).await.map_err(text)?;
+        root.mount(mount).await?;
         let write = WriteRequest {
             path: "kv/data/a".to_owned(),
             data: br#"{"data":{"k":"v"}}"#.to_vec(),
             request_id: String::new(),
         };
-        root.write(write).await.map_err(text)?;
+        root.write(write).await?;
         for _ in 0..2 {
             let patch = PatchRequest {
                 path: "kv/data/a".to_owned(),
                 data: br#"{"data":{"k":"w"}}"#.to_vec(),
                 request_id: "patch-1".to_owned(),
             };
-            let patched = root.patch(patch).await.map_err(text)?;
+            let patched = root.patch(patch).await?;
             let data = String::from_utf8_lossy(&patched.data).into_owned();
-            ensure(data.contains(r#""version":2"#), || data)?;
+            ensure!(data.contains(r#""version":2"#), "{data}");
         }
         Ok(())
     });

@@ -9,13 +9,13 @@ use tonic::transport::Endpoint;
 
 use crate::http_client::Http;
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{create_token, run, start, token_request};
 
 /// Clients on a Unix socket have no IP address, so CIDR-bound tokens are rejected and others work.
 /// A killed server leaves its socket file behind, and the next one reuses it.
 #[test]
 fn clients_are_served_over_a_unix_socket() {
-    run("unix_socket::clients_are_served_over_a", async |scenario| {
+    run(async |scenario| {
         let file = scenario.dir().join("socket");
         let options = ServerOptions {
             extra_config: format!(
@@ -37,30 +37,28 @@ fn clients_are_served_over_a_unix_socket() {
                 Http::unix(&file, root.expose()).await
             })
             .await?;
-            let mode = fs::metadata(&file).map_err(text)?.permissions().mode();
-            ensure(mode & 0o777 == 0o640, || format!("mode {mode:o}"))?;
+            let mode = fs::metadata(&file)?.permissions().mode();
+            ensure!(mode & 0o777 == 0o640, "mode {mode:o}");
             let lookup_self = "auth/token/lookup-self";
             http.request("GET", lookup_self, "").await?.must_be(200)?;
             http.with_token(bound.expose());
             http.request("GET", lookup_self, "").await?.must_be(403)?;
             let endpoint = Endpoint::from_shared(format!("unix:{}", file.display()));
-            let channel = endpoint.map_err(text)?.connect().await.map_err(text)?;
+            let channel = endpoint?.connect().await?;
             let path = "/tenure.v1.TokenService/LookupSelf";
-            let lookup = raw_grpc::call(&channel, path, "", Some(root.expose())).await;
-            lookup.map_err(text)?;
+            raw_grpc::call(&channel, path, "", Some(root.expose())).await?;
             if is_first {
                 cluster.node_mut(0)?.kill();
-                ensure(file.exists(), || {
-                    "the killed server's socket file is gone".into()
-                })?;
+                ensure!(file.exists(), "the killed server's socket file is gone");
                 cluster.restart(0).await?;
                 cluster.unseal(0).await?;
             }
         }
         cluster.node_mut(0)?.process()?.terminate();
-        wait_until("the socket is gone", WAIT_TIMEOUT, async || {
-            ensure(!file.exists(), || "not yet".into())
+        Ok(wait_until("the socket is gone", WAIT_TIMEOUT, async || {
+            ensure!(!file.exists(), "not yet");
+            Ok(())
         })
-        .await
+        .await?)
     });
 }

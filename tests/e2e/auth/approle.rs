@@ -4,28 +4,29 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 use tokio::task::JoinSet;
 
 use crate::cli::generic_commands::Shell;
 use crate::support::guides;
-use crate::{ensure, http_client::Http, run, start, text, three_nodes};
+use crate::{TestResult, http_client::Http, run, start, three_nodes};
 
 const GUIDE: &str = include_str!("../../../docs/auth/approle.md");
 const SECRET_ID_USES: usize = 60;
 
 #[test]
 fn approle_guide_works() {
-    run("approle::approle_guide_works", async |scenario| {
+    run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;
         let variables = guides::send_requests(&cluster, GUIDE).await?;
         let host = variables.get("host").map(String::as_str);
-        ensure(host == Some("shop-7"), || format!("{host:?}"))
+        ensure!(host == Some("shop-7"), "{host:?}");
+        Ok(())
     });
 }
 
 /// Returns the number of tokens.
-async fn count_tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
+async fn count_tokens(cluster: &ServerCluster, node: usize) -> TestResult<usize> {
     let mut admin = Http::connect(cluster, node, cluster.root().expose()).await?;
     let listed = admin.request("LIST", "auth/token/accessors", "").await?;
     let listed = listed.must_be(200)?.json();
@@ -36,7 +37,7 @@ async fn count_tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
 /// it counts as a use.
 #[test]
 fn secret_id_uses_are_exact_across_nodes_and_failover() {
-    run("approle::secret_id_uses_are_exact", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::connect(&cluster, active, root.expose()).await?;
@@ -81,26 +82,23 @@ fn secret_id_uses_are_exact_across_nodes_and_failover() {
         cluster.node_mut(active)?.kill();
         let mut received = 0;
         while let Some(tokens) = clients.join_next().await {
-            received += tokens.map_err(text)?;
+            received += tokens?;
         }
         let next = cluster.wait_active().await?;
         let created = count_tokens(&cluster, next).await? - before;
-        ensure(
+        ensure!(
             created == SECRET_ID_USES
                 && received <= SECRET_ID_USES
                 && received > SECRET_ID_USES / 2,
-            || {
-                format!(
-                    "{SECRET_ID_USES} uses created {created} tokens, of which clients received {received}"
-                )
-            },
-        )
+            "{SECRET_ID_USES} uses created {created} tokens, of which clients received {received}"
+        );
+        Ok(())
     });
 }
 
 #[test]
 fn approle_login_works_in_the_cli() {
-    run("approle::approle_login_works_in_the", async |scenario| {
+    run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let admin = Shell::new(&cluster, 0, scenario.dir())?;
         admin.run_ok(&["auth", "enable", "approle"])?;
@@ -113,13 +111,14 @@ fn approle_login_works_in_the_cli() {
         let login = ["login", "-method=approle", "role_id=app-id", "secret_id=-"];
         let wrong = machine.run(&login, "wrong")?;
         let stderr = String::from_utf8_lossy(&wrong.stderr).into_owned();
-        ensure(
+        ensure!(
             wrong.status.code() == Some(2) && stderr.contains("invalid role or secret ID"),
-            || stderr,
-        )?;
+            "{stderr}"
+        );
         let output = machine.run_ok_with_input(&login, &secret_id)?;
-        ensure(output.contains("You are now authenticated"), || output)?;
+        ensure!(output.contains("You are now authenticated"), "{output}");
         let token_path = machine.run_ok(&["token", "lookup", "-field=path"])?;
-        ensure(token_path.trim() == "auth/approle/login", || token_path)
+        ensure!(token_path.trim() == "auth/approle/login", "{token_path}");
+        Ok(())
     });
 }

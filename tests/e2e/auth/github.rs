@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::{Value, json};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, TestCa};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, TestCa};
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::security::secrecy;
 use crate::support::guides;
 use crate::support::https_stub::{HttpsStub, header};
-use crate::{ALL_NODES, ensure, run, stable_cluster, start};
+use crate::{ALL_NODES, TestResult, run, stable_cluster, start};
 
 const LOGIN: &str = "auth/github/login";
 const CONFIG: &str = "auth/github/config";
@@ -40,7 +40,7 @@ impl FakeGitHub {
         cluster: &ServerCluster,
         scenario: &Scenario,
         members: &[&str],
-    ) -> Outcome<Self> {
+    ) -> TestResult<Self> {
         let members = members.iter().map(|name| (*name).to_owned()).collect();
         let members = Arc::new(Mutex::new(members));
         let request_count = Arc::new(AtomicU64::default());
@@ -81,11 +81,13 @@ impl FakeGitHub {
         members.remove(name);
     }
 
-    fn ensure_request_count(&self, expected: u64) -> Outcome<()> {
+    fn ensure_request_count(&self, expected: u64) -> TestResult {
         let actual = self.request_count.load(Ordering::Relaxed);
-        ensure(actual == expected, || {
-            format!("received {actual} requests, expected {expected}")
-        })
+        ensure!(
+            actual == expected,
+            "received {actual} requests, expected {expected}"
+        );
+        Ok(())
     }
 }
 
@@ -135,7 +137,7 @@ fn api_response(head: &str, members: &BTreeSet<String>) -> (&'static str, Value)
     }
 }
 
-pub async fn enable_github_auth(admin: &mut Http, config: &str) -> Outcome<()> {
+pub async fn enable_github_auth(admin: &mut Http, config: &str) -> TestResult {
     for (path, body) in [
         ("sys/auth/github", r#"{"type":"github"}"#),
         (CONFIG, config),
@@ -146,7 +148,7 @@ pub async fn enable_github_auth(admin: &mut Http, config: &str) -> Outcome<()> {
     Ok(())
 }
 
-async fn log_in(http: &mut Http, user: &str) -> Outcome<HttpResponse> {
+async fn log_in(http: &mut Http, user: &str) -> TestResult<HttpResponse> {
     let credentials = json!({ "token": format!("ghp_{user}") }).to_string();
     http.with_token("")
         .request("POST", LOGIN, &credentials)
@@ -158,7 +160,7 @@ async fn log_in(http: &mut Http, user: &str) -> Outcome<HttpResponse> {
 /// Fails if a login repeats its GitHub requests when its commit conflicts and is retried.
 #[test]
 fn members_log_in_through_any_node() {
-    run("github::members_log_in", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             log_level: "trace".to_owned(),
             ..ServerOptions::new(3)?
@@ -178,9 +180,10 @@ fn members_log_in_through_any_node() {
         admin.request("POST", CONFIG, &config).await?.must_be(204)?;
         let bad_credentials = log_in(&mut http, "nobody").await?.must_be(403)?;
         let non_member = log_in(&mut http, "stranger").await?.must_be(403)?;
-        ensure(bad_credentials.body == non_member.body, || {
-            format!("{bad_credentials:?} {non_member:?}")
-        })?;
+        ensure!(
+            bad_credentials.body == non_member.body,
+            "{bad_credentials:?} {non_member:?}"
+        );
         // Valid credentials from a disallowed address get the same response.
         let other_network = r#"{"token_bound_cidrs":"192.0.2.0/24"}"#;
         admin
@@ -188,9 +191,10 @@ fn members_log_in_through_any_node() {
             .await?
             .must_be(204)?;
         let wrong_address = log_in(&mut http, ann).await?.must_be(403)?;
-        ensure(bad_credentials.body == wrong_address.body, || {
-            format!("{bad_credentials:?} {wrong_address:?}")
-        })?;
+        ensure!(
+            bad_credentials.body == wrong_address.body,
+            "{bad_credentials:?} {wrong_address:?}"
+        );
         admin
             .request("POST", CONFIG, r#"{"token_bound_cidrs":""}"#)
             .await?
@@ -209,15 +213,16 @@ fn members_log_in_through_any_node() {
         for response in clients.join_all().await {
             let response = response?.must_be(200)?;
             let auth = &response.json()["auth"];
-            ensure(
+            ensure!(
                 auth["token_policies"] == json!(["default", "service"])
                     && auth["metadata"] == json!({ "username": ann, "org": "acme" }),
-                || response.body.clone(),
-            )?;
+                "{}",
+                response.body
+            );
             entities.insert(response.text("/auth/entity_id")?);
             token = response.text("/auth/client_token")?;
         }
-        ensure(entities.len() == 1, || format!("{entities:?}"))?;
+        ensure!(entities.len() == 1, "{entities:?}");
         github.ensure_request_count(CLIENTS as u64 * REQUESTS_PER_LOGIN)?;
         github.stub.respond_in_batches(1);
 
@@ -243,7 +248,7 @@ fn members_log_in_through_any_node() {
 /// See "emergency revocation of logins" in docs/semantics.md.
 #[test]
 fn all_github_tokens_are_revoked_at_once() {
-    run("github::all_github_tokens_are_revoked", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["ann", "bob"]).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
@@ -301,7 +306,7 @@ const GUIDE: &str = include_str!("../../../docs/auth/github.md");
 
 #[test]
 fn github_guide_works() {
-    run("github::github_guide_works", async |scenario| {
+    run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
         // The guide names no server, so configure the fake as a GitHub Enterprise Server.
@@ -312,6 +317,7 @@ fn github_guide_works() {
         let variables =
             guides::send_requests_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
         let password = variables.get("password").map(String::as_str);
-        ensure(password == Some("s3cr3t"), || format!("{password:?}"))
+        ensure!(password == Some("s3cr3t"), "{password:?}");
+        Ok(())
     });
 }

@@ -3,15 +3,14 @@
 
 use serde_json::{Value, json};
 use tenure_client::Secret;
-use tenure_tests::server_cluster::Outcome;
 
 use crate::engines::kv_watch::{WATCHER_POLICY, expect_failure, mount_kv, open};
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, run, stable_cluster, text};
+use crate::{TestResult, run, stable_cluster};
 
 const SECRET: &str = "kv/data/app/a";
 
-async fn post(http: &mut Http, path: &str, data: Value, status: u16) -> Outcome<HttpResponse> {
+async fn post(http: &mut Http, path: &str, data: Value, status: u16) -> TestResult<HttpResponse> {
     let response = http.request("POST", path, &data.to_string()).await?;
     response.must_be(status)
 }
@@ -19,7 +18,7 @@ async fn post(http: &mut Http, path: &str, data: Value, status: u16) -> Outcome<
 /// See "groups" in docs/semantics.md.
 #[test]
 fn losing_a_group_ends_reads_and_watches_on_a_standby() {
-    run("groups::standby", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let active = cluster.wait_active().await?;
@@ -39,8 +38,7 @@ fn losing_a_group_ends_reads_and_watches_on_a_standby() {
             created.text("/auth/entity_id")?,
         );
         user.with_token(&token);
-        let client = cluster.root_at(standby)?.with_token(Secret::new(token));
-        let client = client.map_err(text)?;
+        let client = cluster.root_at(standby)?.with_token(Secret::new(token))?;
         let team = post(admin, "identity/group/name/team", json!({}), 200).await?;
         let team = team.text("/data/id")?;
         post(admin, "identity/group/name/top", json!({}), 200).await?;
@@ -57,10 +55,11 @@ fn losing_a_group_ends_reads_and_watches_on_a_standby() {
             post(admin, "identity/group/name/top", grant, 204).await?;
             user.request("GET", SECRET, "").await?.must_be(200)?;
             let own = user.request("GET", "auth/token/lookup-self", "").await?;
-            ensure(
+            ensure!(
                 own.json()["data"]["identity_policies"] == json!(["watcher"]),
-                || own.body.clone(),
-            )?;
+                "{}",
+                own.body
+            );
             let asked = post(
                 user,
                 "sys/capabilities-self",
@@ -68,10 +67,11 @@ fn losing_a_group_ends_reads_and_watches_on_a_standby() {
                 200,
             )
             .await?;
-            ensure(
+            ensure!(
                 asked.json()["data"]["capabilities"] == json!(["read"]),
-                || asked.body.clone(),
-            )?;
+                "{}",
+                asked.body
+            );
             let (mut watch, _) = open(&client, "kv", "app/").await?;
 
             let path = format!("identity/group/name/{group}");

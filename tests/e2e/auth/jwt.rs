@@ -12,13 +12,13 @@ use futures_util::future::try_join_all;
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
 use serde_json::{Value, json};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 
 use crate::cli::generic_commands::Shell;
 use crate::http_client::{Http, HttpResponse};
 use crate::operations::audit::{audit_log_path, options_with_file_device};
 use crate::support::https_stub::{HttpsStub, header};
-use crate::{ALL_NODES, ensure, other_nodes_of, run, single_node, text};
+use crate::{ALL_NODES, TestResult, other_nodes_of, run, single_node};
 
 const CLIENT_SECRET: &str = "client-secret-7c1d";
 const REDIRECT_URI: &str = "http://127.0.0.1/oidc/callback";
@@ -30,8 +30,8 @@ pub struct IssuerKey {
 }
 
 impl IssuerKey {
-    pub fn generate(id: &'static str) -> Outcome<Self> {
-        let pair = KeyPair::generate_for(&PKCS_ED25519).map_err(text)?;
+    pub fn generate(id: &'static str) -> TestResult<Self> {
+        let pair = KeyPair::generate_for(&PKCS_ED25519)?;
         Ok(Self { id, pair })
     }
 
@@ -45,8 +45,8 @@ impl IssuerKey {
     }
 
     /// Returns a token with these claims, for the subject `ann` and the audience `tenure`.
-    pub fn sign(&self, mut claims: Value) -> Outcome<String> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(text)?;
+    pub fn sign(&self, mut claims: Value) -> TestResult<String> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
         claims["iat"] = json!(now.as_secs());
         claims["exp"] = json!(now.as_secs() + 3_600);
         claims["sub"] = json!("ann");
@@ -54,7 +54,7 @@ impl IssuerKey {
         let parts = [json!({"alg": "EdDSA", "kid": self.id}), claims];
         let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
         let signed = signed.join(".");
-        let signature = self.pair.sign(signed.as_bytes()).map_err(text)?;
+        let signature = self.pair.sign(signed.as_bytes())?;
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 }
@@ -75,7 +75,7 @@ struct FakeProvider {
 
 impl FakeProvider {
     /// Starts the provider, and configures `auth/oidc` with the roles `ci` and `people`.
-    async fn start(cluster: &ServerCluster, scenario: &Scenario) -> Outcome<Self> {
+    async fn start(cluster: &ServerCluster, scenario: &Scenario) -> TestResult<Self> {
         let state = Arc::new(Mutex::new(ProviderState {
             key: IssuerKey::generate("1")?,
             key_requests: 0,
@@ -116,7 +116,7 @@ impl FakeProvider {
         Ok(provider)
     }
 
-    async fn configure(&self, cluster: &ServerCluster) -> Outcome<()> {
+    async fn configure(&self, cluster: &ServerCluster) -> TestResult {
         let config = json!({
             "oidc_discovery_url": format!("https://{}", self.stub.address),
             "oidc_discovery_ca_pem": cluster.ca.pem(),
@@ -133,14 +133,14 @@ impl FakeProvider {
     }
 
     /// Replaces the key. Returns a token that the new key signed.
-    fn rotate(&self, id: &'static str) -> Outcome<String> {
+    fn rotate(&self, id: &'static str) -> TestResult<String> {
         let mut state = self.state();
         state.key = IssuerKey::generate(id)?;
         state.key.sign(json!({}))
     }
 }
 
-async fn write(cluster: &ServerCluster, path: &str, data: Value) -> Outcome<()> {
+async fn write(cluster: &ServerCluster, path: &str, data: Value) -> TestResult {
     let mut admin = Http::connect(cluster, 0, cluster.root().expose()).await?;
     let response = admin.request("POST", path, &data.to_string()).await?;
     response.must_be(204).map(drop)
@@ -159,14 +159,14 @@ fn approve(auth_url: &str) -> String {
     format!("state={state}&code={nonce}")
 }
 
-async fn log_in(http: &mut Http, jwt: &str) -> Outcome<HttpResponse> {
+async fn log_in(http: &mut Http, jwt: &str) -> TestResult<HttpResponse> {
     let data = json!({"role": "ci", "jwt": jwt}).to_string();
     http.request("POST", "auth/oidc/login", &data).await
 }
 
 #[test]
 fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
-    run("jwt::keys_are_cached", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let provider = FakeProvider::start(&cluster, scenario).await?;
         let mut http = Http::connect(&cluster, 0, "").await?;
@@ -175,7 +175,7 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
             log_in(&mut http, &first).await?.must_be(200)?;
         }
         let requests = provider.state().key_requests;
-        ensure(requests == 1, || format!("{requests} key requests"))?;
+        ensure!(requests == 1, "{requests} key requests");
 
         let second = provider.rotate("2")?;
         log_in(&mut http, &second).await?.must_be(200)?;
@@ -184,7 +184,7 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
         }
         let (requests, allowed) = (provider.state().key_requests, started.elapsed());
         let allowed = 3 + allowed.div_duration_f64(Duration::from_secs(5)) as u64;
-        ensure(requests <= allowed, || format!("{requests} key requests"))?;
+        ensure!(requests <= allowed, "{requests} key requests");
 
         // Writing the configuration drops the cached keys, although the budget is spent.
         let third = provider.rotate("3")?;
@@ -212,13 +212,14 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
         let login = ["login", "-method=jwt", "-path=oidc", "role=ci", "jwt=-"];
         shell.run_ok_with_input(&login, &third)?;
         let lookup = shell.run_ok(&["token", "lookup"])?;
-        ensure(lookup.contains("oidc-ann"), || lookup)
+        ensure!(lookup.contains("oidc-ann"), "{lookup}");
+        Ok(())
     });
 }
 
 #[test]
 fn logins_recover_from_one_bad_discovery_document() {
-    run("jwt::one_bad_discovery_document", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let provider = FakeProvider::start(&cluster, scenario).await?;
         let mut http = Http::connect(&cluster, 0, "").await?;
@@ -244,7 +245,7 @@ fn logins_recover_from_one_bad_discovery_document() {
 
 #[test]
 fn oidc_login_works_across_nodes_and_only_once() {
-    run("jwt::oidc_login_works_across_nodes", async |scenario| {
+    run(async |scenario| {
         let options = options_with_file_device(3)?;
         let mut cluster = crate::start(scenario, options).await?;
         let provider = FakeProvider::start(&cluster, scenario).await?;
@@ -253,7 +254,7 @@ fn oidc_login_works_across_nodes_and_only_once() {
         let mut standby = Http::connect(&cluster, second, "").await?;
         let (auth_url, callback) = ("auth/oidc/oidc/auth_url", "auth/oidc/oidc/callback");
         let request = json!({"redirect_uri": REDIRECT_URI}).to_string();
-        let mut start = async || -> Outcome<String> {
+        let mut start = async || -> TestResult<String> {
             let response = starter.request("POST", auth_url, &request).await?;
             Ok(approve(&response.must_be(200)?.text("/data/auth_url")?))
         };
@@ -262,51 +263,52 @@ fn oidc_login_works_across_nodes_and_only_once() {
         let path = format!("{callback}?{}", start().await?);
         let response = standby.request("GET", &path, "").await?.must_be(200)?;
         let requests = provider.state().token_requests;
-        ensure(requests == 1, || format!("{requests} token requests"))?;
+        ensure!(requests == 1, "{requests} token requests");
         let mut log = String::new();
         for index in ALL_NODES {
             let file = audit_log_path(&cluster, index)?;
             log += &std::fs::read_to_string(file).unwrap_or_default();
         }
         let is_audited_once = log.contains(callback) && !log.contains("request was forwarded");
-        ensure(is_audited_once, || log)?;
+        ensure!(is_audited_once, "{log}");
         let token = response.text("/auth/client_token")?;
         let mut ann = Http::connect(&cluster, first, &token).await?;
         let renewed = ann.request("POST", "auth/token/renew-self", "").await?;
         let role = renewed.must_be(200)?.text("/auth/metadata/role")?;
-        ensure(role == "people", || role)?;
+        ensure!(role == "people", "{role}");
 
         let path = format!("{callback}?{}", start().await?);
-        let statuses = try_join_all(ALL_NODES.map(async |index| -> Outcome<u16> {
+        let statuses = try_join_all(ALL_NODES.map(async |index| -> TestResult<u16> {
             let mut http = Http::connect(&cluster, index, "").await?;
             Ok(http.request("GET", &path, "").await?.status)
         }));
         let mut statuses = statuses.await?;
         statuses.sort_unstable();
-        ensure(statuses == [200, 400, 400], || format!("{statuses:?}"))?;
+        ensure!(statuses == [200, 400, 400], "{statuses:?}");
 
         let form = start().await?;
         let target = format!("/v1/{callback}");
         let is_form = "Content-Type: application/x-www-form-urlencoded\r\n";
         let page = standby.send("POST", &target, is_form, &form).await?;
         let head = page.must_be(200)?.head;
-        ensure(head.contains("text/html"), || head)?;
+        ensure!(head.contains("text/html"), "{head}");
 
         // Only the response that holds a token can be wrapped.
         let wrap = "X-Vault-Wrap-TTL: 60\r\n";
         let target = format!("{target}?state={}&code=no_code", parameter(&form, "state"));
         let wrapped = standby.send("GET", &target, wrap, "").await?.must_be(200)?;
         let accessor = wrapped.text("/wrap_info/wrapped_accessor")?;
-        ensure(!accessor.is_empty(), || wrapped.body)?;
+        ensure!(!accessor.is_empty(), "{}", wrapped.body);
         let target = format!("/v1/{auth_url}");
         let response = standby.send("POST", &target, wrap, &request).await?;
-        ensure(response.status >= 400, || response.body)
+        ensure!(response.status >= 400, "{}", response.body);
+        Ok(())
     });
 }
 
 #[test]
 fn cli_receives_the_response_on_a_local_port() {
-    run("jwt::cli_receives_the_response", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let _provider = FakeProvider::start(&cluster, scenario).await?;
         let mut shell = Shell::new(&cluster, 0, scenario.dir())?;
@@ -314,7 +316,7 @@ fn cli_receives_the_response_on_a_local_port() {
         let mut login = shell.command(&["login", "-method=oidc", "skip_browser=true", "port=0"])?;
         login.args(["listenaddress=127.0.0.1", "callbackhost=127.0.0.1"]);
         let login = login.stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut login = login.spawn().map_err(text)?;
+        let mut login = login.spawn()?;
         let stderr = BufReader::new(login.stderr.take().ok_or("no standard error")?);
         let (sender, mut lines) = tokio::sync::mpsc::unbounded_channel();
         std::thread::spawn(move || stderr.lines().try_for_each(|line| sender.send(line).ok()));
@@ -322,12 +324,12 @@ fn cli_receives_the_response_on_a_local_port() {
             let mut url = String::new();
             while !url.contains("/authorize?") {
                 let line = lines.recv().await.ok_or(format!("the CLI exited: {url}"))?;
-                url = line.map_err(text)?;
+                url = line?;
             }
             let redirect_uri = parameter(&url, "redirect_uri");
             let port = redirect_uri.split("%3A").nth(2).unwrap_or_default();
             let port = port.split('%').next().unwrap_or_default();
-            let address = SocketAddr::from(([127, 0, 0, 1], port.parse().map_err(text)?));
+            let address = SocketAddr::from(([127, 0, 0, 1], port.parse()?));
             // Neither an idle connection nor an unrelated request ends the login.
             let _idle = Http::plain(address, "").await?;
             for (target, status) in [
@@ -341,16 +343,17 @@ fn cli_receives_the_response_on_a_local_port() {
                     .await?
                     .must_be(status)?;
             }
-            Outcome::Ok(())
+            TestResult::Ok(())
         };
         let browsed = browse.await;
         if browsed.is_err() {
             let _ = login.kill();
         }
-        let status = login.wait().map_err(text)?;
+        let status = login.wait()?;
         browsed?;
-        ensure(status.success(), || status.to_string())?;
+        ensure!(status.success(), "{status}");
         let lookup = shell.run_ok(&["token", "lookup"])?;
-        ensure(lookup.contains("auth/oidc/oidc/callback"), || lookup)
+        ensure!(lookup.contains("auth/oidc/oidc/callback"), "{lookup}");
+        Ok(())
     });
 }

@@ -7,14 +7,13 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, can_create_networks};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, can_create_networks};
 
 use crate::cli::generic_commands::Shell;
-use crate::cluster::partition::report_skipped;
 use crate::http_client::Http;
 use crate::support::guides;
 use crate::support::https_stub::{HttpsStub, header};
-use crate::{ensure, run, single_node, start, text};
+use crate::{TestResult, report_skipped, run, single_node, start};
 
 const LOGIN: &str = "auth/kubernetes/login";
 const CONFIG: &str = "auth/kubernetes/config";
@@ -27,7 +26,7 @@ pub struct FakeKubernetes {
 }
 
 impl FakeKubernetes {
-    pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> Outcome<Self> {
+    pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> TestResult<Self> {
         let reviewer = Arc::new(Mutex::new("reviewer-1".to_owned()));
         let current_reviewer = Arc::clone(&reviewer);
         let handler = move |head: &str, body: &str| {
@@ -112,13 +111,12 @@ pub const POD_MOUNT_SCRIPT: &str = "mount -t tmpfs none /var/run && mkdir -p /va
 /// See "kubernetes" in docs/semantics.md.
 #[test]
 fn nodes_in_pods_need_no_credentials() {
-    let name = "kubernetes::nodes_in_pods";
     if !can_create_networks() {
-        return report_skipped(name, "private mount namespaces need root");
+        return report_skipped("private mount namespaces need root");
     }
-    run(name, async |scenario| {
+    run(async |scenario| {
         let pod = scenario.dir().join("serviceaccount");
-        fs::create_dir_all(&pod).map_err(text)?;
+        fs::create_dir_all(&pod)?;
         let script = POD_MOUNT_SCRIPT.replace("{dir}", &pod.display().to_string());
         let options = ServerOptions {
             launcher: ["unshare", "-m", "sh", "-c", &script]
@@ -128,8 +126,8 @@ fn nodes_in_pods_need_no_credentials() {
         };
         let mut cluster = start(scenario, options).await?;
         let api = FakeKubernetes::start(&cluster, scenario).await?;
-        fs::write(pod.join("ca.crt"), cluster.ca.pem()).map_err(text)?;
-        fs::write(pod.join("token"), "reviewer-1").map_err(text)?;
+        fs::write(pod.join("ca.crt"), cluster.ca.pem())?;
+        fs::write(pod.join("token"), "reviewer-1")?;
 
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
@@ -152,15 +150,13 @@ fn nodes_in_pods_need_no_credentials() {
         let other = log_in(&pod_token("default", "orders"))
             .await?
             .must_be(403)?;
-        ensure(unknown.body == other.body, || {
-            format!("{unknown:?} {other:?}")
-        })?;
+        ensure!(unknown.body == other.body, "{unknown:?} {other:?}");
 
         // Kubernetes rotates the reviewer token. Logins with the old one fail with 503, because the
         // client is not at fault.
         api.replace_reviewer("reviewer-2");
         log_in(&orders).await?.must_be(503)?;
-        fs::write(pod.join("token"), "reviewer-2\n").map_err(text)?;
+        fs::write(pod.join("token"), "reviewer-2\n")?;
         log_in(&orders).await?.must_be(200)?;
         // A brief outage is retried.
         api.stub.fail_next(2);
@@ -174,7 +170,7 @@ const GUIDE: &str = include_str!("../../../docs/auth/kubernetes.md");
 
 #[test]
 fn kubernetes_guide_works() {
-    run("kubernetes::kubernetes_guide_works", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let api = FakeKubernetes::start(&cluster, scenario).await?;
         // These nodes do not run in a pod, so configure what a pod would provide.
@@ -191,15 +187,16 @@ fn kubernetes_guide_works() {
         let page = tenure_tests::redirect(GUIDE, &[(config, &local_config)])?;
         let variables = guides::send_requests_with(&cluster, &page, &variables).await?;
         let password = variables.get("password").map(String::as_str);
-        ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
+        ensure!(password == Some("s3cr3t"), "{password:?}");
 
         // Check the guide's CLI command.
         let mut pod = Shell::new(&cluster, 0, scenario.dir())?;
         pod.token.clear();
         let args = ["login", "-method=kubernetes", "role=shop"];
-        ensure(GUIDE.contains(&args.join(" ")), || "no such command".into())?;
+        ensure!(GUIDE.contains(&args.join(" ")), "no such command");
         let login = [&args[..], &["jwt=-", "-token-only"]].concat();
         let token = pod.run_ok_with_input(&login, &orders)?;
-        ensure(token.starts_with("hvs."), || token)
+        ensure!(token.starts_with("hvs."), "{token}");
+        Ok(())
     });
 }

@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, wait_until};
+use tenure_tests::server_cluster::wait_until;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, run, stable_cluster, three_nodes};
+use crate::{TestResult, run, stable_cluster, three_nodes};
 
 /// The timeout for a background commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const LOGIN: &str = "auth/people/login/Ann";
 
-async fn log_in(http: &mut Http, path: &str, password: &str) -> Outcome<HttpResponse> {
+async fn log_in(http: &mut Http, path: &str, password: &str) -> TestResult<HttpResponse> {
     let credentials = json!({ "password": password }).to_string();
     http.with_token("")
         .request("POST", path, &credentials)
@@ -23,7 +23,7 @@ async fn log_in(http: &mut Http, path: &str, password: &str) -> Outcome<HttpResp
 /// See "userpass", "userpass renewal" and "lockout" in docs/semantics.md.
 #[test]
 fn users_log_in_through_any_node() {
-    run("logins::users_log_in", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
@@ -38,13 +38,14 @@ fn users_log_in_through_any_node() {
         let mut http = Http::connect(&cluster, standby, "").await?;
         let response = log_in(&mut http, LOGIN, "right").await?.must_be(200)?;
         let auth = &response.json()["auth"];
-        ensure(
+        ensure!(
             auth["token_policies"] == json!(["default", "service"])
                 && auth["metadata"] == json!({"username": "ann"})
                 && auth["lease_duration"] == 3600
                 && auth["orphan"] == true,
-            || response.body.clone(),
-        )?;
+            "{}",
+            response.body
+        );
         let token = response.text("/auth/client_token")?;
         let renew = "auth/token/renew-self";
         http.with_token(&token)
@@ -60,9 +61,10 @@ fn users_log_in_through_any_node() {
         admin_request("POST", "auth/people/users/far", other_network).await?;
         let wrong_address = log_in(&mut http, "auth/people/login/far", "right").await?;
         for other in [unknown_user, wrong_address] {
-            ensure(other.body == wrong.body && other.status == 400, || {
-                format!("{wrong:?} {other:?}")
-            })?;
+            ensure!(
+                other.body == wrong.body && other.status == 400,
+                "{wrong:?} {other:?}"
+            );
         }
 
         admin_request(
@@ -88,7 +90,7 @@ fn users_log_in_through_any_node() {
 /// See "lockout" in docs/semantics.md.
 #[test]
 fn lockout_survives_failover() {
-    run("logins::lockout_survives_failover", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::connect(&cluster, active, root.expose()).await?;
@@ -125,7 +127,7 @@ fn lockout_survives_failover() {
 /// See "lockout" and "locked users" in docs/semantics.md. The response formats match OpenBao 2.7.2.
 #[test]
 fn locked_users_are_listed_and_unlocked_through_any_node() {
-    run("logins::locked_users", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
@@ -149,13 +151,14 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
             "user_lockout_disable": false,
         });
         for (name, value) in lockout.as_object().into_iter().flatten() {
-            ensure(tuned["data"][name] == *value, || tuned.to_string())?;
+            ensure!(tuned["data"][name] == *value, "{tuned}");
         }
         let method = admin.request("GET", "sys/auth/people", "").await?;
         let method = method.must_be(200)?.json()["data"].clone();
-        ensure(method["config"]["user_lockout_config"] == lockout, || {
-            method.to_string()
-        })?;
+        ensure!(
+            method["config"]["user_lockout_config"] == lockout,
+            "{method}"
+        );
 
         let mut http = Http::connect(&cluster, standby, "").await?;
         for _ in 0..2 {
@@ -180,7 +183,8 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
             wait_until("the lock is listed", COMMIT_TIMEOUT, async || {
                 let listed = admin.request("GET", "sys/locked-users", "").await?;
                 let listed = listed.must_be(200)?.json();
-                ensure(listed["data"] == ann, || listed.to_string())
+                ensure!(listed["data"] == ann, "{listed}");
+                Ok(())
             })
             .await?;
         }
@@ -190,12 +194,12 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
             .await?
             .must_be(200)?
             .json();
-        ensure(filtered["data"]["total"] == 0, || filtered.to_string())?;
+        ensure!(filtered["data"]["total"] == 0, "{filtered}");
 
         let unlock = format!("sys/locked-users/{accessor}/unlock/Ann");
         admin.request("POST", &unlock, "").await?.must_be(204)?;
         let listed = admin.request("GET", "sys/locked-users", "").await?.json();
-        ensure(listed["data"] == list(0, json!([])), || listed.to_string())?;
+        ensure!(listed["data"] == list(0, json!([])), "{listed}");
         log_in(&mut http, LOGIN, "right")
             .await?
             .must_be(200)

@@ -6,10 +6,10 @@ use std::process::Output;
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
+    ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 
-use crate::{ensure, run, run_with_input, text};
+use crate::{TestResult, run, run_with_input};
 
 /// A CLI user, with a server address, a home directory and optionally a token.
 pub struct CliUser<'a> {
@@ -20,11 +20,11 @@ pub struct CliUser<'a> {
 }
 
 impl CliUser<'_> {
-    fn run(&self, arguments: &[&str]) -> Outcome<Output> {
+    fn run(&self, arguments: &[&str]) -> TestResult<Output> {
         self.run_with(arguments, "")
     }
 
-    fn run_with(&self, arguments: &[&str], input: &str) -> Outcome<Output> {
+    fn run_with(&self, arguments: &[&str], input: &str) -> TestResult<Output> {
         let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(arguments)
@@ -40,20 +40,20 @@ impl CliUser<'_> {
     }
 
     /// Runs a command that must succeed, and returns its output.
-    pub fn run_ok(&self, arguments: &[&str]) -> Outcome<String> {
+    pub fn run_ok(&self, arguments: &[&str]) -> TestResult<String> {
         self.run_ok_with_input(arguments, "")
     }
 
-    pub fn run_ok_with_input(&self, arguments: &[&str], input: &str) -> Outcome<String> {
+    pub fn run_ok_with_input(&self, arguments: &[&str], input: &str) -> TestResult<String> {
         let output = self.run_with(arguments, input)?;
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr);
         let describe = || format!("tenure {arguments:?}: {}\n{stdout}{stderr}", output.status);
-        ensure(output.status.success(), describe)?;
+        ensure!(output.status.success(), "{}", describe());
         Ok(stdout)
     }
 
-    pub fn exit_code(&self, arguments: &[&str]) -> Outcome<Option<i32>> {
+    pub fn exit_code(&self, arguments: &[&str]) -> TestResult<Option<i32>> {
         Ok(self.run(arguments)?.status.code())
     }
 }
@@ -61,15 +61,15 @@ impl CliUser<'_> {
 /// Starts a dev server, then creates, renews and revokes a token with the CLI.
 #[test]
 fn dev_server_works_with_the_cli() {
-    run("program::dev_server_works_with_the", async |scenario| {
+    run(async |scenario| {
         let home = scenario.dir().join("home");
-        std::fs::create_dir_all(&home).map_err(text)?;
+        std::fs::create_dir_all(&home)?;
         let address = free_address();
         let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(["server", "-dev", &format!("-dev-listen-address={address}")])
             .env("HOME", &home);
-        let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
+        let mut server = Process::spawn(command, &scenario.logs(), "dev")?;
         let user = CliUser {
             home: &home,
             address: format!("http://{address}"),
@@ -81,11 +81,11 @@ fn dev_server_works_with_the_cli() {
             WAIT_TIMEOUT,
             async || {
                 if let Some(exit) = server.exited() {
-                    return Ok(Err(format!("the server exited: {exit}")));
+                    return Ok(Err(failure!("the server exited: {exit}")));
                 }
                 match user.exit_code(&["status"])? {
                     Some(0) => Ok(Ok(())),
-                    code => Err(format!("status exits {code:?}")),
+                    code => Err(failure!("status exits {code:?}")),
                 }
             },
         )
@@ -96,27 +96,24 @@ fn dev_server_works_with_the_cli() {
             async || user.run_ok(&["token", "lookup"]).map(drop),
         )
         .await?;
-        let stdout = std::fs::read_to_string(server.stdout()).map_err(text)?;
-        ensure(
+        let stdout = std::fs::read_to_string(server.stdout())?;
+        ensure!(
             stdout.contains("Root token") && stdout.contains("TENURE_ADDR"),
-            || stdout,
-        )?;
+            "{stdout}"
+        );
 
         // Follow the documentation, using the token in ~/.tenure-token.
         let table = user.run_ok(&["token", "create", "-ttl=10h", "-policy=default"])?;
-        ensure(
+        ensure!(
             table.contains("token_duration") && table.contains("10h"),
-            || table.clone(),
-        )?;
+            "{table}"
+        );
         for arguments in [
             ["token", "create", "--ttl", "10h", "-format=json"],
             ["token", "create", "-ttl", "36000", "-format=json"],
         ] {
-            let json: serde_json::Value =
-                serde_json::from_str(&user.run_ok(&arguments)?).map_err(text)?;
-            ensure(json["auth"]["lease_duration"] == 36_000, || {
-                format!("{json}")
-            })?;
+            let json: serde_json::Value = serde_json::from_str(&user.run_ok(&arguments)?)?;
+            ensure!(json["auth"]["lease_duration"] == 36_000, "{json}");
         }
         let token = user.run_ok(&["token", "create", "-ttl=1h", "-field=token"])?;
         let holder = CliUser {
@@ -125,7 +122,7 @@ fn dev_server_works_with_the_cli() {
             ..user
         };
         let output = holder.run_ok(&["token", "lookup", "-format=yaml"])?;
-        ensure(output.contains("display_name"), || output.clone())?;
+        ensure!(output.contains("display_name"), "{output}");
         holder.run_ok(&["token", "renew", "-increment=2h"])?;
         let user = CliUser {
             home: &home,
@@ -134,25 +131,26 @@ fn dev_server_works_with_the_cli() {
             address: holder.address.clone(),
         };
         user.run_ok_with_input(&["token", "revoke", "-"], &token)?;
-        ensure(holder.exit_code(&["token", "lookup"])? == Some(2), || {
-            "a revoked token works".into()
-        })?;
+        ensure!(
+            holder.exit_code(&["token", "lookup"])? == Some(2),
+            "a revoked token works"
+        );
 
         server.terminate();
         let exit = server.wait_exit(WAIT_TIMEOUT)?;
-        ensure(exit.success(), || {
-            format!("the dev server exited with {exit}")
-        })?;
-        ensure(user.exit_code(&["status"])? == Some(1), || {
-            "status without a server".into()
-        })
+        ensure!(exit.success(), "the dev server exited with {exit}");
+        ensure!(
+            user.exit_code(&["status"])? == Some(1),
+            "status without a server"
+        );
+        Ok(())
     });
 }
 
 /// Operates a cluster using only the CLI, and checks the exit codes of `status`.
 #[test]
 fn cluster_can_be_operated_with_the_cli() {
-    run("program::cluster_can_be_operated_with", async |scenario| {
+    run(async |scenario| {
         let mut cluster = ServerCluster::spawn(
             scenario.dir(),
             &scenario.logs(),
@@ -160,8 +158,8 @@ fn cluster_can_be_operated_with_the_cli() {
         )
         .await?;
         let ca = scenario.dir().join("ca.pem");
-        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
-        let user_at = |index: usize, token: Option<&str>| -> Outcome<CliUser<'_>> {
+        std::fs::write(&ca, cluster.ca.pem())?;
+        let user_at = |index: usize, token: Option<&str>| -> TestResult<CliUser<'_>> {
             Ok(CliUser {
                 home: scenario.dir(),
                 address: cluster.node(index)?.url(),
@@ -169,9 +167,10 @@ fn cluster_can_be_operated_with_the_cli() {
                 token: token.map(str::to_owned),
             })
         };
-        ensure(user_at(0, None)?.exit_code(&["status"])? == Some(2), || {
-            "status before init".into()
-        })?;
+        ensure!(
+            user_at(0, None)?.exit_code(&["status"])? == Some(2),
+            "status before init"
+        );
         let initialized = user_at(0, None)?.run_ok(&[
             "operator",
             "init",
@@ -179,7 +178,7 @@ fn cluster_can_be_operated_with_the_cli() {
             "-key-threshold=3",
             "-format=json",
         ])?;
-        let initialized: serde_json::Value = serde_json::from_str(&initialized).map_err(text)?;
+        let initialized: serde_json::Value = serde_json::from_str(&initialized)?;
         let root = initialized["root_token"]
             .as_str()
             .ok_or("no root token")?
@@ -190,10 +189,11 @@ fn cluster_can_be_operated_with_the_cli() {
             .iter()
             .filter_map(|share| share.as_str().map(str::to_owned))
             .collect();
-        ensure(shares.len() == 5, || format!("{} shares", shares.len()))?;
-        ensure(user_at(0, None)?.exit_code(&["status"])? == Some(2), || {
-            "status while sealed".into()
-        })?;
+        ensure!(shares.len() == 5, "{} shares", shares.len());
+        ensure!(
+            user_at(0, None)?.exit_code(&["status"])? == Some(2),
+            "status while sealed"
+        );
         for index in 0..3 {
             let node = cluster.node(index)?;
             wait_until(
@@ -201,8 +201,8 @@ fn cluster_can_be_operated_with_the_cli() {
                 WAIT_TIMEOUT,
                 async || match node.status().await {
                     Ok(status) if status.threshold == 3 => Ok(()),
-                    Ok(status) => Err(format!("{status:?}")),
-                    Err(error) => Err(error.to_string()),
+                    Ok(status) => Err(failure!("{status:?}")),
+                    Err(error) => Ok(Err(error.to_string())?),
                 },
             )
             .await?;
@@ -212,7 +212,7 @@ fn cluster_can_be_operated_with_the_cli() {
             wait_until("status exits 0", WAIT_TIMEOUT, async || {
                 match user_at(index, None)?.exit_code(&["status"])? {
                     Some(0) => Ok(()),
-                    code => Err(format!("{code:?}")),
+                    code => Err(failure!("{code:?}")),
                 }
             })
             .await?;
@@ -223,44 +223,48 @@ fn cluster_can_be_operated_with_the_cli() {
             let count = (1..=3)
                 .filter(|n| peers.contains(&format!("node-{n}")))
                 .count();
-            if count == 3 { Ok(()) } else { Err(peers) }
+            ensure!(count == 3, "{peers}");
+            Ok(())
         })
         .await?;
         let token = admin.run_ok(&["token", "create", "-policy=default", "-field=token"])?;
         let denied = user_at(2, Some(token.trim()))?.exit_code(&["operator", "seal"])?;
-        ensure(denied == Some(2), || {
-            format!("seal without root: {denied:?}")
-        })?;
+        ensure!(denied == Some(2), "seal without root: {denied:?}");
         wait_until("the active node steps down", WAIT_TIMEOUT, async || {
             admin.run_ok(&["operator", "step-down"]).map(drop)
         })
         .await?;
         user_at(2, Some(&root))?.run_ok(&["operator", "seal"])?;
-        ensure(user_at(2, None)?.exit_code(&["status"])? == Some(2), || {
-            "status after seal".into()
-        })?;
+        ensure!(
+            user_at(2, None)?.exit_code(&["status"])? == Some(2),
+            "status after seal"
+        );
         // A local error exits with 1, and an error from the server with 2.
         let unreachable = CliUser {
             address: format!("https://{}", free_address()),
             ..user_at(0, None)?
         };
-        ensure(unreachable.exit_code(&["status"])? == Some(1), || {
-            "status of an unreachable server".into()
-        })?;
+        ensure!(
+            unreachable.exit_code(&["status"])? == Some(1),
+            "status of an unreachable server"
+        );
         let without_ca = CliUser {
             ca: None,
             ..user_at(0, None)?
         };
-        ensure(without_ca.exit_code(&["status"])? == Some(1), || {
-            "status of an unknown issuer".into()
-        })?;
+        ensure!(
+            without_ca.exit_code(&["status"])? == Some(1),
+            "status of an unknown issuer"
+        );
         let unknown = user_at(0, Some("hvs.unknown"))?.exit_code(&["token", "lookup"])?;
-        ensure(unknown == Some(2), || {
-            format!("lookup of an unknown token: {unknown:?}")
-        })?;
-        ensure(admin.exit_code(&["no-such-command"])? == Some(127), || {
-            "an unknown command".into()
-        })?;
+        ensure!(
+            unknown == Some(2),
+            "lookup of an unknown token: {unknown:?}"
+        );
+        ensure!(
+            admin.exit_code(&["no-such-command"])? == Some(127),
+            "an unknown command"
+        );
         for bad in [
             vec!["token", "create", "-ttl=-5s"],
             vec!["token", "create", "-ttl=eternity"],
@@ -269,10 +273,10 @@ fn cluster_can_be_operated_with_the_cli() {
             vec!["server"],
         ] {
             let code = admin.exit_code(&bad)?;
-            ensure(code == Some(1), || format!("{bad:?} exits {code:?}"))?;
+            ensure!(code == Some(1), "{bad:?} exits {code:?}");
         }
         for node in &mut cluster.nodes {
-            ensure(node.is_running(), || format!("{} died", node.name))?;
+            ensure!(node.is_running(), "{} died", node.name);
         }
         Ok(())
     });

@@ -6,11 +6,11 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
 use crate::cli::basics::CliUser;
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 /// A dev cluster, as its banner describes it.
 struct DevCluster {
@@ -20,7 +20,7 @@ struct DevCluster {
     directory: PathBuf,
 }
 
-fn command(scenario: &Scenario, address: SocketAddr) -> Outcome<Command> {
+fn command(scenario: &Scenario, address: SocketAddr) -> TestResult<Command> {
     let mut command = tenure_tests::command(tenure_binary()?);
     command
         .args(["server", "-dev-cluster", "-dev-root-token-id=chosen"])
@@ -32,12 +32,13 @@ fn command(scenario: &Scenario, address: SocketAddr) -> Outcome<Command> {
 }
 
 impl DevCluster {
-    async fn start(scenario: &Scenario) -> Outcome<Self> {
+    async fn start(scenario: &Scenario) -> TestResult<Self> {
         let command = command(scenario, free_address())?;
-        let process = Process::spawn(command, &scenario.logs(), "dev-cluster").map_err(text)?;
+        let process = Process::spawn(command, &scenario.logs(), "dev-cluster")?;
         let banner = wait_until("the banner is printed", WAIT_TIMEOUT * 2, async || {
-            let banner = std::fs::read_to_string(process.stdout()).map_err(text)?;
-            ensure(banner.contains("Ctrl-C"), || process.log_tail(20)).map(|()| banner)
+            let banner = std::fs::read_to_string(process.stdout())?;
+            ensure!(banner.contains("Ctrl-C"), "{}", process.log_tail(20));
+            Ok(banner)
         })
         .await?;
         let values_after = |label: &str| -> Vec<&str> {
@@ -66,7 +67,7 @@ impl DevCluster {
 
 #[test]
 fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
-    run("dev_cluster::it_survives_a_node", async |scenario| {
+    run(async |scenario| {
         let mut cluster = DevCluster::start(scenario).await?;
         assert_eq!(cluster.running_nodes(), 3);
         assert!(cluster.directory.join("node3.log").is_file());
@@ -80,7 +81,7 @@ fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
         assert_eq!(user.run_ok(&["print", "token"])?.trim(), "chosen");
         user.run_ok(&["kv", "put", "secret/app", "password=abc"])?;
 
-        kill_process(Pid::from_raw(cluster.pids[0]).unwrap(), Signal::KILL).map_err(text)?;
+        kill_process(Pid::from_raw(cluster.pids[0]).unwrap(), Signal::KILL)?;
         let password = wait_until("the other nodes serve", WAIT_TIMEOUT, async || {
             user.run_ok(&["kv", "put", "secret/other", "password=xyz"])?;
             user.run_ok(&["kv", "get", "-field=password", "secret/app"])
@@ -88,7 +89,8 @@ fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
         assert_eq!(password.await?.trim(), "abc");
         wait_until("the exit is reported", WAIT_TIMEOUT, async || {
             let log = cluster.process.log_tail(20);
-            ensure(log.contains("node1 exited"), || log)
+            ensure!(log.contains("node1 exited"), "{log}");
+            Ok(())
         })
         .await?;
 
@@ -102,27 +104,29 @@ fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
 
 #[test]
 fn the_nodes_exit_when_the_parent_is_killed() {
-    run("dev_cluster::the_nodes_exit", async |scenario| {
+    run(async |scenario| {
         let mut cluster = DevCluster::start(scenario).await?;
         assert_eq!(cluster.running_nodes(), 3);
         cluster.process.kill();
         wait_until("the nodes exit", WAIT_TIMEOUT, async || {
-            ensure(cluster.running_nodes() == 0, || "still running".into())
+            ensure!(cluster.running_nodes() == 0, "still running");
+            Ok(())
         })
-        .await
+        .await?;
+        Ok(())
     });
 }
 
 #[test]
 fn an_address_in_use_is_rejected() {
-    run("dev_cluster::an_address_in_use", async |scenario| {
-        let listener = TcpListener::bind(free_address()).map_err(text)?;
-        let address = listener.local_addr().map_err(text)?;
-        let output = command(scenario, address)?.output().map_err(text)?;
+    run(async |scenario| {
+        let listener = TcpListener::bind(free_address())?;
+        let address = listener.local_addr()?;
+        let output = command(scenario, address)?.output()?;
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1));
         assert!(error.contains(&format!("listen on {address}")), "{error}");
-        listener.set_nonblocking(true).map_err(text)?;
+        listener.set_nonblocking(true)?;
         assert!(
             listener.accept().is_err(),
             "the dev cluster connected to the server that already had the address"

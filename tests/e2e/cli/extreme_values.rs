@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction};
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, tenure_binary, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, in_parallel, tenure_binary, wait_until};
 use tenure_tests::{Process, sweep_step};
 use tokio::io::AsyncWriteExt;
 
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 /// Commands that would write files, or start, seal or step down a server.
 const SKIPPED_COMMANDS: [&str; 4] = ["man", "server", "operator seal", "operator step-down"];
@@ -47,7 +47,7 @@ struct Case {
 
 #[test]
 fn every_argument_of_every_command() {
-    run("commands::every_argument", async |scenario| {
+    run(async |scenario| {
         let directory = scenario.dir().to_owned();
         let address = free_address();
         let listen = format!("-dev-listen-address={address}");
@@ -56,7 +56,7 @@ fn every_argument_of_every_command() {
             .args(["server", "-dev", "-dev-no-store-token", &listen])
             .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
             .env("HOME", &directory);
-        let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
+        let mut server = Process::spawn(command, &scenario.logs(), "dev")?;
         let shell = Shell {
             home: directory.clone(),
             address: format!("http://{address}"),
@@ -69,7 +69,7 @@ fn every_argument_of_every_command() {
         let before = read_fixtures(&shell, &check_commands).await?;
 
         let cases = build_cases(&directory)?;
-        ensure(cases.len() > 1_500, || format!("{} cases", cases.len()))?;
+        ensure!(cases.len() > 1_500, "{} cases", cases.len());
         let cases: Vec<_> = cases.into_iter().step_by(sweep_step()).collect();
         scenario.log(format!("{} command lines", cases.len()));
         let failures = Arc::new(Mutex::new(Vec::new()));
@@ -82,30 +82,30 @@ fn every_argument_of_every_command() {
             async move {
                 match check_case(&shell, &case).await {
                     Ok(code) => drop(codes[code].fetch_add(1, Ordering::Relaxed)),
-                    Err(failure) => failures.lock().map_err(text)?.push(failure),
+                    Err(failure) => failures.lock().unwrap().push(failure),
                 }
-                Ok(())
+                TestResult::Ok(())
             }
         })
         .await?;
         let codes = codes.each_ref().map(|code| code.load(Ordering::Relaxed));
         scenario.log(format!("exit codes 0, 1 and 2: {codes:?}"));
         // Enough cases must get past the CLI's own argument parsing.
-        ensure((codes[0] + codes[2]) * sweep_step() > 1_000, || {
-            "too few cases reached the server".into()
-        })?;
-        let failures = failures.lock().map_err(text)?.clone();
-        ensure(failures.is_empty(), || {
-            let first_failures: Vec<&str> = failures.iter().take(40).map(String::as_str).collect();
-            format!("{} faults:\n{}", failures.len(), first_failures.join("\n"))
-        })?;
+        ensure!(
+            (codes[0] + codes[2]) * sweep_step() > 1_000,
+            "too few cases reached the server"
+        );
+        let failures = std::mem::take(&mut *failures.lock().unwrap());
+        let first = &failures[..failures.len().min(40)];
+        ensure!(failures.is_empty(), "{} faults: {first:#?}", failures.len());
 
-        ensure(server.exited().is_none(), || "the server exited".into())?;
+        ensure!(server.exited().is_none(), "the server exited");
         shell.run_ok(&["status"], "").await?;
         let after = read_fixtures(&shell, &check_commands).await?;
-        ensure(before == after, || format!("{before:?}\nbecame\n{after:?}"))?;
-        let log = std::fs::read_to_string(server.stderr()).map_err(text)?;
-        ensure(!log.contains("panicked"), || "the server panicked".into())
+        ensure!(before == after, "{before:?}\nbecame\n{after:?}");
+        let log = std::fs::read_to_string(server.stderr())?;
+        ensure!(!log.contains("panicked"), "the server panicked");
+        Ok(())
     });
 }
 
@@ -117,7 +117,7 @@ struct Shell {
 }
 
 impl Shell {
-    async fn run(&self, args: &[OsString], input: &[u8], directory: &Path) -> Outcome<Output> {
+    async fn run(&self, args: &[OsString], input: &[u8], directory: &Path) -> TestResult<Output> {
         let program = tenure_binary()?;
         // Interrupt an endless command after two seconds.
         let mut command = match args.get(1).is_some_and(|arg| arg == ENDLESS_COMMAND) {
@@ -139,7 +139,7 @@ impl Shell {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(true);
-        let mut child = command.spawn().map_err(text)?;
+        let mut child = command.spawn()?;
         let stdin = child.stdin.take();
         let write_input = async {
             if let Some(mut stdin) = stdin {
@@ -149,30 +149,26 @@ impl Shell {
         };
         let finished = async { tokio::join!(write_input, child.wait_with_output()).1 };
         let finished = tokio::time::timeout(COMMAND_TIMEOUT, finished).await;
-        finished
-            .map_err(|_| format!("still running after {COMMAND_TIMEOUT:?}"))?
-            .map_err(text)
+        Ok(finished.map_err(|_| format!("still running after {COMMAND_TIMEOUT:?}"))??)
     }
 
     /// Runs a command that must succeed, and returns its output.
-    async fn run_ok(&self, args: &[&str], input: &str) -> Outcome<String> {
+    async fn run_ok(&self, args: &[&str], input: &str) -> TestResult<String> {
         let list: Vec<OsString> = args.iter().map(OsString::from).collect();
         let output = self.run(&list, input.as_bytes(), &self.home).await?;
-        ensure(output.status.success(), || {
-            format!("tenure {args:?}: {output:?}")
-        })?;
+        ensure!(output.status.success(), "tenure {args:?}: {output:?}");
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
 /// Creates data that the test must leave unchanged, and returns the commands that read it.
-async fn create_fixtures(shell: &Shell, directory: &Path) -> Outcome<Vec<Vec<String>>> {
+async fn create_fixtures(shell: &Shell, directory: &Path) -> TestResult<Vec<Vec<String>>> {
     let policy = directory.join("kept.hcl");
     let policy = policy
         .to_str()
         .ok_or("the directory name is not UTF-8")?
         .to_owned();
-    std::fs::write(&policy, "path \"kept\" { capabilities = [\"read\"] }\n").map_err(text)?;
+    std::fs::write(&policy, "path \"kept\" { capabilities = [\"read\"] }\n")?;
     shell
         .run_ok(&["policy", "write", "kept", &policy], "")
         .await?;
@@ -199,7 +195,7 @@ async fn create_fixtures(shell: &Shell, directory: &Path) -> Outcome<Vec<Vec<Str
     Ok(commands)
 }
 
-async fn read_fixtures(shell: &Shell, commands: &[Vec<String>]) -> Outcome<Vec<String>> {
+async fn read_fixtures(shell: &Shell, commands: &[Vec<String>]) -> TestResult<Vec<String>> {
     let mut all = Vec::new();
     for args in commands {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
@@ -210,7 +206,7 @@ async fn read_fixtures(shell: &Shell, commands: &[Vec<String>]) -> Outcome<Vec<S
 
 /// Checks that a command succeeds, or fails with exit code 1 or 2 and a message. It must not panic
 /// or print a secret. Returns the exit code.
-async fn check_case(shell: &Shell, case: &Case) -> Outcome<usize> {
+async fn check_case(shell: &Shell, case: &Case) -> TestResult<usize> {
     let line: String = format!("{:?}", case.args).chars().take(300).collect();
     let output = shell.run(&case.args, &case.input, &case.directory).await;
     let output = output.map_err(|reason| format!("{line}: {reason}"))?;
@@ -228,23 +224,23 @@ async fn check_case(shell: &Shell, case: &Case) -> Outcome<usize> {
         }
     });
     let code = code.filter(|code| *code <= 2).ok_or_else(describe)?;
-    ensure(code == 0 || !stderr.trim().is_empty(), describe)?;
-    ensure(!stderr.contains("panicked at"), describe)?;
+    ensure!(code == 0 || !stderr.trim().is_empty(), "{}", describe());
+    ensure!(!stderr.contains("panicked at"), "{}", describe());
     let warns_about_secret = stderr.contains("passed on the command line");
     let leaks_secret =
         stderr.contains(ROOT_TOKEN) || (warns_about_secret && stderr.contains(MISPLACED_SECRET));
-    ensure(!leaks_secret, describe)?;
+    ensure!(!leaks_secret, "{}", describe());
     Ok(code)
 }
 
 /// Returns all cases. Each has one extreme value, and plausible values for the other arguments.
-fn build_cases(directory: &Path) -> Outcome<Vec<Case>> {
+fn build_cases(directory: &Path) -> TestResult<Vec<Case>> {
     let files = directory.join("files");
-    std::fs::create_dir_all(&files).map_err(text)?;
+    std::fs::create_dir_all(&files)?;
     for (name, size) in [("big", 1 << 20), ("empty", 0)] {
-        std::fs::write(files.join(name), vec![b'x'; size]).map_err(text)?;
+        std::fs::write(files.join(name), vec![b'x'; size])?;
     }
-    std::fs::write(files.join("secret"), "hvs.unknown").map_err(text)?;
+    std::fs::write(files.join("secret"), "hvs.unknown")?;
     let mut leaves = Vec::new();
     let mut definition = tenure_cli::definition();
     definition.build();
@@ -256,7 +252,7 @@ fn build_cases(directory: &Path) -> Outcome<Vec<Case>> {
         }
         // Give each command its own directory, so that no other command reads its output files.
         let command_dir = directory.join("at").join(name.replace(' ', "-"));
-        std::fs::create_dir_all(&command_dir).map_err(text)?;
+        std::fs::create_dir_all(&command_dir)?;
         for arg in command.get_arguments() {
             let id = arg.get_id().as_str();
             // Test each global option only once.

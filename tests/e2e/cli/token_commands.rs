@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, tenure_binary, wait_until};
 
-use crate::{ensure, run, run_with_input, text};
+use crate::{TestResult, run, run_with_input};
 
 const PAGE: &str = include_str!("../../../docs/reference/token-commands.md");
 /// `make compare` sets this variable to the path of OpenBao's binary.
@@ -27,26 +27,23 @@ struct Step<'a> {
 /// line with `+`, as differing from OpenBao, without explaining it under "Differences".
 #[test]
 fn token_commands_match_the_documented_output() {
-    run(
-        "token_commands::token_commands_match_the",
-        async |scenario| {
-            let steps = parse_steps(PAGE)?;
-            ensure(steps.len() > 35, || format!("{} commands", steps.len()))?;
-            check_differences_are_explained(&steps)?;
-            let program = tenure_binary()?;
-            run_steps(&steps, &program, &scenario.dir().join("tenure"), false).await?;
-            if let Some(bao) = std::env::var_os(BAO) {
-                let dir = scenario.dir().join("openbao");
-                run_steps(&steps, &PathBuf::from(bao), &dir, true).await?;
-                scenario.log("OpenBao's output matches too");
-            }
-            Ok(())
-        },
-    );
+    run(async |scenario| {
+        let steps = parse_steps(PAGE)?;
+        ensure!(steps.len() > 35, "{} commands", steps.len());
+        check_differences_are_explained(&steps)?;
+        let program = tenure_binary()?;
+        run_steps(&steps, &program, &scenario.dir().join("tenure"), false).await?;
+        if let Some(bao) = std::env::var_os(BAO) {
+            let dir = scenario.dir().join("openbao");
+            run_steps(&steps, &PathBuf::from(bao), &dir, true).await?;
+            scenario.log("OpenBao's output matches too");
+        }
+        Ok(())
+    });
 }
 
 /// The commands in the ```` ```diff ```` blocks of a page.
-fn parse_steps(page: &str) -> Outcome<Vec<Step<'_>>> {
+fn parse_steps(page: &str) -> TestResult<Vec<Step<'_>>> {
     let blocks = page.split("```diff\n").skip(1);
     let lines = blocks.flat_map(|rest| rest.split("```").next().unwrap_or_default().lines());
     let mut steps: Vec<Step<'_>> = Vec::new();
@@ -61,23 +58,23 @@ fn parse_steps(page: &str) -> Outcome<Vec<Step<'_>>> {
         }
         let step = steps.last_mut().ok_or("a line before any command")?;
         match line.strip_prefix(" (exit ") {
-            Some(code) => step.exit = code.trim_end_matches(')').parse().map_err(text)?,
+            Some(code) => step.exit = code.trim_end_matches(')').parse()?,
             None => step.lines.push(line),
         }
     }
     Ok(steps)
 }
 
-fn check_differences_are_explained(steps: &[Step<'_>]) -> Outcome<()> {
+fn check_differences_are_explained(steps: &[Step<'_>]) -> TestResult {
     let reasons = PAGE.split_once("\n## Differences\n").ok_or("no reasons")?.1;
     for line in steps.iter().flat_map(|step| &step.lines) {
         let word = line
             .strip_prefix('+')
             .and_then(|line| line.split_whitespace().next());
-        ensure(
+        ensure!(
             word.is_none_or(|word| reasons.contains(&format!("`{word}`"))),
-            || format!("{line:?} has no reason"),
-        )?;
+            "{line:?} has no reason"
+        );
     }
     Ok(())
 }
@@ -88,14 +85,14 @@ async fn run_steps(
     program: &Path,
     home: &Path,
     is_openbao: bool,
-) -> Outcome<()> {
-    std::fs::create_dir_all(home).map_err(text)?;
+) -> TestResult {
+    std::fs::create_dir_all(home)?;
     let address = free_address();
     let mut server = tenure_tests::command(program);
     server
         .args(["server", "-dev", &format!("-dev-listen-address={address}")])
         .env("HOME", home);
-    let mut server = Process::spawn(server, home, "server").map_err(text)?;
+    let mut server = Process::spawn(server, home, "server")?;
     let shell = |line: &str, variables: &[(&str, String)]| {
         let mut command = tenure_tests::command("bash");
         command
@@ -116,7 +113,8 @@ async fn run_steps(
         WAIT_TIMEOUT,
         async || {
             let lookup = shell("tenure token lookup", &[])?;
-            ensure(lookup.status.success(), || format!("{lookup:?}"))
+            ensure!(lookup.status.success(), "{lookup:?}");
+            Ok(())
         },
     )
     .await?;
@@ -132,9 +130,11 @@ async fn run_steps(
         let describe_mismatch =
             |reason: &str| format!("$ {}\n{}\n{reason}", step.command, printed.join("\n"));
         let code = output.status.code();
-        ensure(code == Some(step.exit), || {
+        ensure!(
+            code == Some(step.exit),
+            "{}",
             describe_mismatch(&format!("exits {code:?}"))
-        })?;
+        );
         for line in &printed {
             let mut words = line.split_whitespace();
             let variable_index = match words.next() {
@@ -160,21 +160,26 @@ async fn run_steps(
                 }
             })
             .collect();
-        ensure(expected.len() == printed.len(), || {
+        ensure!(
+            expected.len() == printed.len(),
+            "{}",
             describe_mismatch("has a different number of lines")
-        })?;
+        );
         for (expected, line) in expected.iter().zip(&printed) {
-            ensure(matches_pattern(expected, line), || {
+            ensure!(
+                matches_pattern(expected, line),
+                "{}",
                 describe_mismatch(&format!("does not match {expected:?}"))
-            })?;
+            );
         }
     }
-    ensure(server.exited().is_none(), || "the server exited".into())?;
+    ensure!(server.exited().is_none(), "the server exited");
     server.terminate();
     server.wait_exit(WAIT_TIMEOUT).map(drop)?;
     // A clean shutdown logs no errors.
-    let log = std::fs::read_to_string(server.stderr()).map_err(text)?;
-    ensure(is_openbao || !log.contains("ERROR"), || log)
+    let log = std::fs::read_to_string(server.stderr())?;
+    ensure!(is_openbao || !log.contains("ERROR"), "{log}");
+    Ok(())
 }
 
 /// Adapts an expected line for OpenBao, which has different token prefixes and rounds remaining

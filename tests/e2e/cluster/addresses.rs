@@ -2,13 +2,13 @@
 
 use tenure_client::proto::SealStatus;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
+    ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
 };
 
-use crate::{create_token, ensure, run, start, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, start, three_nodes, token_request};
 
 /// Waits until the membership lists every node's current addresses.
-async fn wait_for_new_addresses(cluster: &ServerCluster) -> Outcome<()> {
+async fn wait_for_new_addresses(cluster: &ServerCluster) -> TestResult {
     wait_until(
         "the membership has the new addresses",
         WAIT_TIMEOUT,
@@ -19,19 +19,20 @@ async fn wait_for_new_addresses(cluster: &ServerCluster) -> Outcome<()> {
                 let member = member.ok_or_else(|| format!("{} is not a member", node.name))?;
                 let matches = member.peer_address == node.peer.to_string()
                     && member.api_address == node.url();
-                ensure(matches, || format!("{member:?}"))?;
+                ensure!(matches, "{member:?}");
             }
-            Ok::<(), String>(())
+            TestResult::Ok(())
         },
     )
-    .await
+    .await?;
+    Ok(())
 }
 
 /// All three nodes get new addresses at once, so no quorum can commit the change. They find each
 /// other through `retry_join`, keep their data and accept new writes.
 #[test]
 fn all_nodes_move_at_once() {
-    run("addresses::all_nodes_move_at_once", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (token, _) = create_token(&cluster.client()?, token_request("before")).await?;
         for index in 0..3 {
@@ -53,7 +54,7 @@ fn all_nodes_move_at_once() {
 /// A standby and then the leader change addresses. Each rejoins the cluster and serves requests.
 #[test]
 fn nodes_move_one_at_a_time() {
-    run("addresses::nodes_move_one_at_a_time", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         for is_leader in [false, true] {
             let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
@@ -84,17 +85,17 @@ fn nodes_move_one_at_a_time() {
 /// A single node advertises its new addresses to clients and joining nodes as soon as it is ready.
 #[test]
 fn single_node_moves() {
-    run("addresses::single_node_moves", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         cluster.change_addresses(0)?;
         cluster.restart(0).await?;
         cluster.unseal(0).await?;
         let node = cluster.node(0)?;
-        let status: SealStatus = node.status().await.map_err(text)?;
+        let status: SealStatus = node.status().await?;
         let ha = status.ha.ok_or("the status has no HA information")?;
         let matches =
             ha.leader_address == node.url() && ha.leader_cluster_address == node.peer.to_string();
-        ensure(matches, || format!("{ha:?}"))?;
+        ensure!(matches, "{ha:?}");
         wait_for_new_addresses(&cluster).await
     });
 }

@@ -5,12 +5,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tenure_client::Secret;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use crate::{
-    ALL_NODES, create_token, ensure, run, seconds, start, text, token_request, write_service_policy,
+    ALL_NODES, TestResult, create_token, run, seconds, start, token_request, write_service_policy,
 };
 
 const DAY_MS: i64 = 86_400_000;
@@ -23,7 +21,7 @@ const MAX_ELAPSED_SECONDS: i64 = 120;
 /// early, or if a node uses its own skewed clock instead of cluster time.
 #[test]
 fn one_clock_skewed_by_a_day_changes_no_ttl() {
-    run("clock::one_clock_skewed_by_a_day", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
             ..ServerOptions::new(3)?.with_elections()
@@ -46,9 +44,8 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
                     // A leader with a skewed clock must step down.
                     wait_until("another node is active", WAIT_TIMEOUT, async || {
                         let current_active = cluster.wait_active().await?;
-                        ensure(current_active != skewed, || {
-                            "the skewed node is still active".into()
-                        })
+                        ensure!(current_active != skewed, "the skewed node is still active");
+                        Ok(())
                     })
                     .await?;
                 }
@@ -72,7 +69,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
 /// against a TTL.
 #[test]
 fn correcting_a_fast_clock_changes_no_ttl() {
-    run("clock::correcting_a_fast_clock_changes", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
             ..ServerOptions::new(1)?
@@ -105,11 +102,12 @@ fn correcting_a_fast_clock_changes_no_ttl() {
         cluster.node(0)?.shift_clock(0)?;
         check_token_lifetime(&cluster, "the clock is corrected again").await?;
         let long = cluster.root_at(0)?.lookup_token(&long).await;
-        let remaining_ttl = long.map_err(text)?.ttl.map_or(0, |ttl| ttl.seconds);
-        ensure(
+        let remaining_ttl = long?.ttl.map_or(0, |ttl| ttl.seconds);
+        ensure!(
             (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&remaining_ttl),
-            || format!("{remaining_ttl} s are left of {TTL_SECONDS}"),
-        )
+            "{remaining_ttl} s are left of {TTL_SECONDS}"
+        );
+        Ok(())
     });
 }
 
@@ -117,7 +115,7 @@ fn correcting_a_fast_clock_changes_no_ttl() {
 /// unsealed. Tokens that expired during the outage are rejected from the first request on.
 #[test]
 fn tokens_that_expired_during_an_outage_are_rejected() {
-    run("clock::tokens_that_expired_during", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
             ..ServerOptions::new(3)?.with_elections()
@@ -137,23 +135,24 @@ fn tokens_that_expired_during_an_outage_are_rejected() {
             cluster.restart(index).await?;
         }
         let leader = wait_until("a sealed node leads", WAIT_TIMEOUT, async || {
-            let status = cluster.node(0)?.status().await.map_err(text)?;
+            let status = cluster.node(0)?.status().await?;
             let leader = status.ha.unwrap_or_default().leader_address;
             let found = cluster.nodes.iter().position(|node| node.url() == leader);
-            found.ok_or_else(|| format!("the leader address {leader:?} matches no node"))
+            found.ok_or_else(|| failure!("the leader address {leader:?} matches no node"))
         })
         .await?;
         let unsealed = cluster.node((leader + 1) % 3)?;
         for share in cluster.keys()?.quorum() {
-            unsealed.client().unseal(share).await.map_err(text)?;
+            unsealed.client().unseal(share).await?;
         }
         unsealed.ensure_rejects(&expired).await?;
-        unsealed.ensure_accepts(&valid).await
+        unsealed.ensure_accepts(&valid).await?;
+        Ok(())
     });
 }
 
 /// Checks that a token with a TTL of 5 s lasts that long on the test's monotonic clock.
-async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> Outcome<()> {
+async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> TestResult {
     let request = CreateTokenRequest {
         ttl: seconds(5),
         ..long_token_request("short")
@@ -167,14 +166,18 @@ async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> Outcome<()
         if client.lookup_self().await.is_err() {
             break;
         }
-        ensure(age < Duration::from_secs(8), || {
-            format!("{when}: a 5 s token is still valid after {age:?}")
-        })?;
+        ensure!(
+            age < Duration::from_secs(8),
+            "{when}: a 5 s token is still valid after {age:?}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    ensure(started.elapsed() > Duration::from_millis(4_500), || {
-        format!("{when}: a 5 s token expired after {:?}", started.elapsed())
-    })
+    ensure!(
+        started.elapsed() > Duration::from_millis(4_500),
+        "{when}: a 5 s token expired after {:?}",
+        started.elapsed()
+    );
+    Ok(())
 }
 
 fn long_token_request(name: &str) -> CreateTokenRequest {
@@ -184,7 +187,7 @@ fn long_token_request(name: &str) -> CreateTokenRequest {
     }
 }
 
-async fn grant_lease(cluster: &ServerCluster, node_index: usize, ttl: i64) -> Outcome<String> {
+async fn grant_lease(cluster: &ServerCluster, node_index: usize, ttl: i64) -> TestResult<String> {
     let request = GrantLeaseRequest {
         path: "clock".to_owned(),
         payload: b"payload".to_vec(),
@@ -192,23 +195,25 @@ async fn grant_lease(cluster: &ServerCluster, node_index: usize, ttl: i64) -> Ou
         ..GrantLeaseRequest::default()
     };
     let granted = cluster.root_at(node_index)?.grant_lease(request).await;
-    Ok(granted.map_err(text)?.lease_id)
+    Ok(granted?.lease_id)
 }
 
 /// Waits until the node reports that its clock is off by `days`.
-async fn wait_for_reported_skew(cluster: &ServerCluster, index: usize, days: i64) -> Outcome<()> {
+async fn wait_for_reported_skew(cluster: &ServerCluster, index: usize, days: i64) -> TestResult {
     let node = cluster.node(index)?;
     let root = cluster.root_at(index)?;
     let label = format!("{} reports a skew of {days} days", node.name);
     wait_until(&label, WAIT_TIMEOUT, async || {
-        let members = root.cluster_status().await.map_err(text)?.members;
+        let members = root.cluster_status().await?.members;
         let member_status = members.iter().find(|member| member.name == node.name);
         let skew = member_status.and_then(|member| member.state.as_ref()?.clock_skew);
         let skew = skew.map(|skew| skew.seconds);
         let is_expected = skew.is_some_and(|skew| (skew - days * DAY_MS / 1000).abs() <= 5);
-        ensure(is_expected, || format!("{skew:?} s"))
+        ensure!(is_expected, "{skew:?} s");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 fn unix_seconds() -> i64 {
@@ -218,7 +223,7 @@ fn unix_seconds() -> i64 {
 
 /// Checks on every node that existing tokens and leases keep their remaining TTL, and that new
 /// tokens expire relative to real time.
-async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &str) -> Outcome<()> {
+async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &str) -> TestResult {
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let node_error = |error: tenure_client::Error| format!("node {index}: {error}");
@@ -229,9 +234,7 @@ async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &s
             let is_plausible = remaining_ttl.is_some_and(|remaining_ttl| {
                 (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&remaining_ttl)
             });
-            ensure(is_plausible, || {
-                format!("node {index}: {remaining_ttl:?} s are left")
-            })?;
+            ensure!(is_plausible, "node {index}: {remaining_ttl:?} s are left");
         }
         let (new, _) = create_token(&root, long_token_request("new")).await?;
         let info = cluster
@@ -242,21 +245,20 @@ async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &s
         let expiry = info.map_err(node_error)?.expire_time.map(|end| end.seconds);
         let expected = unix_seconds() + TTL_SECONDS;
         let is_plausible = expiry.is_some_and(|expiry| (expiry - expected).abs() <= 10);
-        ensure(is_plausible, || {
-            format!("node {index}: a new token expires at {expiry:?}, expected {expected}")
-        })?;
+        ensure!(
+            is_plausible,
+            "node {index}: a new token expires at {expiry:?}, expected {expected}"
+        );
         let status = root.cluster_status().await.map_err(node_error)?;
         let time = status.cluster_time.map(|time| time.seconds);
         let is_plausible = time.is_some_and(|time| (time - unix_seconds()).abs() <= 5);
-        ensure(is_plausible, || {
-            format!("node {index}: cluster time {time:?}")
-        })?;
+        ensure!(is_plausible, "node {index}: cluster time {time:?}");
     }
     Ok(())
 }
 
 /// Checks that a short lease expires on every node, even one whose clock is behind.
-async fn check_short_lease_expires(cluster: &ServerCluster, node_index: usize) -> Outcome<()> {
+async fn check_short_lease_expires(cluster: &ServerCluster, node_index: usize) -> TestResult {
     let short = grant_lease(cluster, node_index, 1).await?;
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
@@ -265,8 +267,8 @@ async fn check_short_lease_expires(cluster: &ServerCluster, node_index: usize) -
             WAIT_TIMEOUT,
             async || match root.lookup_lease(&short).await {
                 Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
-                Err(error) => Err(error.to_string()),
-                Ok(lease) => Err(format!(
+                Err(error) => Err(failure!("{error}")),
+                Ok(lease) => Err(failure!(
                     "node {index} still returns the lease, with TTL {:?}",
                     lease.ttl
                 )),

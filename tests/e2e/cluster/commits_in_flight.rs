@@ -6,14 +6,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tokio::task::JoinHandle;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::operations::monitoring::{metric, wait_for_metric, wait_for_problem};
-use crate::{ensure, other_nodes_of, run, start, text};
+use crate::{TestResult, other_nodes_of, run, start};
 
 const PROPOSED_OPERATIONS: &str = "tenure_raft_proposed_operations_total";
 
@@ -24,7 +22,7 @@ struct Setup {
 }
 
 impl Setup {
-    async fn start(scenario: &Scenario) -> Outcome<Self> {
+    async fn start(scenario: &Scenario) -> TestResult<Self> {
         let options = ServerOptions {
             slow_hardware: true,
             ..ServerOptions::new(3)?.with_stable_leader()
@@ -41,12 +39,12 @@ impl Setup {
         })
     }
 
-    async fn create_token(&mut self, settings: &str) -> Outcome<String> {
+    async fn create_token(&mut self, settings: &str) -> TestResult<String> {
         let created = self.root.request("POST", "auth/token/create", settings);
         created.await?.text("/auth/client_token")
     }
 
-    fn hold_commits(&self, is_held: bool) -> Outcome<()> {
+    fn hold_commits(&self, is_held: bool) -> TestResult {
         let delay = Duration::from_secs(if is_held { 3_600 } else { 0 });
         for follower in other_nodes_of(self.leader) {
             self.cluster.hardware(follower)?.set_sync_delay(delay);
@@ -60,7 +58,7 @@ impl Setup {
         (node, token): (usize, &str),
         (method, path): (&'static str, &'static str),
         body: String,
-    ) -> Outcome<JoinHandle<Outcome<HttpResponse>>> {
+    ) -> TestResult<JoinHandle<TestResult<HttpResponse>>> {
         let mut http = Http::connect(&self.cluster, node, token).await?;
         Ok(tokio::spawn(async move {
             http.request(method, path, &body).await
@@ -72,27 +70,29 @@ impl Setup {
         &self,
         caller: (usize, &str),
         request: (&'static str, &'static str),
-    ) -> Outcome<JoinHandle<Outcome<HttpResponse>>> {
+    ) -> TestResult<JoinHandle<TestResult<HttpResponse>>> {
         let leader = self.cluster.node(self.leader)?;
         let before = metric(leader, PROPOSED_OPERATIONS).await?;
         let response = self.send(caller, request, String::new()).await?;
         wait_until("the proposal", WAIT_TIMEOUT, async || {
             let proposed = metric(leader, PROPOSED_OPERATIONS).await?;
-            ensure(proposed > before, || format!("{proposed:?}"))
+            ensure!(proposed > before, "{proposed:?}");
+            Ok(())
         })
         .await?;
         Ok(response)
     }
 }
 
-fn ensure_applied(response: &HttpResponse, outcome: &str) -> Outcome<()> {
+fn ensure_applied(response: &HttpResponse, outcome: &str) -> TestResult {
     let header = format!("x-tenure-applied: {outcome}");
-    ensure(response.head.contains(&header), || format!("{response:?}"))
+    ensure!(response.head.contains(&header), "{response:?}");
+    Ok(())
 }
 
 #[test]
 fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
-    run("commits_in_flight::late_renewal", async |scenario| {
+    run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
         let token = setup.create_token(r#"{"ttl":"5s"}"#).await?;
         let mut holder = Http::connect(&setup.cluster, setup.leader, &token).await?;
@@ -108,15 +108,15 @@ fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
 
         let after_expiry = wait_until("the expiry time", WAIT_TIMEOUT, async || {
             let response = holder.request("GET", "auth/token/lookup-self", "").await?;
-            ensure(response.status != 200, || "still valid".to_owned())?;
-            Ok::<_, String>(response)
+            ensure!(response.status != 200, "still valid");
+            TestResult::Ok(response)
         });
         ensure_applied(&after_expiry.await?.must_be(503)?, "no")?;
         let proposed = metric(leader, PROPOSED_OPERATIONS).await?;
-        ensure(proposed > before, || "no renewal was proposed".to_owned())?;
+        ensure!(proposed > before, "no renewal was proposed");
 
         setup.hold_commits(false)?;
-        renewal.await.map_err(text)??.must_be(200)?;
+        renewal.await??.must_be(200)?;
         let lookup = holder.request("GET", "auth/token/lookup-self", "");
         lookup.await?.must_be(200).map(drop)
     });
@@ -124,7 +124,7 @@ fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
 
 #[test]
 fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
-    run("commits_in_flight::backlog", async |scenario| {
+    run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
         let revoked = setup.create_token(r#"{"ttl":"1h"}"#).await?;
         let renewed = setup.create_token(r#"{"ttl":"1h"}"#).await?;
@@ -152,13 +152,13 @@ fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
         ensure_applied(&excess.await?.must_be(503)?, "no")?;
 
         setup.hold_commits(false)?;
-        revocation.await.map_err(text)??.must_be(204)?;
-        renewal.await.map_err(text)??.must_be(200)?;
+        revocation.await??.must_be(204)?;
+        renewal.await??.must_be(200)?;
         let mut accepted = 0;
-        for response in try_join_all(writes).await.map_err(text)? {
+        for response in try_join_all(writes).await? {
             accepted += usize::from(response?.status == 204);
         }
-        ensure((1..8).contains(&accepted), || format!("{accepted} writes"))?;
+        ensure!((1..8).contains(&accepted), "{accepted} writes");
         let read = setup.root.request("GET", "kv/excess", "");
         read.await?.must_be(404)?;
         let problem = r#"tenure_problem{kind="write_backlog"}"#;
@@ -168,7 +168,7 @@ fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
 
 #[test]
 fn errors_after_a_spent_use_do_not_claim_that_nothing_was_applied() {
-    run("commits_in_flight::spent_use", async |scenario| {
+    run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
         let settings = r#"{"policies":["default"],"num_uses":2}"#;
         let token = setup.create_token(settings).await?;
@@ -183,13 +183,13 @@ fn errors_after_a_spent_use_do_not_claim_that_nothing_was_applied() {
         let lookup = setup.propose((standby, &token), ("GET", "auth/token/lookup-self"));
         let lookup = lookup.await?;
         setup.cluster.node_mut(setup.leader)?.kill();
-        ensure_applied(&lookup.await.map_err(text)??.must_be(503)?, "maybe")
+        ensure_applied(&lookup.await??.must_be(503)?, "maybe")
     });
 }
 
 #[test]
 fn a_list_that_commits_does_not_conflict_with_writes_in_its_directory() {
-    run("commits_in_flight::list", async |scenario| {
+    run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
         let (leader, root) = (setup.leader, setup.cluster.root());
         let written = setup.root.request("POST", "kv/jobs/one", r#"{"a":"b"}"#);
@@ -204,8 +204,9 @@ fn a_list_that_commits_does_not_conflict_with_writes_in_its_directory() {
             .await?;
 
         setup.hold_commits(false)?;
-        deletion.await.map_err(text)??.must_be(204)?;
-        let first = list.await.map_err(text)??.text("/data/keys/0")?;
-        ensure(first == "one", || first)
+        deletion.await??.must_be(204)?;
+        let first = list.await??.text("/data/keys/0")?;
+        ensure!(first == "one", "{first}");
+        Ok(())
     });
 }

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, Traffic};
 use tenure_tests::starve::{CpuQuotas, Stutter};
 use tenure_tests::{Scenario, is_slow_run, scale};
 
-use crate::{ALL_NODES, ensure, run, start, three_nodes};
+use crate::{ALL_NODES, TestResult, run, start, three_nodes};
 
 /// Each node is paused for 100 ms out of every 300 ms, under load. This test would fail if the
 /// election timeout were lowered to between 30 and 50 ms.
 #[test]
 fn no_election_while_nodes_are_paused_repeatedly() {
-    run("starved::no_election_while_nodes_are", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let mut pids = Vec::new();
         for index in ALL_NODES {
@@ -35,7 +35,7 @@ fn no_election_while_nodes_are_paused_repeatedly() {
 /// timeout were lowered to between 60 and 120 ms.
 #[test]
 fn no_election_with_a_quarter_of_a_core() {
-    run("starved::no_election_with_a_quarter", async |scenario| {
+    run(async |scenario| {
         let Some(quotas) = CpuQuotas::find() else {
             scenario.log("SKIPPED: this user cannot set CPU quotas");
             return Ok(());
@@ -58,7 +58,7 @@ async fn check_leader_is_stable(
     scenario: &Scenario,
     cluster: &mut ServerCluster,
     starve: impl FnOnce() -> Option<Stutter>,
-) -> Outcome<()> {
+) -> TestResult {
     let active = cluster.wait_active().await?;
     let before = cluster.members().await?.term;
     let traffic = Traffic::start(cluster, &ALL_NODES, 4)?;
@@ -76,10 +76,10 @@ async fn check_leader_is_stable(
     if !is_slow_run() {
         return Ok(());
     }
-    ensure(after == before, || {
-        format!("{} unnecessary elections", after - before)
-    })?;
-    ensure(cluster.wait_active().await? == active, || {
-        "another node is active".into()
-    })
+    ensure!(after == before, "{} unnecessary elections", after - before);
+    ensure!(
+        cluster.wait_active().await? == active,
+        "another node is active"
+    );
+    Ok(())
 }

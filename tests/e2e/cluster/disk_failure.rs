@@ -1,10 +1,10 @@
 //! A node's disk stops accepting writes while the node runs.
 
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
+    ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
 };
 
-use crate::{ALL_NODES, ensure, run, start, text};
+use crate::{ALL_NODES, TestResult, run, start};
 
 /// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
@@ -15,7 +15,7 @@ const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 /// Fails if the server keeps running after Raft has stopped.
 #[test]
 fn node_exits_when_its_disk_fails() {
-    run("disk::node_exits_when_its_disk", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
             ..ServerOptions::new(3)?.with_elections()
@@ -31,7 +31,7 @@ fn node_exits_when_its_disk_fails() {
                 (active + 1) % 3
             };
             let process = cluster.node_mut(victim)?.process()?;
-            process.limit_file_size(0).map_err(text)?;
+            process.limit_file_size(0)?;
             wait_for_failure_exit(&mut cluster, victim).await?;
             cluster.wait_active_except(&[victim]).await?;
             traffic.wait_acked(50).await?;
@@ -42,11 +42,12 @@ fn node_exits_when_its_disk_fails() {
                 "node {victim} exited and rejoined (active: {active})"
             ));
         }
-        traffic.finish().await?.verify(&cluster, &ALL_NODES).await
+        traffic.finish().await?.verify(&cluster, &ALL_NODES).await?;
+        Ok(())
     });
 }
 
-async fn wait_for_failure_exit(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+async fn wait_for_failure_exit(cluster: &mut ServerCluster, index: usize) -> TestResult {
     let node = cluster.node_mut(index)?;
     let exit = wait_until("the process exits", WAIT_TIMEOUT, async || {
         let exit_status = node.process()?.exited();
@@ -55,5 +56,6 @@ async fn wait_for_failure_exit(cluster: &mut ServerCluster, index: usize) -> Out
     .await?;
     // The node may exit or abort. It cannot even write its log here, and a library that cannot
     // report an error may abort. Either way, a supervisor sees a failure.
-    ensure(!exit.success(), || format!("exited with {exit}"))
+    ensure!(!exit.success(), "exited with {exit}");
+    Ok(())
 }

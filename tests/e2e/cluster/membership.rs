@@ -13,17 +13,17 @@ use tenure_raft::identity::NodeKey;
 use tenure_raft::peers::{JoinPin, Peers};
 use tenure_raft::tls::PeerTlsOptions;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, Traffic};
 
 use crate::{
-    create_token, ensure, other_nodes_of, run, stable_cluster, start, text, three_nodes,
+    TestResult, create_token, other_nodes_of, run, stable_cluster, start, three_nodes,
     token_request,
 };
 
 /// A fourth node joins a cluster under load with a quorum of shares, and serves requests.
 #[test]
 fn a_new_node_joins() {
-    run("membership::a_new_node_joins", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
@@ -36,18 +36,19 @@ fn a_new_node_joins() {
             tenure_tests::server_cluster::WAIT_TIMEOUT,
             async || match node.status().await {
                 Ok(status) if status.threshold == 3 => Ok(()),
-                Ok(status) => Err(format!("{status:?}")),
-                Err(error) => Err(error.to_string()),
+                Ok(status) => Err(failure!("{status:?}")),
+                Err(error) => Ok(Err(error.to_string())?),
             },
         )
         .await?;
         for share in 1..=3 {
             let rejected = node.client().unseal(&[share; 33]).await;
-            ensure(rejected.is_err(), || "an invalid share was accepted".into())?;
+            ensure!(rejected.is_err(), "an invalid share was accepted");
         }
-        ensure(cluster.member(new).await.is_err(), || {
-            "the node joined without valid shares".into()
-        })?;
+        ensure!(
+            cluster.member(new).await.is_err(),
+            "the node joined without valid shares"
+        );
         cluster.unseal(new).await?;
         cluster.wait_converged().await?;
         let ledger = traffic.finish().await?;
@@ -62,7 +63,8 @@ fn a_new_node_joins() {
         for node in &cluster.nodes {
             node.ensure_accepts(&token).await?;
         }
-        ensure(keys.shares.len() == 5, || "keys changed".into())
+        ensure!(keys.shares.len() == 5, "keys changed");
+        Ok(())
     });
 }
 
@@ -70,7 +72,7 @@ fn a_new_node_joins() {
 /// joining.
 #[test]
 fn a_node_joins_by_token() {
-    run("membership::a_node_joins_by_token", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             nodes: 1,
             ..ServerOptions::new(1)?
@@ -83,12 +85,8 @@ fn a_node_joins_by_token() {
             .create_join_token(None)
             .await;
         let code = code.err().map(|error| error.code());
-        ensure(code == Some(Code::PermissionDenied), || format!("{code:?}"))?;
-        let created = cluster
-            .client()?
-            .create_join_token(None)
-            .await
-            .map_err(text)?;
+        ensure!(code == Some(Code::PermissionDenied), "{code:?}");
+        let created = cluster.client()?.create_join_token(None).await?;
         let new = cluster.add_node().await?;
         let peers = vec![cluster.node(0)?.peer.to_string()];
         let node = cluster.node(new)?;
@@ -100,19 +98,14 @@ fn a_node_joins_by_token() {
                 .err()
                 .map(|e| e.code());
             let is_expected = matches!(code, Some(Code::InvalidArgument | Code::PermissionDenied));
-            ensure(is_expected, || {
-                format!("joining with a wrong token: {code:?}")
-            })?;
+            ensure!(is_expected, "joining with a wrong token: {code:?}");
         }
-        let id = node
-            .client()
-            .join(&peers, Some(&created.token))
-            .await
-            .map_err(text)?;
-        ensure(id.is_some(), || "no id".into())?;
-        ensure(node.status().await.map_err(text)?.sealed, || {
-            "a join token unsealed the node".into()
-        })?;
+        let id = node.client().join(&peers, Some(&created.token)).await?;
+        ensure!(id.is_some(), "no id");
+        ensure!(
+            node.status().await?.sealed,
+            "a join token unsealed the node"
+        );
         cluster.unseal(new).await?;
         cluster.wait_converged().await?;
         cluster.node(new)?.ensure_accepts(&non_root_token).await?;
@@ -123,37 +116,38 @@ fn a_node_joins_by_token() {
             .client_with_token(&token)
             .lookup_self()
             .await;
-        ensure(used.is_err(), || {
-            "a join token is accepted by the API".into()
-        })
+        ensure!(used.is_err(), "a join token is accepted by the API");
+        Ok(())
     });
 }
 
 /// A node that lost its disk rejoins under the same name with a new ID, which replaces the old one.
 #[test]
 fn wiped_node_rejoins_with_a_new_id() {
-    run("membership::wiped_node_rejoins_with_a", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
         let victim = cluster.standby().await?;
         let old = cluster.member(victim).await?.node_id;
         cluster.node_mut(victim)?.kill();
-        fs::remove_dir_all(&cluster.node(victim)?.data).map_err(text)?;
+        fs::remove_dir_all(&cluster.node(victim)?.data)?;
         cluster.restart(victim).await?;
-        let status = cluster.node(victim)?.status().await.map_err(text)?;
-        ensure(status.sealed, || "a wiped node is unsealed".into())?;
+        let status = cluster.node(victim)?.status().await?;
+        ensure!(status.sealed, "a wiped node is unsealed");
         cluster.unseal(victim).await?;
         cluster.wait_converged().await?;
         let members = cluster.members().await?.members;
         let new = cluster.member(victim).await?.node_id;
-        ensure(new > old, || {
-            format!("the node's new ID {new} is not above its old ID {old}")
-        })?;
-        ensure(members.len() == 3, || format!("{} members", members.len()))?;
-        ensure(members.iter().all(|member| member.node_id != old), || {
-            "the old ID is still a member".into()
-        })?;
+        ensure!(
+            new > old,
+            "the node's new ID {new} is not above its old ID {old}"
+        );
+        ensure!(members.len() == 3, "{} members", members.len());
+        ensure!(
+            members.iter().all(|member| member.node_id != old),
+            "the old ID is still a member"
+        );
         traffic.wait_acked(50).await?;
         let ledger = traffic.finish().await?;
         ledger.verify(&cluster, &[victim]).await?;
@@ -174,7 +168,7 @@ fn wiped_node_rejoins_with_a_new_id() {
 /// After root removes a member, the others continue and the removed node stops serving.
 #[test]
 fn removed_node_stops_serving() {
-    run("membership::removed_node_stops_serving", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (non_root_token, _) = create_token(&cluster.client()?, token_request("plain")).await?;
         let victim = cluster.standby().await?;
@@ -186,28 +180,23 @@ fn removed_node_stops_serving() {
             .remove_peer(peer.clone())
             .await;
         let code = denied.err().map(|error| error.code());
-        ensure(code == Some(Code::PermissionDenied), || format!("{code:?}"))?;
-        cluster
-            .client()?
-            .remove_peer(peer.clone())
-            .await
-            .map_err(text)?;
+        ensure!(code == Some(Code::PermissionDenied), "{code:?}");
+        cluster.client()?.remove_peer(peer.clone()).await?;
         let members = cluster
             .client_for_nodes(&other_nodes_of(victim))?
             .cluster_status()
-            .await
-            .map_err(text)?;
-        ensure(members.members.len() == 2, || {
-            format!("{} members", members.members.len())
-        })?;
+            .await?;
+        ensure!(
+            members.members.len() == 2,
+            "{} members",
+            members.members.len()
+        );
         let again = cluster
             .client_for_nodes(&other_nodes_of(victim))?
             .remove_peer(peer)
             .await;
         let code = again.err().map(|error| error.code());
-        ensure(code == Some(Code::NotFound), || {
-            format!("removed twice: {code:?}")
-        })?;
+        ensure!(code == Some(Code::NotFound), "removed twice: {code:?}");
         let (late, _) = create_token(
             &cluster.client_for_nodes(&other_nodes_of(victim))?,
             token_request("late"),
@@ -223,7 +212,8 @@ fn removed_node_stops_serving() {
             .with_retry_window(no_retries)
             .lookup_token(&late)
             .await;
-        ensure(result.is_err(), || "the removed node serves reads".into())
+        ensure!(result.is_err(), "the removed node serves reads");
+        Ok(())
     });
 }
 
@@ -235,60 +225,55 @@ fn peer_by_name(name: &str) -> tenure_client::Peer {
 /// port rejects it, including forwarding.
 #[test]
 fn peer_port_rejects_non_members() {
-    run(
-        "membership::peer_port_rejects_non_members",
-        async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
-            let before = cluster.members().await?;
-            for index in 0..3 {
-                for (rpc, code) in call_as_non_member(scenario, &cluster, index).await? {
-                    let is_rejected =
-                        matches!(code, Code::PermissionDenied | Code::Unauthenticated);
-                    ensure(is_rejected, || format!("{rpc} on node {index}: {code:?}"))?;
-                }
+    run(async |scenario| {
+        let cluster = stable_cluster(scenario).await?;
+        let before = cluster.members().await?;
+        for index in 0..3 {
+            for (rpc, code) in call_as_non_member(scenario, &cluster, index).await? {
+                let is_rejected = matches!(code, Code::PermissionDenied | Code::Unauthenticated);
+                ensure!(is_rejected, "{rpc} on node {index}: {code:?}");
             }
-            let after = cluster.members().await?;
-            ensure(before.term == after.term, || {
-                "a non-member's vote request raised the term".into()
-            })?;
-            ensure(before.members.len() == after.members.len(), || {
-                "a non-member joined".into()
-            })?;
-            // The peer port does not serve the public API either.
-            let url = format!("https://{}", cluster.node(0)?.peer);
-            let api = Client::builder()
-                .address(url)
-                .ca_pem(cluster.ca.pem())
-                .build();
-            let client = api
-                .map_err(text)?
-                .with_retry_window(std::time::Duration::ZERO);
-            ensure(client.seal_status().await.is_err(), || {
-                "the peer port serves the API".into()
-            })
-        },
-    );
+        }
+        let after = cluster.members().await?;
+        ensure!(
+            before.term == after.term,
+            "a non-member's vote request raised the term"
+        );
+        ensure!(
+            before.members.len() == after.members.len(),
+            "a non-member joined"
+        );
+        // The peer port does not serve the public API either.
+        let url = format!("https://{}", cluster.node(0)?.peer);
+        let api = Client::builder()
+            .address(url)
+            .ca_pem(cluster.ca.pem())
+            .build();
+        let client = api?.with_retry_window(std::time::Duration::ZERO);
+        ensure!(
+            client.seal_status().await.is_err(),
+            "the peer port serves the API"
+        );
+        Ok(())
+    });
 }
 
 async fn call_as_non_member(
     scenario: &Scenario,
     cluster: &ServerCluster,
     index: usize,
-) -> Outcome<Vec<(&'static str, Code)>> {
+) -> TestResult<Vec<(&'static str, Code)>> {
     let dir = scenario.dir().join(format!("stranger{index}"));
-    fs::create_dir_all(&dir).map_err(text)?;
-    let key = Arc::new(NodeKey::load_or_create(&dir).map_err(text)?);
-    let peers = Peers::new(Arc::clone(&key), PeerTlsOptions::default()).map_err(text)?;
-    let id = hex::decode(cluster.members().await?.cluster_id).map_err(text)?;
+    fs::create_dir_all(&dir)?;
+    let key = Arc::new(NodeKey::load_or_create(&dir)?);
+    let peers = Peers::new(Arc::clone(&key), PeerTlsOptions::default())?;
+    let id = hex::decode(cluster.members().await?.cluster_id)?;
     peers.set_cluster_id(
         id.try_into()
             .map_err(|_| "the cluster ID has an unexpected length")?,
     );
     let address = cluster.node(index)?.peer.to_string();
-    let (channel, _) = peers
-        .join_channel(&address, JoinPin::Unpinned)
-        .await
-        .map_err(text)?;
+    let (channel, _) = peers.join_channel(&address, JoinPin::Unpinned).await?;
     let code = |status: tonic::Status| status.code();
     let mut codes = Vec::new();
     let mut raft = RaftServiceClient::new(channel.clone());

@@ -11,7 +11,7 @@ mod liveness;
 mod membership;
 mod no_active_node;
 mod operator_errors;
-pub mod partition;
+mod partition;
 mod quorum;
 pub mod readiness;
 mod recover;

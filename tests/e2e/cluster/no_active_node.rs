@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use tokio::task::JoinSet;
 
 use crate::http_client::Http;
-use crate::{ensure, other_nodes_of, run, text, three_nodes};
+use crate::{TestResult, other_nodes_of, run, three_nodes};
 
 /// Number of concurrent writers.
 const CLIENTS: usize = 16;
@@ -18,50 +18,46 @@ const CLIENTS: usize = 16;
 /// This test would fail with 503 if a standby without a leader rejected calls immediately.
 #[test]
 fn calls_wait_for_the_next_active_node() {
-    run(
-        "waiting::calls_wait_for_the_next_active_node",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            mount(&cluster).await?;
-            let active = cluster.wait_active().await?;
-            let node_indexes = other_nodes_of(active);
-            let mut clients = connect_clients(&cluster, &node_indexes).await?;
-            cluster.node_mut(active)?.kill();
-            // The calls start after the kill, so none can have an unknown outcome. First make a
-            // status call to each standby, which gives it time to notice that its connection to the
-            // dead node was closed.
-            for index in node_indexes {
-                cluster.node(index)?.status().await.map_err(text)?;
-            }
-            let (took, in_doubt) = write_all(&mut clients, "killed").await?;
-            ensure(in_doubt.is_empty(), || format!("in doubt: {in_doubt:?}"))?;
-            scenario.log(format!(
-                "the active node killed: the slowest call took {took:?}"
-            ));
-            ensure(took < Duration::from_secs(8), || format!("{took:?}"))?;
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        mount(&cluster).await?;
+        let active = cluster.wait_active().await?;
+        let node_indexes = other_nodes_of(active);
+        let mut clients = connect_clients(&cluster, &node_indexes).await?;
+        cluster.node_mut(active)?.kill();
+        // The calls start after the kill, so none can have an unknown outcome. First make a
+        // status call to each standby, which gives it time to notice that its connection to the
+        // dead node was closed.
+        for index in node_indexes {
+            cluster.node(index)?.status().await?;
+        }
+        let (took, in_doubt) = write_all(&mut clients, "killed").await?;
+        ensure!(in_doubt.is_empty(), "in doubt: {in_doubt:?}");
+        scenario.log(format!(
+            "the active node killed: the slowest call took {took:?}"
+        ));
+        ensure!(took < Duration::from_secs(8), "{took:?}");
 
-            cluster.restart(active).await?;
-            cluster.unseal(active).await?;
-            cluster.wait_converged().await?;
-            let active = cluster.wait_active().await?;
-            // Also call through the node that steps down.
-            let mut clients = connect_clients(&cluster, &[0, 1, 2]).await?;
-            let root = cluster.root_at(active)?;
-            let (stepped, took) =
-                tokio::join!(root.step_down(), write_all(&mut clients, "stepped"));
-            // On a busy machine, a write proposed during the transfer may have an unknown outcome.
-            let (took, in_doubt) = took?;
-            scenario.log(format!(
-                "stepped down ({stepped:?}): the slowest call took {took:?}"
-            ));
-            read_all(&cluster, "killed", &[]).await?;
-            read_all(&cluster, "stepped", &in_doubt).await?;
-            Ok(())
-        },
-    );
+        cluster.restart(active).await?;
+        cluster.unseal(active).await?;
+        cluster.wait_converged().await?;
+        let active = cluster.wait_active().await?;
+        // Also call through the node that steps down.
+        let mut clients = connect_clients(&cluster, &[0, 1, 2]).await?;
+        let root = cluster.root_at(active)?;
+        let (stepped, took) = tokio::join!(root.step_down(), write_all(&mut clients, "stepped"));
+        // On a busy machine, a write proposed during the transfer may have an unknown outcome.
+        let (took, in_doubt) = took?;
+        scenario.log(format!(
+            "stepped down ({stepped:?}): the slowest call took {took:?}"
+        ));
+        read_all(&cluster, "killed", &[]).await?;
+        read_all(&cluster, "stepped", &in_doubt).await?;
+        Ok(())
+    });
 }
 
-async fn mount(cluster: &ServerCluster) -> Outcome<()> {
+async fn mount(cluster: &ServerCluster) -> TestResult {
     let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     let body = r#"{"type": "kv", "options": {"version": "2"}}"#;
     http.request("POST", "sys/mounts/kept", body)
@@ -74,11 +70,12 @@ async fn mount(cluster: &ServerCluster) -> Outcome<()> {
             .await?;
         response.must_be(200).map(drop)
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 /// Opens the client connections before the leader change.
-async fn connect_clients(cluster: &ServerCluster, node_indexes: &[usize]) -> Outcome<Vec<Http>> {
+async fn connect_clients(cluster: &ServerCluster, node_indexes: &[usize]) -> TestResult<Vec<Http>> {
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
         let index = node_indexes[number % node_indexes.len()];
@@ -93,7 +90,7 @@ async fn connect_clients(cluster: &ServerCluster, node_indexes: &[usize]) -> Out
 
 /// Each client writes once and checks that it created version 1. Returns the longest duration, and
 /// the clients whose write had an unknown outcome.
-async fn write_all(clients: &mut Vec<Http>, path: &str) -> Outcome<(Duration, Vec<usize>)> {
+async fn write_all(clients: &mut Vec<Http>, path: &str) -> TestResult<(Duration, Vec<usize>)> {
     let started = Instant::now();
     let mut calls = JoinSet::new();
     for (number, mut http) in clients.drain(..).enumerate() {
@@ -105,21 +102,21 @@ async fn write_all(clients: &mut Vec<Http>, path: &str) -> Outcome<(Duration, Ve
                 return Ok((started.elapsed(), Some(number)));
             }
             let written = written.must_be(200)?.json();
-            ensure(written["data"]["version"] == 1, || written.to_string())?;
+            ensure!(written["data"]["version"] == 1, "{written}");
             http.request("GET", &path, "").await?.must_be(200)?;
-            Ok::<_, String>((started.elapsed(), None))
+            TestResult::Ok((started.elapsed(), None))
         });
     }
     let (mut slowest, mut in_doubt) = (Duration::ZERO, Vec::new());
     while let Some(call) = calls.join_next().await {
-        let (took, unknown_outcome) = call.map_err(|error| error.to_string())??;
+        let (took, unknown_outcome) = call??;
         slowest = slowest.max(took);
         in_doubt.extend(unknown_outcome);
     }
     Ok((slowest, in_doubt))
 }
 
-async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Outcome<()> {
+async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> TestResult {
     let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     for number in 0..CLIENTS {
         let found = http
@@ -130,7 +127,7 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Ou
         }
         let found = found.must_be(200)?.json();
         let version = &found["data"]["metadata"]["version"];
-        ensure(*version == 1, || format!("written more than once: {found}"))?;
+        ensure!(*version == 1, "written more than once: {found}");
     }
     Ok(())
 }
@@ -139,7 +136,7 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Ou
 /// waiting just before the call's deadline, or after ten seconds if that is sooner.
 #[test]
 fn wait_for_an_active_node_is_bounded() {
-    run("waiting::wait_for_an_active_node_is", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let survivor = cluster.standby().await?;
         let root = cluster.root_at(survivor)?.with_retry_window(Duration::ZERO);
@@ -164,7 +161,8 @@ fn wait_for_an_active_node_is_bounded() {
                 scenario.log(&report);
                 let is_expected = error.reason() == Some("NO_ACTIVE_NODE")
                     && error.applied() == tenure_client::Applied::No;
-                ensure(is_expected && range.contains(&took), || report).map(Ok)
+                ensure!(is_expected && range.contains(&took), "{report}");
+                Ok(Ok(()))
             })
             .await??;
         }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tenure_client::{Health, Peer};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use crate::cli::basics::CliUser;
 use crate::http_client::Http;
-use crate::{ensure, other_nodes_of, run, text, three_nodes};
+use crate::{TestResult, other_nodes_of, run, three_nodes};
 
 /// The time limit for detecting a lost quorum: three seconds of silence, plus a margin.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// then report itself as a healthy standby forever.
 #[test]
 fn lost_quorum_is_reported_over_every_protocol() {
-    run("quorum::lost_quorum_is_reported_over", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         // The survivor is first a follower, and then the leader.
@@ -50,7 +50,8 @@ fn lost_quorum_is_reported_over_every_protocol() {
                     async || {
                         let _ = cluster.root_at(current_active)?.step_down().await;
                         let leads = cluster.wait_active().await? == active;
-                        ensure(leads, || "another node is active".into())
+                        ensure!(leads, "another node is active");
+                        Ok(())
                     },
                 )
                 .await?;
@@ -61,39 +62,41 @@ fn lost_quorum_is_reported_over_every_protocol() {
 }
 
 /// Checks that health checks, seal status and the CLI all report whether the node can serve.
-async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: bool) -> Outcome<()> {
+async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: bool) -> TestResult {
     let node = cluster.node(index)?;
     wait_until(
         "every protocol reports the state",
         DETECTION_TIMEOUT,
         async || {
-            let ready = node.health("tenure.ready").await.map_err(text)?;
+            let ready = node.health("tenure.ready").await?;
             let expected = if serves {
                 Health::Serving
             } else {
                 Health::NotServing
             };
-            ensure(ready == expected, || format!("tenure.ready: {ready:?}"))?;
-            let live = node.health("").await.map_err(text)?;
-            ensure(live == Health::Serving, || {
-                format!("process liveness: {live:?}")
-            })?;
+            ensure!(ready == expected, "tenure.ready: {ready:?}");
+            let live = node.health("").await?;
+            ensure!(live == Health::Serving, "process liveness: {live:?}");
             let mut http = Http::connect(cluster, index, "").await?;
             let response = http.request("GET", "sys/health?standbyok=true", "").await?;
             let code = if serves { 200 } else { 503 };
             let response = response.must_be(code)?;
-            ensure(has_problem(&response.json(), "no_quorum") != serves, || {
-                response.body.clone()
-            })?;
-            let status = node.status().await.map_err(text)?;
+            ensure!(
+                has_problem(&response.json(), "no_quorum") != serves,
+                "{}",
+                response.body
+            );
+            let status = node.status().await?;
             let ha = status.ha.unwrap_or_default();
-            ensure(ha.no_quorum != serves && !ha.removed, || format!("{ha:?}"))?;
-            ensure(ha.leader_address.is_empty() != serves, || format!("{ha:?}"))
+            ensure!(ha.no_quorum != serves && !ha.removed, "{ha:?}");
+            ensure!(ha.leader_address.is_empty() != serves, "{ha:?}");
+            Ok(())
         },
     )
     .await?;
     let output = root_cli(cluster, index)?.run_ok(&["status"])?;
-    ensure(output.contains("without a quorum") != serves, || output)
+    ensure!(output.contains("without a quorum") != serves, "{output}");
+    Ok(())
 }
 
 fn has_problem(health: &Value, kind: &str) -> bool {
@@ -101,10 +104,10 @@ fn has_problem(health: &Value, kind: &str) -> bool {
     problems.is_some_and(|all| all.iter().any(|problem| problem["kind"] == kind))
 }
 
-fn root_cli(cluster: &ServerCluster, index: usize) -> Outcome<CliUser<'_>> {
+fn root_cli(cluster: &ServerCluster, index: usize) -> TestResult<CliUser<'_>> {
     let node = cluster.node(index)?;
     let ca = node.dir.join("ca.pem");
-    std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
+    std::fs::write(&ca, cluster.ca.pem())?;
     Ok(CliUser {
         home: &node.dir,
         address: node.url(),
@@ -114,31 +117,33 @@ fn root_cli(cluster: &ServerCluster, index: usize) -> Outcome<CliUser<'_>> {
 }
 
 /// Checks that operators can list members without a quorum, and that an invalid token cannot.
-async fn check_lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn check_lists_members(cluster: &ServerCluster, index: usize) -> TestResult {
     let path = "sys/storage/raft/configuration";
     let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
     let response = http.request("GET", path, "").await?.must_be(200)?.json();
     let servers = response["data"]["config"]["servers"].as_array().cloned();
     let servers = servers.unwrap_or_default();
-    ensure(servers.len() == 3, || response.to_string())?;
-    ensure(servers.iter().all(|one| one["leader"] == false), || {
-        response.to_string()
-    })?;
-    ensure(
+    ensure!(servers.len() == 3, "{response}");
+    ensure!(
+        servers.iter().all(|one| one["leader"] == false),
+        "{response}"
+    );
+    ensure!(
         response["warnings"].to_string().contains("no quorum"),
-        || response.to_string(),
-    )?;
+        "{response}"
+    );
     http.with_token("hvs.made-up")
         .request("GET", path, "")
         .await?
         .must_be(403)?;
     let peers = root_cli(cluster, index)?.run_ok(&["operator", "raft", "list-peers"])?;
     for node in &cluster.nodes {
-        ensure(peers.contains(&node.name), || peers.clone())?;
+        ensure!(peers.contains(&node.name), "{peers}");
     }
     let json = ["operator", "raft", "list-peers", "-format=json"];
     let output = root_cli(cluster, index)?.run_ok(&json)?;
-    ensure(output.contains("no quorum"), || output)
+    ensure!(output.contains("no quorum"), "{output}");
+    Ok(())
 }
 
 /// A removed node keeps reporting its removal, even if it was down at the time and can only learn
@@ -148,7 +153,7 @@ async fn check_lists_members(cluster: &ServerCluster, index: usize) -> Outcome<(
 /// then report a lost quorum instead of its removal.
 #[test]
 fn removed_node_reports_its_removal() {
-    run("quorum::removed_node_reports_its", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let [one, other] = other_nodes_of(active);
@@ -168,8 +173,7 @@ fn removed_node_reports_its_removal() {
                 cluster.launch(removed)?;
                 cluster.node_mut(removed)?.wait_up().await?;
                 for share in cluster.keys()?.quorum() {
-                    let submitted = cluster.node(removed)?.client().unseal(share).await;
-                    submitted.map_err(text)?;
+                    cluster.node(removed)?.client().unseal(share).await?;
                 }
             }
             check_reports_removal(&cluster, removed).await?;
@@ -177,11 +181,12 @@ fn removed_node_reports_its_removal() {
                 "{name} reports its removal (down at the time: {is_down})"
             ));
         }
-        cluster.wait_writable(WAIT_TIMEOUT).await
+        cluster.wait_writable(WAIT_TIMEOUT).await?;
+        Ok(())
     });
 }
 
-async fn check_reports_removal(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn check_reports_removal(cluster: &ServerCluster, index: usize) -> TestResult {
     let node = cluster.node(index)?;
     wait_until(
         "the node reports its removal",
@@ -191,16 +196,19 @@ async fn check_reports_removal(cluster: &ServerCluster, index: usize) -> Outcome
             let response = http.request("GET", "sys/health?standbyok=true", "").await?;
             let response = response.must_be(503)?;
             let health = response.json();
-            ensure(
+            ensure!(
                 health["removed_from_cluster"] == true
                     && has_problem(&health, "removed_from_cluster"),
-                || response.body.clone(),
-            )
+                "{}",
+                response.body
+            );
+            Ok(())
         },
     )
     .await?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
     node.wait_health("", Health::Serving).await?;
     let output = root_cli(cluster, index)?.run_ok(&["status"])?;
-    ensure(output.contains("removed from the cluster"), || output)
+    ensure!(output.contains("removed from the cluster"), "{output}");
+    Ok(())
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tenure_client::proto::GrantLeaseRequest;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerNode, ServerOptions, WAIT_TIMEOUT, in_parallel, wait_until,
+    ServerCluster, ServerNode, ServerOptions, WAIT_TIMEOUT, in_parallel, wait_until,
 };
 
 use crate::http_client::Http;
-use crate::{ensure, run, seconds, text};
+use crate::{TestResult, run, seconds};
 
 /// Number of valid leases.
 const LEASES: usize = 2_000;
@@ -26,33 +26,29 @@ const WORKERS: usize = 32;
 /// rows instead of 2,000.
 #[test]
 fn a_node_that_becomes_active_reads_no_leases() {
-    run(
-        "ready::a_node_that_becomes_active_reads_no_leases",
-        async |scenario| {
-            for nodes in [3, 1] {
-                let name = format!("of-{nodes}");
-                let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
-                let options = ServerOptions::new(nodes)?.with_elections();
-                let mut cluster = ServerCluster::start(&dir, &logs, options).await?;
-                grant_leases(&cluster).await?;
-                let rows = rows_read_on_activation(&mut cluster).await?;
-                scenario.log(format!("{nodes} nodes, {LEASES} leases: {rows} rows read"));
-                ensure(rows <= ROWS_MAX + LEASES as u64, || {
-                    format!("{nodes} nodes: {rows} rows were read with {LEASES} leases")
-                })?;
-                let left = cluster.client()?.count_leases("many").await.map_err(text)?;
-                ensure(left == LEASES as u64, || {
-                    format!("{left} of {LEASES} leases")
-                })?;
-            }
-            Ok(())
-        },
-    );
+    run(async |scenario| {
+        for nodes in [3, 1] {
+            let name = format!("of-{nodes}");
+            let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
+            let options = ServerOptions::new(nodes)?.with_elections();
+            let mut cluster = ServerCluster::start(&dir, &logs, options).await?;
+            grant_leases(&cluster).await?;
+            let rows = rows_read_on_activation(&mut cluster).await?;
+            scenario.log(format!("{nodes} nodes, {LEASES} leases: {rows} rows read"));
+            ensure!(
+                rows <= ROWS_MAX + LEASES as u64,
+                "{nodes} nodes: {rows} rows were read with {LEASES} leases"
+            );
+            let left = cluster.client()?.count_leases("many").await?;
+            ensure!(left == LEASES as u64, "{left} of {LEASES} leases");
+        }
+        Ok(())
+    });
 }
 
 /// Kills the active node, and returns how many rows the next active node reads until it has cleaned
 /// up an expired lease.
-async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
+async fn rows_read_on_activation(cluster: &mut ServerCluster) -> TestResult<u64> {
     cluster.wait_converged().await?;
     let active = cluster.wait_active().await?;
     let mut before = Vec::new();
@@ -62,9 +58,7 @@ async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
     // This lease expires in three seconds. The active node must be killed before then, so that the
     // next active node is the one that cleans it up.
     let root = cluster.client()?;
-    root.grant_lease(lease_request("due", 3))
-        .await
-        .map_err(text)?;
+    root.grant_lease(lease_request("due", 3)).await?;
     cluster.node_mut(active)?.kill();
     let next = match cluster.nodes.len() {
         1 => {
@@ -80,7 +74,7 @@ async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
         "the expired lease is cleaned up",
         WAIT_TIMEOUT,
         async || match metric_value(node, LEASES_CLEANED_UP).await? {
-            0 => Err("not yet".to_owned()),
+            0 => Err(failure!("not yet")),
             _ => Ok(()),
         },
     )
@@ -95,7 +89,7 @@ const ROWS_READ: &str = "tenure_state_rows_read_total";
 const LEASES_CLEANED_UP: &str = "tenure_expiration_lateness_seconds_count{kind=\"lease\"}";
 
 /// Returns the value of a node's metric, or 0 if it is not exported yet.
-pub(crate) async fn metric_value(node: &ServerNode, metric: &str) -> Outcome<u64> {
+pub(crate) async fn metric_value(node: &ServerNode, metric: &str) -> TestResult<u64> {
     let mut http = Http::plain(node.metrics, "").await?;
     let response = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
     let lines = response.body.lines();
@@ -103,13 +97,13 @@ pub(crate) async fn metric_value(node: &ServerNode, metric: &str) -> Outcome<u64
     Ok(values.next().unwrap_or(0))
 }
 
-async fn grant_leases(cluster: &ServerCluster) -> Outcome<()> {
+async fn grant_leases(cluster: &ServerCluster) -> TestResult {
     let root = cluster.client()?;
     in_parallel((0..LEASES).collect(), WORKERS, |_| {
         let root = root.clone();
         async move {
-            let granted = root.grant_lease(lease_request("many", 3600)).await;
-            granted.map(drop).map_err(text)
+            root.grant_lease(lease_request("many", 3600)).await?;
+            TestResult::Ok(())
         }
     })
     .await

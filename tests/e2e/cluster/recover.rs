@@ -4,35 +4,34 @@ use std::process::Output;
 
 use tenure_client::Health;
 use tenure_client::proto::WatchRequest;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 
 use crate::streams::grant_lease;
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, three_nodes, token_request};
 
 /// Runs `tenure operator raft recover` non-interactively on a node's data directory.
-fn recover(cluster: &ServerCluster, index: usize, flags: &[&str]) -> Outcome<Output> {
+fn recover(cluster: &ServerCluster, index: usize, flags: &[&str]) -> TestResult<Output> {
     let mut command = tenure_tests::command(&cluster.options.binary);
     command.args(["operator", "raft", "recover"]).args(flags);
     command.arg(&cluster.node(index)?.data);
-    command
-        .stdin(std::process::Stdio::null())
-        .output()
-        .map_err(text)
+    Ok(command.stdin(std::process::Stdio::null()).output()?)
 }
 
-fn ensure_fails_with(output: &Output, expected: &str) -> Outcome<()> {
+fn ensure_fails_with(output: &Output, expected: &str) -> TestResult {
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure(
+    ensure!(
         !output.status.success() && stderr.contains(expected),
-        || format!("{expected:?} isn't in {stderr:?}, {}", output.status),
-    )
+        "{expected:?} isn't in {stderr:?}, {}",
+        output.status
+    );
+    Ok(())
 }
 
 /// Two of three nodes are lost permanently, and the third is recovered as the only member. It has
 /// every write that it replicated, accepts new ones, and lets the others join as new nodes.
 #[test]
 fn survivor_recovers_as_the_only_member() {
-    run("recover::survivor_recovers_as_the", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
         cluster.wait_converged().await?;
@@ -47,14 +46,10 @@ fn survivor_recovers_as_the_only_member() {
         cluster.node_mut(survivor)?.kill();
         let majority = cluster.client_for_nodes(&lost)?;
         grant_lease(&majority, "lost", 3600).await?;
-        let watched_revision = majority
-            .list_leases("", 0, "")
-            .await
-            .map_err(text)?
-            .revision;
+        let watched_revision = majority.list_leases("", 0, "").await?.revision;
         for index in &lost {
             cluster.node_mut(*index)?.kill();
-            std::fs::remove_dir_all(&cluster.node(*index)?.data).map_err(text)?;
+            std::fs::remove_dir_all(&cluster.node(*index)?.data)?;
         }
         cluster.restart(survivor).await?;
         ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "stop it first")?;
@@ -66,11 +61,9 @@ fn survivor_recovers_as_the_only_member() {
         ensure_fails_with(&recover(&cluster, survivor, &[])?, "Nothing was changed")?;
         let output = recover(&cluster, survivor, &["-yes"])?;
         let stdout = String::from_utf8_lossy(&output.stdout);
-        ensure(output.status.success(), || format!("{output:?}"))?;
+        ensure!(output.status.success(), "{output:?}");
         for fact in ["LOST", "Last write", &cluster.node(lost[0])?.name] {
-            ensure(stdout.contains(fact), || {
-                format!("{fact:?} isn't in {stdout}")
-            })?;
+            ensure!(stdout.contains(fact), "{fact:?} isn't in {stdout}");
         }
         ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "only member")?;
 
@@ -85,10 +78,10 @@ fn survivor_recovers_as_the_only_member() {
             ..WatchRequest::default()
         });
         let outcome = resumed.next().await;
-        ensure(
+        ensure!(
             outcome.as_ref().is_err_and(|error| error.is_compacted()),
-            || format!("the watch skipped the lost writes silently: {outcome:?}"),
-        )?;
+            "the watch skipped the lost writes silently: {outcome:?}"
+        );
         scenario.log("the survivor serves as the only member");
         for index in &lost {
             cluster.restart(*index).await?;
@@ -104,8 +97,10 @@ fn survivor_recovers_as_the_only_member() {
         let reused = members
             .iter()
             .filter(|member| ids.contains(&member.node_id));
-        ensure(members.len() == 3 && reused.count() == 1, || {
-            format!("{ids:?} before, {members:?} now")
-        })
+        ensure!(
+            members.len() == 3 && reused.count() == 1,
+            "{ids:?} before, {members:?} now"
+        );
+        Ok(())
     });
 }

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use tenure_client::Secret;
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerNode, ServerOptions, Traffic, WAIT_TIMEOUT, in_parallel,
-    is_invalid_token, wait_until,
+    ServerCluster, ServerNode, ServerOptions, Traffic, WAIT_TIMEOUT, in_parallel, is_invalid_token,
+    wait_until,
 };
 
 use crate::{
-    ALL_NODES, create_token, ensure, other_nodes_of, run, text, three_nodes, token_request,
+    ALL_NODES, TestResult, create_token, other_nodes_of, run, three_nodes, token_request,
     write_service_policy,
 };
 
@@ -31,7 +31,7 @@ type ExpectedValidity = (Secret, bool);
 /// children may still be stored, and only the tombstone marks them as revoked.
 #[test]
 fn revocations_survive_a_restart() {
-    run("restart::revocations_survive_a_restart", async |scenario| {
+    run(async |scenario| {
         for nodes in [1, 3] {
             let name = format!("of-{nodes}");
             let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
@@ -72,7 +72,7 @@ fn revocations_survive_a_restart() {
 
 /// Revokes one token with its children, and another without them. The revocations come last, to
 /// leave little time for background cleanup before the shutdown.
-async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<ExpectedValidity>> {
+async fn revoke_some(cluster: &ServerCluster) -> TestResult<Vec<ExpectedValidity>> {
     let root = cluster.client()?;
     let (revoked, _) = create_token(&root, token_request("gone")).await?;
     let (orphaning, _) = create_token(&root, token_request("alone")).await?;
@@ -96,8 +96,8 @@ async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<ExpectedValidity>> 
         descendants.push(create_token(&child, token_request("grandchild")).await?.0);
         tokens.extend(descendants.into_iter().map(|token| (token, valid)));
     }
-    root.revoke_orphan(&orphaning).await.map_err(text)?;
-    root.revoke_token(&revoked).await.map_err(text)?;
+    root.revoke_orphan(&orphaning).await?;
+    root.revoke_token(&revoked).await?;
     Ok(tokens)
 }
 
@@ -106,7 +106,7 @@ async fn check_tokens(
     cluster: &ServerCluster,
     index: usize,
     tokens: Vec<ExpectedValidity>,
-) -> Outcome<()> {
+) -> TestResult {
     let node = cluster.node(index)?;
     let (name, root) = (node.name.clone(), cluster.root_at(index)?);
     in_parallel(tokens, WORKERS, |(token, valid)| {
@@ -121,7 +121,7 @@ async fn check_tokens(
 }
 
 /// Checks that the token is accepted or rejected as expected. Retries while no node is active.
-async fn check_validity<T, F>(name: &str, valid: bool, lookup: impl Fn() -> F) -> Outcome<()>
+async fn check_validity<T, F>(name: &str, valid: bool, lookup: impl Fn() -> F) -> TestResult
 where
     F: Future<Output = Result<T, tenure_client::Error>>,
 {
@@ -129,18 +129,18 @@ where
     loop {
         match lookup().await {
             Ok(_) if valid => return Ok(()),
-            Ok(_) => return Err(format!("{name} accepts a token that was revoked")),
+            Ok(_) => bail!("{name} accepts a token that was revoked"),
             Err(error) if is_invalid_token(&error) && !valid => return Ok(()),
             Err(error) if is_invalid_token(&error) => {
-                return Err(format!("{name} rejects a valid token: {error}"));
+                bail!("{name} rejects a valid token: {error}");
             }
-            Err(error) if Instant::now() >= deadline => return Err(format!("{name}: {error}")),
+            Err(error) if Instant::now() >= deadline => bail!("{name}: {error}"),
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
 }
 
-async fn wait_for_clean_exit(node: &mut ServerNode) -> Outcome<()> {
+async fn wait_for_clean_exit(node: &mut ServerNode) -> TestResult {
     let label = format!("{} exits", node.name);
     let exit = wait_until(&label, WAIT_TIMEOUT, async || {
         node.process()?
@@ -148,40 +148,38 @@ async fn wait_for_clean_exit(node: &mut ServerNode) -> Outcome<()> {
             .ok_or_else(|| "still running".to_owned())
     })
     .await?;
-    ensure(exit.success(), || format!("exited with {exit}"))
+    ensure!(exit.success(), "exited with {exit}");
+    Ok(())
 }
 
 /// Init returns the key shares only once. After it has responded, the node must stay initialized
 /// and accept those shares, even if it crashes immediately.
 #[test]
 fn a_single_node_killed_after_init_can_be_unsealed() {
-    run(
-        "restart::a_single_node_killed_after_init_can_be_unsealed",
-        async |scenario| {
-            for (shares, threshold) in [(1, 1), (3, 2)] {
-                for round in 0..scale() {
-                    let name = format!("{threshold}-of-{shares}-{round}");
-                    let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
-                    let options = ServerOptions::new(1)?;
-                    let mut cluster = ServerCluster::spawn(&dir, &logs, options).await?;
-                    cluster.init(shares, threshold).await?;
-                    cluster.node_mut(0)?.kill();
-                    restart_and_unseal(&mut cluster, shares, threshold)
-                        .await
-                        .map_err(|reason| format!("{name}: {reason}"))?;
-                    scenario.log(format!("{name}: unsealed after the restart"));
-                }
+    run(async |scenario| {
+        for (shares, threshold) in [(1, 1), (3, 2)] {
+            for round in 0..scale() {
+                let name = format!("{threshold}-of-{shares}-{round}");
+                let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
+                let options = ServerOptions::new(1)?;
+                let mut cluster = ServerCluster::spawn(&dir, &logs, options).await?;
+                cluster.init(shares, threshold).await?;
+                cluster.node_mut(0)?.kill();
+                restart_and_unseal(&mut cluster, shares, threshold)
+                    .await
+                    .map_err(|reason| format!("{name}: {reason}"))?;
+                scenario.log(format!("{name}: unsealed after the restart"));
             }
-            Ok(())
-        },
-    );
+        }
+        Ok(())
+    });
 }
 
 async fn restart_and_unseal(
     cluster: &mut ServerCluster,
     shares: u32,
     threshold: u32,
-) -> Outcome<()> {
+) -> TestResult {
     cluster.restart(0).await?;
     let node = cluster.node(0)?;
     let status = wait_until(
@@ -189,31 +187,31 @@ async fn restart_and_unseal(
         WAIT_TIMEOUT,
         async || match node.status().await {
             Ok(status) if status.initialized => Ok(status),
-            Ok(status) => Err(format!("{status:?}")),
-            Err(error) => Err(error.to_string()),
+            Ok(status) => Err(failure!("{status:?}")),
+            Err(error) => Ok(Err(error.to_string())?),
         },
     )
     .await?;
     let split = (status.shares, status.threshold);
-    ensure(status.sealed && split == (shares, threshold), || {
-        format!("{status:?}")
-    })?;
+    ensure!(status.sealed && split == (shares, threshold), "{status:?}");
     let again = node.client().init(shares, threshold).await;
     let reason = again
         .err()
         .and_then(|error| error.reason().map(str::to_owned));
-    ensure(reason.as_deref() == Some("ALREADY_INITIALIZED"), || {
-        format!("init again: {reason:?}")
-    })?;
+    ensure!(
+        reason.as_deref() == Some("ALREADY_INITIALIZED"),
+        "init again: {reason:?}"
+    );
     // Use the last shares, to check that all of them are valid.
     let mut keys = cluster.keys()?.shares.clone();
     keys.reverse();
     keys.truncate(threshold as usize);
     node.unseal(&keys).await?;
     let root = cluster.root_at(0)?;
-    root.lookup_self().await.map_err(text)?;
+    root.lookup_self().await?;
     let (token, _) = create_token(&root, token_request("first")).await?;
-    node.ensure_accepts(&token).await
+    node.ensure_accepts(&token).await?;
+    Ok(())
 }
 
 /// The longest acceptable time without an acknowledged write when a leadership transfer fails. It
@@ -225,7 +223,7 @@ const TRANSFER_GAP_MAX: Duration = Duration::from_secs(10);
 /// killed. Service resumes promptly and no acknowledged write is lost.
 #[test]
 fn leadership_transfer_survives_a_failed_target() {
-    run("restart::leadership_transfer_survives", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         for round in 0..2 * scale() {
             let gap = transfer_to_paused_target(&mut cluster, round).await;
@@ -249,7 +247,10 @@ fn leadership_transfer_survives_a_failed_target() {
 /// Pauses a standby, makes the active node step down, and returns the longest time without an
 /// acknowledged write. The paused standby alternates between rounds, because the leader picks the
 /// standby with the lower ID as its target when both are equally up to date.
-async fn transfer_to_paused_target(cluster: &mut ServerCluster, round: usize) -> Outcome<Duration> {
+async fn transfer_to_paused_target(
+    cluster: &mut ServerCluster,
+    round: usize,
+) -> TestResult<Duration> {
     let active = cluster.wait_active().await?;
     let paused = other_nodes_of(active)[round % 2];
     let running = other_nodes_of(paused);
@@ -268,12 +269,12 @@ async fn transfer_to_paused_target(cluster: &mut ServerCluster, round: usize) ->
     cluster.wait_active().await?;
     cluster.wait_converged().await?;
     ledger.verify(cluster, &ALL_NODES).await?;
-    ensure(gap < TRANSFER_GAP_MAX, || format!("a gap of {gap:?}"))?;
+    ensure!(gap < TRANSFER_GAP_MAX, "a gap of {gap:?}");
     Ok(gap)
 }
 
 /// Kills the target as soon as the active node logs the transfer.
-async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usize, Duration)> {
+async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> TestResult<(usize, Duration)> {
     let active = cluster.wait_active().await?;
     let traffic = Traffic::start(cluster, &ALL_NODES, 4)?;
     traffic.wait_acked(50).await?;
@@ -285,7 +286,7 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usiz
     let logs = [process.stdout().to_owned(), process.stderr().to_owned()];
     let mut log_offsets = Vec::new();
     for log in &logs {
-        log_offsets.push(fs::metadata(log).map_err(text)?.len());
+        log_offsets.push(fs::metadata(log)?.len());
     }
     let step_down = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
     let started = Instant::now();
@@ -307,7 +308,7 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usiz
     let victim = ids.iter().position(|id| *id == target);
     let victim = victim.ok_or_else(|| format!("{target} is not a member's ID"))?;
     cluster.node_mut(victim)?.kill();
-    let _ = step_down.await.map_err(text)?;
+    let _ = step_down.await?;
     cluster.wait_active().await?;
     traffic.wait_acked(100).await?;
     let gap = traffic.longest_gap(started);
@@ -316,7 +317,7 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usiz
     cluster.wait_converged().await?;
     let ledger = traffic.finish().await?;
     ledger.verify(cluster, &ALL_NODES).await?;
-    ensure(gap < TRANSFER_GAP_MAX, || format!("a gap of {gap:?}"))?;
+    ensure!(gap < TRANSFER_GAP_MAX, "a gap of {gap:?}");
     Ok((victim, gap))
 }
 

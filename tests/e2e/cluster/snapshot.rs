@@ -11,11 +11,11 @@ use tenure_client::{Client, Secret};
 use tenure_raft::limits::{PEER_BULK_KEEPALIVE_TIMEOUT_MS, PEER_KEEPALIVE_INTERVAL_MS};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, is_invalid_token, wait_until,
+    ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, is_invalid_token, wait_until,
 };
 use tokio::task::JoinHandle;
 
-use crate::{create_token, ensure, other_nodes_of, run, start, text, token_request};
+use crate::{TestResult, create_token, other_nodes_of, run, start, token_request};
 
 /// The entries that may remain after a snapshot: `trailing_logs`, plus slack for purging in batches
 /// of 256.
@@ -27,7 +27,7 @@ const DISCONNECT_DELAY: Duration =
     Duration::from_millis(PEER_KEEPALIVE_INTERVAL_MS + PEER_BULK_KEEPALIVE_TIMEOUT_MS + 1_000);
 
 /// Starts a cluster that takes snapshots often and retains few log entries.
-async fn start_with_short_log(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn start_with_short_log(scenario: &Scenario) -> TestResult<ServerCluster> {
     let options = ServerOptions {
         log_level: "error".to_owned(),
         storage: "  snapshot_threshold_bytes = 1048576\n  trailing_logs = 100\n".to_owned(),
@@ -43,7 +43,7 @@ async fn start_with_short_log(scenario: &Scenario) -> Outcome<ServerCluster> {
 /// records).
 #[test]
 fn restarted_node_is_sent_a_snapshot() {
-    run("snapshot::restarted_node_is_sent_a", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start_with_short_log(scenario).await?;
         let lagging = cluster.standby().await?;
         let family = TokenFamily::new(&cluster).await?;
@@ -57,9 +57,10 @@ fn restarted_node_is_sent_a_snapshot() {
         traffic.wait_acked(50).await?;
         let ledger = traffic.finish().await?;
         cluster.wait_converged().await?;
-        ensure(generation(&cluster, lagging)? != old_generation, || {
-            "no snapshot was installed".into()
-        })?;
+        ensure!(
+            generation(&cluster, lagging)? != old_generation,
+            "no snapshot was installed"
+        );
         scenario.log(format!(
             "{} live, {} revoked",
             ledger.live.len(),
@@ -76,53 +77,50 @@ fn restarted_node_is_sent_a_snapshot() {
 /// Like the previous test, fails if installing a snapshot does not reload the tombstones.
 #[test]
 fn a_running_node_is_sent_a_snapshot() {
-    run(
-        "snapshot::a_running_node_is_sent_a_snapshot",
-        async |scenario| {
-            let mut cluster = start_with_short_log(scenario).await?;
-            let lagging = cluster.standby().await?;
-            let family = TokenFamily::new(&cluster).await?;
-            let old_generation = generation(&cluster, lagging)?;
-            cluster.node_mut(lagging)?.process()?.pause();
-            let traffic = leave_behind(&mut cluster, lagging, &family, DISCONNECT_DELAY).await?;
+    run(async |scenario| {
+        let mut cluster = start_with_short_log(scenario).await?;
+        let lagging = cluster.standby().await?;
+        let family = TokenFamily::new(&cluster).await?;
+        let old_generation = generation(&cluster, lagging)?;
+        cluster.node_mut(lagging)?.process()?.pause();
+        let traffic = leave_behind(&mut cluster, lagging, &family, DISCONNECT_DELAY).await?;
 
-            // These lookups queue up while the node is paused, and continue during the install.
-            let lookup_clients = LookupClients::start(&cluster, lagging, &family)?;
-            cluster.node_mut(lagging)?.process()?.resume();
-            wait_until("a snapshot is installed", WAIT_TIMEOUT, async || {
-                let current_generation = generation(&cluster, lagging)?;
-                ensure(current_generation != old_generation, || {
-                    "the same generation".into()
-                })
-            })
-            .await?;
-            family.check_revocations(&cluster, lagging).await?;
-            traffic.wait_acked(50).await?;
-            let ledger = traffic.finish().await?;
-            cluster.wait_converged().await?;
-            lookup_clients.finish().await?;
-            ledger.verify(&cluster, &[lagging]).await?;
-            family.check_revocations(&cluster, lagging).await?;
-            // The node can also become the leader with the installed state.
-            wait_until(
-                "the formerly lagging node is active",
-                WAIT_TIMEOUT,
-                async || {
-                    let active = cluster.wait_active().await?;
-                    if active != lagging {
-                        let _ = cluster.root_at(active)?.step_down().await;
-                    }
-                    ensure(active == lagging, || format!("node {active} is active"))
-                },
-            )
-            .await?;
-            let (late, _) = create_token(&cluster.root_at(lagging)?, token_request("late")).await?;
-            for node in &cluster.nodes {
-                node.ensure_accepts(&late).await?;
-            }
-            family.check_revocations(&cluster, lagging).await
-        },
-    );
+        // These lookups queue up while the node is paused, and continue during the install.
+        let lookup_clients = LookupClients::start(&cluster, lagging, &family)?;
+        cluster.node_mut(lagging)?.process()?.resume();
+        wait_until("a snapshot is installed", WAIT_TIMEOUT, async || {
+            let current_generation = generation(&cluster, lagging)?;
+            ensure!(current_generation != old_generation, "the same generation");
+            Ok(())
+        })
+        .await?;
+        family.check_revocations(&cluster, lagging).await?;
+        traffic.wait_acked(50).await?;
+        let ledger = traffic.finish().await?;
+        cluster.wait_converged().await?;
+        lookup_clients.finish().await?;
+        ledger.verify(&cluster, &[lagging]).await?;
+        family.check_revocations(&cluster, lagging).await?;
+        // The node can also become the leader with the installed state.
+        wait_until(
+            "the formerly lagging node is active",
+            WAIT_TIMEOUT,
+            async || {
+                let active = cluster.wait_active().await?;
+                if active != lagging {
+                    let _ = cluster.root_at(active)?.step_down().await;
+                }
+                ensure!(active == lagging, "node {active} is active");
+                Ok(())
+            },
+        )
+        .await?;
+        let (late, _) = create_token(&cluster.root_at(lagging)?, token_request("late")).await?;
+        for node in &cluster.nodes {
+            node.ensure_accepts(&late).await?;
+        }
+        family.check_revocations(&cluster, lagging).await
+    });
 }
 
 /// Two parent tokens that are revoked while a node lags. One is revoked with its child, and the
@@ -135,7 +133,7 @@ struct TokenFamily {
 }
 
 impl TokenFamily {
-    async fn new(cluster: &ServerCluster) -> Outcome<Self> {
+    async fn new(cluster: &ServerCluster) -> TestResult<Self> {
         let mut tokens = Vec::new();
         for _ in 0..2 {
             let (parent, _) = create_token(&cluster.client()?, token_request("parent")).await?;
@@ -160,18 +158,19 @@ impl TokenFamily {
         })
     }
 
-    async fn revoke(&self, client: &Client) -> Outcome<()> {
-        client.revoke_token(&self.parent).await.map_err(text)?;
-        let revoked = client.revoke_orphan(&self.orphaning_parent).await;
-        revoked.map(drop).map_err(text)
+    async fn revoke(&self, client: &Client) -> TestResult {
+        client.revoke_token(&self.parent).await?;
+        client.revoke_orphan(&self.orphaning_parent).await?;
+        Ok(())
     }
 
-    async fn check_revocations(&self, cluster: &ServerCluster, index: usize) -> Outcome<()> {
+    async fn check_revocations(&self, cluster: &ServerCluster, index: usize) -> TestResult {
         let node = cluster.node(index)?;
         for revoked in [&self.child, &self.parent, &self.orphaning_parent] {
             node.ensure_rejects(revoked).await?;
         }
-        node.ensure_accepts(&self.orphan).await
+        node.ensure_accepts(&self.orphan).await?;
+        Ok(())
     }
 }
 
@@ -182,16 +181,12 @@ async fn leave_behind(
     lagging: usize,
     family: &TokenFamily,
     delay: Duration,
-) -> Outcome<Traffic> {
+) -> TestResult<Traffic> {
     let majority = cluster.client_for_nodes(&other_nodes_of(lagging))?;
     let traffic = Traffic::start(cluster, &other_nodes_of(lagging), 8)?;
     tokio::time::sleep(delay).await;
     family.revoke(&majority).await?;
-    let last = majority
-        .cluster_status()
-        .await
-        .map_err(text)?
-        .committed_index;
+    let last = majority.cluster_status().await?.committed_index;
     let goal = last + TRAILING_ENTRIES;
     wait_until(
         "snapshots cover the missing entries",
@@ -199,15 +194,15 @@ async fn leave_behind(
         async || {
             for index in other_nodes_of(lagging) {
                 let covered = snapshot_index(&cluster.node(index)?.data);
-                ensure(covered >= goal, || format!("{covered} of {goal}"))?;
+                ensure!(covered >= goal, "{covered} of {goal}");
             }
-            Ok::<_, String>(())
+            TestResult::Ok(())
         },
     )
     .await?;
     // The leader does not purge entries that it is trying to replicate to the lagging node. Change
     // the leader, because a new one does not hold those entries back.
-    majority.step_down().await.map_err(text)?;
+    majority.step_down().await?;
     cluster.wait_active_except(&[lagging]).await?;
     Ok(traffic)
 }
@@ -215,11 +210,11 @@ async fn leave_behind(
 /// Clients that continuously look up the revoked child on one node.
 struct LookupClients {
     stop: Arc<AtomicBool>,
-    tasks: Vec<JoinHandle<Outcome<()>>>,
+    tasks: Vec<JoinHandle<TestResult>>,
 }
 
 impl LookupClients {
-    fn start(cluster: &ServerCluster, index: usize, family: &TokenFamily) -> Outcome<Self> {
+    fn start(cluster: &ServerCluster, index: usize, family: &TokenFamily) -> TestResult<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();
         for number in 0..8 {
@@ -238,7 +233,7 @@ impl LookupClients {
                         _ => client.lookup_token(&child).await,
                     };
                     match actual {
-                        Ok(_) => return Err("a child of a revoked token was returned".to_owned()),
+                        Ok(_) => bail!("a child of a revoked token was returned"),
                         Err(error) if is_invalid_token(&error) => {}
                         // The node is temporarily unavailable.
                         Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -250,10 +245,10 @@ impl LookupClients {
         Ok(Self { stop, tasks })
     }
 
-    async fn finish(self) -> Outcome<()> {
+    async fn finish(self) -> TestResult {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
-            task.await.map_err(text)??;
+            task.await??;
         }
         Ok(())
     }
@@ -261,8 +256,8 @@ impl LookupClients {
 
 /// Returns the name of a node's current state database, which changes each time the node installs a
 /// snapshot.
-fn generation(cluster: &ServerCluster, index: usize) -> Outcome<Vec<u8>> {
-    fs::read(cluster.node(index)?.data.join("state/CURRENT")).map_err(text)
+fn generation(cluster: &ServerCluster, index: usize) -> TestResult<Vec<u8>> {
+    Ok(fs::read(cluster.node(index)?.data.join("state/CURRENT"))?)
 }
 
 /// Returns the last index of a node's newest complete snapshot. Snapshot directories are named

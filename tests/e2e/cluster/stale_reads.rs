@@ -7,13 +7,13 @@ use tenure_tests::server_cluster::WAIT_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::streams::grant_lease;
-use crate::{create_token, ensure, other_nodes_of, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, other_nodes_of, run, seconds, three_nodes, token_request};
 
 const PERIOD_SECONDS: i64 = 6;
 
 #[test]
 fn a_watch_survives_a_pause_that_outlasts_its_token() {
-    run("stale::a_watch_survives_a_pause", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let leader = cluster.wait_active().await?;
         let [paused, _] = other_nodes_of(leader);
@@ -32,13 +32,13 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
             ..WatchRequest::default()
         });
         for watch in [&mut own_watch, &mut watch_by_token] {
-            watch.next().await.map_err(text)?;
+            watch.next().await?;
         }
 
         cluster.node_mut(paused)?.process()?.pause();
         let resume = Instant::now() + Duration::from_secs(PERIOD_SECONDS.unsigned_abs() + 1);
         while Instant::now() < resume {
-            renewer.renew_self(None).await.map_err(text)?;
+            renewer.renew_self(None).await?;
             sleep(Duration::from_millis(200)).await;
         }
         cluster.node_mut(paused)?.process()?.resume();
@@ -46,10 +46,8 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
         let wait_for_lease_event = async {
             for watch in [&mut own_watch, &mut watch_by_token] {
                 loop {
-                    let message = watch.next().await.map_err(text)?;
-                    ensure(message.tokens.is_empty(), || {
-                        format!("{:?}", message.tokens)
-                    })?;
+                    let message = watch.next().await?;
+                    ensure!(message.tokens.is_empty(), "{:?}", message.tokens);
                     if message
                         .events
                         .iter()
@@ -63,12 +61,12 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
         };
         let renew = async {
             loop {
-                renewer.renew_self(None).await.map_err(text)?;
+                renewer.renew_self(None).await?;
                 sleep(Duration::from_millis(200)).await;
             }
         };
         tokio::select! {
-            outcome = timeout(WAIT_TIMEOUT, wait_for_lease_event) => outcome.map_err(text)?,
+            outcome = timeout(WAIT_TIMEOUT, wait_for_lease_event) => outcome?,
             outcome = renew => outcome,
         }
     });

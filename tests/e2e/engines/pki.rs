@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use crate::{ensure, http_client::Http, other_nodes_of, run, stable_cluster};
+use crate::{http_client::Http, other_nodes_of, run, stable_cluster};
 
 #[test]
 fn standby_issues_unstored_certificates_itself() {
-    run("pki::standby_issues_unstored", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let [standby, _] = other_nodes_of(active);
@@ -55,10 +55,11 @@ fn standby_issues_unstored_certificates_itself() {
             .must_be(200)?;
         let details = listed.json()["data"]["key_info"].take();
         let is_complete = details.as_object().is_some_and(|all| all.len() == 3);
-        ensure(
+        ensure!(
             is_complete && details[&serial]["issuer"] == "CN=slow",
-            || listed.body.clone(),
-        )?;
+            "{}",
+            listed.body
+        );
 
         // Anyone may list the issuers, and a page has details only for its own keys.
         let page = http
@@ -70,6 +71,7 @@ fn standby_issues_unstored_certificates_itself() {
             page.json()["data"]["key_info"].take(),
         );
         let is_only = details.as_object().is_some_and(|all| all.keys().eq([&id]));
-        ensure(is_only, || page.body.clone())
+        ensure!(is_only, "{}", page.body);
+        Ok(())
     });
 }

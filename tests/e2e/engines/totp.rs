@@ -5,19 +5,18 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::support::guides;
-use crate::{ensure, http_client::Http, run, text, three_nodes};
+use crate::{http_client::Http, run, three_nodes};
 
 const GUIDE: &str = include_str!("../../../docs/secrets/totp.md");
 
 #[test]
 fn totp_guide_works() {
-    run("totp::totp_guide_works", async |scenario| {
+    run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;
         let variables = guides::send_requests(&cluster, GUIDE).await?;
         let account = variables.get("account").map(String::as_str);
-        ensure(account == Some("ann@example.com"), || {
-            format!("{account:?}")
-        })
+        ensure!(account == Some("ann@example.com"), "{account:?}");
+        Ok(())
     });
 }
 
@@ -25,7 +24,7 @@ fn totp_guide_works() {
 /// failover. See "totp" in docs/semantics.md.
 #[test]
 fn code_is_single_use_across_nodes_and_failover() {
-    run("totp::code_is_single_use_across", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::connect(&cluster, active, root.expose()).await?;
@@ -49,12 +48,13 @@ fn code_is_single_use_across_nodes_and_failover() {
         }
         let mut statuses = Vec::new();
         while let Some(response) = checks.join_next().await {
-            statuses.push(response.map_err(text)??.status);
+            statuses.push(response??.status);
         }
         statuses.sort_unstable();
-        ensure(statuses[0] == 200 && statuses[1..] == [400; 11], || {
-            format!("{statuses:?}")
-        })?;
+        ensure!(
+            statuses[0] == 200 && statuses[1..] == [400; 11],
+            "{statuses:?}"
+        );
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
         let mut admin = Http::connect(&cluster, next, root.expose()).await?;

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, wait_until};
 
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::support::guides;
-use crate::{ensure, other_nodes_of, run, stable_cluster, start, text, three_nodes};
+use crate::{TestResult, other_nodes_of, run, stable_cluster, start, three_nodes};
 
 /// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
@@ -28,7 +28,7 @@ struct LocalClient {
 }
 
 impl LocalClient {
-    async fn connect(cluster: &ServerCluster, index: usize) -> Outcome<Self> {
+    async fn connect(cluster: &ServerCluster, index: usize) -> TestResult<Self> {
         let root = cluster.root();
         Ok(Self {
             http: Http::connect(cluster, index, "").await?,
@@ -39,13 +39,13 @@ impl LocalClient {
         })
     }
 
-    async fn write(&mut self, path: &str, body: &serde_json::Value) -> Outcome<HttpResponse> {
+    async fn write(&mut self, path: &str, body: &serde_json::Value) -> TestResult<HttpResponse> {
         let (path, body) = (format!("/v1/transit/{path}"), body.to_string());
         self.http.send("POST", &path, &self.headers, &body).await
     }
 
     /// Runs every kind of key operation, and returns a ciphertext.
-    async fn use_keys(&mut self) -> Outcome<String> {
+    async fn use_keys(&mut self) -> TestResult<String> {
         let plaintext = json!({ "plaintext": HELLO });
         let created = self.write("encrypt/aes", &plaintext).await?.must_be(200)?;
         let ciphertext = created.text("/data/ciphertext")?;
@@ -61,9 +61,11 @@ impl LocalClient {
             let body = json!({ "input": HELLO, "signature": signature });
             let verified = self.write(&format!("verify/{key}"), &body).await?;
             let verified = verified.must_be(200)?;
-            ensure(verified.json()["data"]["valid"] == true, || {
-                verified.body.clone()
-            })?;
+            ensure!(
+                verified.json()["data"]["valid"] == true,
+                "{}",
+                verified.body
+            );
         }
         for path in [
             "hmac/aes",
@@ -77,16 +79,17 @@ impl LocalClient {
         Ok(ciphertext)
     }
 
-    async fn decrypt(&mut self, ciphertext: &str) -> Outcome<()> {
+    async fn decrypt(&mut self, ciphertext: &str) -> TestResult {
         let body = json!({ "ciphertext": ciphertext });
         let decrypted = self.write("decrypt/aes", &body).await?.must_be(200)?;
         let plaintext = decrypted.text("/data/plaintext")?;
-        ensure(plaintext == HELLO, || plaintext.clone())
+        ensure!(plaintext == HELLO, "{plaintext}");
+        Ok(())
     }
 }
 
 /// Returns how many calls a node has forwarded to the active node.
-async fn forwarded_count(cluster: &ServerCluster, index: usize) -> Outcome<f64> {
+async fn forwarded_count(cluster: &ServerCluster, index: usize) -> TestResult<f64> {
     let mut http = Http::plain(cluster.node(index)?.metrics, "").await?;
     let response = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
     let counted = response
@@ -94,14 +97,14 @@ async fn forwarded_count(cluster: &ServerCluster, index: usize) -> Outcome<f64> 
         .lines()
         .filter(|line| line.starts_with("tenure_requests_forwarded_total{"));
     let counts = counted.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<f64>());
-    counts.sum::<Result<_, _>>().map_err(text)
+    Ok(counts.sum::<Result<_, _>>()?)
 }
 
 /// See "transit on any node" in docs/semantics.md. Fails with 307 if an endpoint is not marked as
 /// running on standbys.
 #[test]
 fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
-    run("transit::a_standby_uses_keys_itself", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let paused = cluster.wait_active().await?;
         let root = cluster.root();
@@ -136,18 +139,21 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
         let rotate = "keys/aes/rotate";
         local.write(rotate, &json!({})).await?.must_be(307)?;
         let counted = forwarded_count(&cluster, standby).await?;
-        ensure(counted == forwarded_before, || {
-            format!("{} calls were forwarded", counted - forwarded_before)
-        })?;
+        ensure!(
+            counted == forwarded_before,
+            "{} calls were forwarded",
+            counted - forwarded_before
+        );
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         let rotated = admin
             .request("POST", &format!("transit/{rotate}"), "{}")
             .await?;
         rotated.must_be(200)?;
         let counted = forwarded_count(&cluster, standby).await?;
-        ensure(counted == forwarded_before + 1.0, || {
-            format!("{counted} after {forwarded_before}")
-        })?;
+        ensure!(
+            counted == forwarded_before + 1.0,
+            "{counted} after {forwarded_before}"
+        );
 
         // All nodes have the same keys, including the resumed one.
         cluster.node_mut(paused)?.process()?.resume();
@@ -165,7 +171,7 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
 /// "versions of keys" in docs/semantics.md.
 #[test]
 fn a_key_that_is_due_is_rotated_by_the_active_node() {
-    run("transit::a_key_that_is_due", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             adjustable_clocks: true,
             ..ServerOptions::new(3)?.with_elections()
@@ -191,11 +197,11 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
                 .request("GET", "transit/keys/k", "")
                 .await?
                 .must_be(200)?;
-            ensure(key.json()["data"]["latest_version"] == 2, || {
-                key.body.clone()
-            })
+            ensure!(key.json()["data"]["latest_version"] == 2, "{}", key.body);
+            Ok(())
         })
-        .await
+        .await?;
+        Ok(())
     });
 }
 
@@ -203,7 +209,7 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
 /// with 503.
 #[test]
 fn many_concurrent_signatures_succeed() {
-    run("transit::many_concurrent_signatures", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
@@ -227,7 +233,7 @@ fn many_concurrent_signatures_succeed() {
             });
         }
         while let Some(signed) = calls.join_next().await {
-            signed.map_err(text)??;
+            signed??;
         }
         Ok(())
     });
@@ -237,12 +243,14 @@ const GUIDE: &str = include_str!("../../../docs/secrets/transit.md");
 
 #[test]
 fn transit_guide_works() {
-    run("transit::transit_guide_works", async |scenario| {
+    run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;
         let variables = guides::send_requests(&cluster, GUIDE).await?;
         let plaintext = variables.get("plaintext").map(String::as_str);
-        ensure(plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="), || {
-            format!("{plaintext:?}")
-        })
+        ensure!(
+            plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="),
+            "{plaintext:?}"
+        );
+        Ok(())
     });
 }

@@ -2,18 +2,18 @@
 
 use serde_json::{Value, json};
 use tenure_client::Secret;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, wait_until};
 use tonic::body::Body;
 use tonic::client::GrpcService;
 
 use crate::http_client::Http;
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, stable_cluster, text, token_request};
+use crate::{TestResult, create_token, run, stable_cluster, token_request};
 
 /// Also checks that a lookup without a token in its body returns the caller's own token.
 #[test]
 fn tokens_agree_over_http_and_grpc_on_every_node() {
-    run("http::tokens_agree_over_http_and", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root();
@@ -30,33 +30,35 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
                 created.text("/auth/client_token")?,
                 created.text("/auth/accessor")?,
             );
-            ensure(created.json()["auth"]["lease_duration"] == 3600, || {
-                created.body.clone()
-            })?;
-            ensure(
+            ensure!(
+                created.json()["auth"]["lease_duration"] == 3600,
+                "{}",
+                created.body
+            );
+            ensure!(
                 created.json()["warnings"][0].to_string().contains("colour"),
-                || created.body.clone(),
-            )?;
+                "{}",
+                created.body
+            );
             check_status_on_all_nodes(&cluster, &token, 200).await?;
             // Look it up over gRPC on another node.
             let other = cluster.root_at((index + 1) % 3)?;
-            let seen = other.lookup_accessor(&accessor).await.map_err(text)?;
-            ensure(seen.meta.get("n").map(String::as_str) == Some("1"), || {
-                format!("{seen:?}")
-            })?;
-            other
-                .revoke_token(&Secret::new(token.clone()))
-                .await
-                .map_err(text)?;
+            let seen = other.lookup_accessor(&accessor).await?;
+            ensure!(
+                seen.meta.get("n").map(String::as_str) == Some("1"),
+                "{seen:?}"
+            );
+            other.revoke_token(&Secret::new(token.clone())).await?;
             check_status_on_all_nodes(&cluster, &token, 403).await?;
             // Create over gRPC, and use over HTTP.
             let (token, _) = create_token(&other, token_request("grpc")).await?;
             check_status_on_all_nodes(&cluster, token.expose(), 200).await?;
             let body = json!({ "token": token.expose() }).to_string();
             let lookup = http.request("PUT", "auth/token/lookup", &body).await?;
-            ensure(lookup.must_be(200)?.json()["data"]["ttl"].is_u64(), || {
-                "no ttl".into()
-            })?;
+            ensure!(
+                lookup.must_be(200)?.json()["data"]["ttl"].is_u64(),
+                "no ttl"
+            );
             http.request("POST", "auth/token/revoke", &body)
                 .await?
                 .must_be(204)?;
@@ -65,10 +67,11 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
                 .request("POST", "auth/token/lookup", "")
                 .await?
                 .must_be(200)?;
-            ensure(
+            ensure!(
                 self_lookup.json()["data"]["policies"] == json!(["root"]),
-                || self_lookup.body.clone(),
-            )?;
+                "{}",
+                self_lookup.body
+            );
             let listed = http
                 .request("GET", "auth/token/accessors?list=true", "")
                 .await?;
@@ -77,17 +80,19 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
             health.must_be(if index == active { 200 } else { 429 })?;
             let leader = http.request("GET", "sys/leader", "").await?.must_be(200)?;
             let address = cluster.node(active)?.url();
-            ensure(leader.text("/leader_address")? == address, || {
-                leader.body.clone()
-            })?;
+            ensure!(
+                leader.text("/leader_address")? == address,
+                "{}",
+                leader.body
+            );
             let peers = http
                 .request("GET", "sys/storage/raft/configuration", "")
                 .await?;
             let peers = peers.must_be(200)?.json();
-            ensure(
+            ensure!(
                 peers["data"]["config"]["servers"].as_array().map(Vec::len) == Some(3),
-                || peers.to_string(),
-            )?;
+                "{peers}"
+            );
         }
         check_uses_are_counted(&cluster).await?;
         check_json_over_http2(&cluster, root).await
@@ -99,7 +104,7 @@ async fn check_status_on_all_nodes(
     cluster: &ServerCluster,
     token: &str,
     status: u16,
-) -> Outcome<()> {
+) -> TestResult {
     for index in 0..3 {
         let mut http = Http::connect(cluster, index, token).await?;
         let response = http.request("GET", "auth/token/lookup-self", "").await?;
@@ -113,7 +118,7 @@ async fn check_status_on_all_nodes(
 
 /// A two-use token works on two nodes and fails on the third. Unauthenticated endpoints consume no
 /// use.
-async fn check_uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
+async fn check_uses_are_counted(cluster: &ServerCluster) -> TestResult {
     let root = cluster.root();
     let mut http = Http::connect(cluster, 0, root.expose()).await?;
     let body = r#"{"policies":["default"],"num_uses":2}"#;
@@ -133,24 +138,21 @@ async fn check_uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
 }
 
 /// Checks that HTTP/2 also serves the JSON API.
-async fn check_json_over_http2(cluster: &ServerCluster, root: &str) -> Outcome<()> {
+async fn check_json_over_http2(cluster: &ServerCluster, root: &str) -> TestResult {
     let mut channel = raw_grpc::channel(cluster, 0)?;
-    std::future::poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx))
-        .await
-        .map_err(text)?;
+    std::future::poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx)).await?;
     let request = http::Request::get("/v1/auth/token/lookup-self").header("x-vault-token", root);
-    let request = request.body(Body::empty()).map_err(text)?;
-    let response = channel.call(request).await.map_err(text)?;
+    let request = request.body(Body::empty())?;
+    let response = channel.call(request).await?;
     let is_json = response.headers().get("content-type");
     let is_json = is_json.is_some_and(|kind| kind == "application/json");
-    ensure(response.status() == 200 && is_json, || {
-        format!("{response:?}")
-    })
+    ensure!(response.status() == 200 && is_json, "{response:?}");
+    Ok(())
 }
 
 #[test]
 fn lease_lifecycle_over_http() {
-    run("http::lease_lifecycle_over_http", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let standby = cluster.standby().await?;
         let root = cluster.root();
@@ -167,9 +169,11 @@ fn lease_lifecycle_over_http() {
             .request("PUT", "sys/leases/lookup", &body)
             .await?
             .must_be(200)?;
-        ensure(lookup.text("/data/payload")? == "c2VjcmV0", || {
-            lookup.body.clone()
-        })?;
+        ensure!(
+            lookup.text("/data/payload")? == "c2VjcmV0",
+            "{}",
+            lookup.body
+        );
         for (path, keys) in [
             ("sys/leases/lookup/", json!(["app/"])),
             ("sys/leases/lookup/app", json!(["db/", "mq/"])),
@@ -179,28 +183,20 @@ fn lease_lifecycle_over_http() {
             ("sys/leases/lookup/app/mq/", json!(["in/"])),
         ] {
             let listed = http.request("LIST", path, "").await?.must_be(200)?.json();
-            ensure(listed["data"]["keys"] == keys, || {
-                format!("{path}: {listed}")
-            })?;
+            ensure!(listed["data"]["keys"] == keys, "{path}: {listed}");
         }
         let count = http
             .request("GET", "sys/leases/count", "")
             .await?
             .must_be(200)?;
-        ensure(count.json()["data"]["lease_count"] == 3, || {
-            count.body.clone()
-        })?;
+        ensure!(count.json()["data"]["lease_count"] == 3, "{}", count.body);
         let renew = format!("sys/leases/renew/{}", ids[0]);
         let renewed = http
             .request("PUT", &renew, r#"{"increment":"2h"}"#)
             .await?
             .must_be(200)?;
-        ensure(renewed.json()["lease_duration"] == 7200, || {
-            renewed.body.clone()
-        })?;
-        ensure(renewed.json()["data"] == Value::Null, || {
-            renewed.body.clone()
-        })?;
+        ensure!(renewed.json()["lease_duration"] == 7200, "{}", renewed.body);
+        ensure!(renewed.json()["data"] == Value::Null, "{}", renewed.body);
         let body = json!({ "lease_id": ids[0], "sync": true }).to_string();
         for _ in 0..2 {
             http.request("PUT", "sys/leases/revoke", &body)
@@ -217,9 +213,8 @@ fn lease_lifecycle_over_http() {
             .request("LIST", "sys/leases/lookup/app", "")
             .await?
             .must_be(404)?;
-        ensure(empty.json() == json!({ "errors": [] }), || {
-            empty.body.clone()
-        })
+        ensure!(empty.json() == json!({ "errors": [] }), "{}", empty.body);
+        Ok(())
     });
 }
 
@@ -228,7 +223,7 @@ fn lease_lifecycle_over_http() {
 /// paths exist.
 #[test]
 fn node_reports_its_seal_state_over_http() {
-    run("http::node_reports_its_seal_state", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions::new(1)?;
         let cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         let mut http = Http::connect(&cluster, 0, "x").await?;
@@ -256,9 +251,11 @@ fn node_reports_its_seal_state_over_http() {
         let initialized = http.request("PUT", "sys/init", init).await?.must_be(200)?;
         http.request("PUT", "sys/init", init).await?.must_be(400)?;
         let root = initialized.text("/root_token")?;
-        ensure(initialized.text("/keys/0")?.len() == 66, || {
-            initialized.body.clone()
-        })?;
+        ensure!(
+            initialized.text("/keys/0")?.len() == 66,
+            "{}",
+            initialized.body
+        );
         http.with_token(&root);
         check_status(&mut http, 503, (2, 3)).await?;
         http.request("HEAD", "sys/health", "").await?.must_be(503)?;
@@ -266,9 +263,11 @@ fn node_reports_its_seal_state_over_http() {
             .await?
             .must_be(503)?;
         let leader = http.request("GET", "sys/leader", "").await?.must_be(503)?;
-        ensure(leader.text("/errors/0")? == "Vault is sealed", || {
-            leader.body.clone()
-        })?;
+        ensure!(
+            leader.text("/errors/0")? == "Vault is sealed",
+            "{}",
+            leader.body
+        );
         http.request("POST", "sys/unseal", r#"{"key":"no share"}"#)
             .await?
             .must_be(400)?;
@@ -281,16 +280,17 @@ fn node_reports_its_seal_state_over_http() {
             .request("POST", "sys/unseal", &first)
             .await?
             .must_be(200)?;
-        ensure(
+        ensure!(
             status.json()["progress"] == 1 && !status.text("/nonce")?.is_empty(),
-            || status.body.clone(),
-        )?;
+            "{}",
+            status.body
+        );
         let second = json!({ "key": initialized.text("/keys_base64/1")? }).to_string();
         let status = http
             .request("POST", "sys/unseal", &second)
             .await?
             .must_be(200)?;
-        ensure(status.json()["sealed"] == false, || status.body.clone())?;
+        ensure!(status.json()["sealed"] == false, "{}", status.body);
         let timeout = std::time::Duration::from_secs(20);
         wait_until("the node is active", timeout, async || {
             let mut http = Http::connect(&cluster, 0, "").await?;
@@ -313,7 +313,7 @@ fn node_reports_its_seal_state_over_http() {
 
 /// Checks the fields of `sys/health` and `sys/seal-status`. `shares` is the threshold and the share
 /// count. The cluster name appears only once the node is unsealed.
-async fn check_status(http: &mut Http, code: u16, shares: (u64, u64)) -> Outcome<()> {
+async fn check_status(http: &mut Http, code: u16, shares: (u64, u64)) -> TestResult {
     let health = http.request("GET", "sys/health", "").await?.must_be(code)?;
     let status = http
         .request("GET", "sys/seal-status", "")
@@ -327,11 +327,11 @@ async fn check_status(http: &mut Http, code: u16, shares: (u64, u64)) -> Outcome
             && json["version"].is_string()
             && json["cluster_id"].is_string() == unsealed
             && json["cluster_name"].is_string() == unsealed;
-        ensure(is_expected, || response.body.clone())?;
+        ensure!(is_expected, "{}", response.body);
     }
     let (health, json) = (health.json(), status.json());
     let is_expected = health["standby"] == !unsealed && health["server_time_utc"].is_u64();
-    ensure(is_expected, || health.to_string())?;
+    ensure!(is_expected, "{health}");
     let is_expected = json["t"] == shares.0
         && json["n"] == shares.1
         && json["type"] == "shamir"
@@ -340,13 +340,14 @@ async fn check_status(http: &mut Http, code: u16, shares: (u64, u64)) -> Outcome
         && json["storage_type"] == "raft"
         && json["migration"] == false
         && json["recovery_seal"] == false;
-    ensure(is_expected, || status.body)
+    ensure!(is_expected, "{}", status.body);
+    Ok(())
 }
 
 /// Checks the responses to invalid requests, with and without a valid token.
 #[test]
 fn invalid_requests_get_the_right_status() {
-    run("http::invalid_requests_get_the", async |scenario| {
+    run(async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
         let token_header = format!("x-vault-token: {}\r\n", root.expose());
@@ -461,19 +462,19 @@ fn invalid_requests_get_the_right_status() {
             let result = http.send(method, target, headers, body).await;
             let label = format!("{method} {target:.80} {headers:.30} {body:.40}");
             let result = result.map_err(|error| format!("{label}: {error}"))?;
-            ensure(result.status == expected, || {
-                format!("{label}: {result:?}, not {expected}")
-            })?;
-            ensure(result.head.contains("cache-control: no-store"), || {
-                format!("{label}: {result:?}")
-            })?;
+            ensure!(
+                result.status == expected,
+                "{label}: {result:?}, not {expected}"
+            );
+            ensure!(
+                result.head.contains("cache-control: no-store"),
+                "{label}: {result:?}"
+            );
             if expected == 403 {
                 let uniform = json!({ "errors": ["permission denied"] });
-                ensure(result.json() == uniform, || format!("{label}: {result:?}"))?;
+                ensure!(result.json() == uniform, "{label}: {result:?}");
             } else if expected >= 400 && method != "HEAD" {
-                ensure(result.json()["errors"].is_array(), || {
-                    format!("{label}: {result:?}")
-                })?;
+                ensure!(result.json()["errors"].is_array(), "{label}: {result:?}");
             }
         }
         check_wrap_ttl_and_form_bodies(&cluster, &token_header).await?;
@@ -481,10 +482,7 @@ fn invalid_requests_get_the_right_status() {
     });
 }
 
-async fn check_wrap_ttl_and_form_bodies(
-    cluster: &ServerCluster,
-    token_header: &str,
-) -> Outcome<()> {
+async fn check_wrap_ttl_and_form_bodies(cluster: &ServerCluster, token_header: &str) -> TestResult {
     let mut http = Http::connect(cluster, 0, "").await?;
     let create = "/v1/auth/token/create";
     for ttl in ["soon", "-5s"] {
@@ -495,24 +493,27 @@ async fn check_wrap_ttl_and_form_bodies(
     for body in ["ttl=90s&renewable=false", r#"{"ttl":90,"renewable":false}"#] {
         let created = http.send("POST", create, &form, body).await?.must_be(200)?;
         let auth = &created.json()["auth"];
-        ensure(
+        ensure!(
             auth["lease_duration"] == 90 && auth["renewable"] == false,
-            || created.body.clone(),
-        )?;
+            "{}",
+            created.body
+        );
     }
     Ok(())
 }
 
 /// Metric labels use the route pattern, never the path that a client sent.
-async fn check_metric_labels_are_bounded(cluster: &ServerCluster) -> Outcome<()> {
+async fn check_metric_labels_are_bounded(cluster: &ServerCluster) -> TestResult {
     let mut http = Http::plain(cluster.node(0)?.metrics, "").await?;
     let response = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
     let has = |text: &str| response.body.contains(text);
-    ensure(
+    ensure!(
         has("method=\"/v1/auth/token/create\",code=\"OK\"")
             && has("method=\"/v1/{path...}\",code=\"NOT_FOUND\"")
             && !has("secret/a")
             && !has("nope"),
-        || response.body.clone(),
-    )
+        "{}",
+        response.body
+    );
+    Ok(())
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, wait_until};
 
 use crate::http_client::Http;
 use crate::support::http_table::RoundRobinHttp;
-use crate::{ensure, run, stable_cluster};
+use crate::{TestResult, run, stable_cluster};
 
 /// The time limit for the cluster to converge.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,82 +17,83 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// See "leader, ha-status, autopilot, metrics" in docs/semantics.md.
 #[test]
 fn every_node_reports_cluster_status() {
-    run(
-        "http_cluster::every_node_reports_cluster",
-        async |scenario| {
-            let mut cluster = stable_cluster(scenario).await?;
-            let active = cluster.wait_active().await?;
-            let root = cluster.root();
-            let leader = cluster.node(active)?.url();
-            for index in 0..3 {
+    run(async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let active = cluster.wait_active().await?;
+        let root = cluster.root();
+        let leader = cluster.node(active)?.url();
+        for index in 0..3 {
+            let mut http = Http::connect(&cluster, index, root.expose()).await?;
+            let response = http.request("GET", "sys/leader", "").await?.must_be(200)?;
+            let was_never_active = response.text("/active_time")? == "0001-01-01T00:00:00Z";
+            let json = response.json();
+            ensure!(
+                json["ha_enabled"] == true
+                    && json["is_self"] == (index == active)
+                    && was_never_active != (index == active)
+                    && json["leader_address"] == json!(leader),
+                "{}",
+                response.body
+            );
+            // Just after the start, a node may not know the status of the members yet.
+            wait_until(
+                "one node is listed as active",
+                CONVERGE_TIMEOUT,
+                async || {
+                    let mut http = Http::connect(&cluster, index, root.expose()).await?;
+                    let status = http.request("GET", "sys/ha-status", "").await?;
+                    let status = status.must_be(200)?.json();
+                    let nodes = status["data"]["nodes"]
+                        .as_array()
+                        .cloned()
+                        .unwrap_or_default();
+                    let actives = nodes.iter().filter(|node| node["active_node"] == true);
+                    ensure!(
+                        nodes.len() == 3 && actives.count() == 1 && status["nodes"].is_array(),
+                        "{status}"
+                    );
+                    Ok(())
+                },
+            )
+            .await?;
+            wait_until("the version is recorded", CONVERGE_TIMEOUT, async || {
                 let mut http = Http::connect(&cluster, index, root.expose()).await?;
-                let response = http.request("GET", "sys/leader", "").await?.must_be(200)?;
-                let was_never_active = response.text("/active_time")? == "0001-01-01T00:00:00Z";
-                let json = response.json();
-                ensure(
-                    json["ha_enabled"] == true
-                        && json["is_self"] == (index == active)
-                        && was_never_active != (index == active)
-                        && json["leader_address"] == json!(leader),
-                    || response.body.clone(),
-                )?;
-                // Just after the start, a node may not know the status of the members yet.
-                wait_until(
-                    "one node is listed as active",
-                    CONVERGE_TIMEOUT,
-                    async || {
-                        let mut http = Http::connect(&cluster, index, root.expose()).await?;
-                        let status = http.request("GET", "sys/ha-status", "").await?;
-                        let status = status.must_be(200)?.json();
-                        let nodes = status["data"]["nodes"]
-                            .as_array()
-                            .cloned()
-                            .unwrap_or_default();
-                        let actives = nodes.iter().filter(|node| node["active_node"] == true);
-                        ensure(
-                            nodes.len() == 3 && actives.count() == 1 && status["nodes"].is_array(),
-                            || status.to_string(),
-                        )
-                    },
-                )
-                .await?;
-                wait_until("the version is recorded", CONVERGE_TIMEOUT, async || {
-                    let mut http = Http::connect(&cluster, index, root.expose()).await?;
-                    let path = "sys/version-history";
-                    let response = http.request("LIST", path, "").await?.must_be(200)?.json();
-                    let (data, version) = (&response["data"], env!("CARGO_PKG_VERSION"));
-                    let since = &data["key_info"][version]["timestamp_installed"];
-                    ensure(
-                        data["keys"] == json!([version]) && since.is_string(),
-                        || response.to_string(),
-                    )
-                })
-                .await?;
-                wait_until("all are healthy", CONVERGE_TIMEOUT, async || {
-                    let mut http = Http::connect(&cluster, index, root.expose()).await?;
-                    let path = "sys/storage/raft/autopilot/state";
-                    let state = http.request("GET", path, "").await?.must_be(200)?.json();
-                    let data = &state["data"];
-                    let voters = data["voters"].as_array().map(Vec::len);
-                    ensure(
-                        data["healthy"] == true
-                            && data["failure_tolerance"] == 1
-                            && voters == Some(3)
-                            && data["servers"].as_object().map(serde_json::Map::len) == Some(3),
-                        || state.to_string(),
-                    )
-                })
-                .await?;
-                check_metrics(&cluster, index, root.expose()).await?;
-            }
-            check_permissions(&cluster, root.expose()).await?;
-            check_redirects(&mut cluster, active).await
-        },
-    );
+                let path = "sys/version-history";
+                let response = http.request("LIST", path, "").await?.must_be(200)?.json();
+                let (data, version) = (&response["data"], env!("CARGO_PKG_VERSION"));
+                let since = &data["key_info"][version]["timestamp_installed"];
+                ensure!(
+                    data["keys"] == json!([version]) && since.is_string(),
+                    "{response}"
+                );
+                Ok(())
+            })
+            .await?;
+            wait_until("all are healthy", CONVERGE_TIMEOUT, async || {
+                let mut http = Http::connect(&cluster, index, root.expose()).await?;
+                let path = "sys/storage/raft/autopilot/state";
+                let state = http.request("GET", path, "").await?.must_be(200)?.json();
+                let data = &state["data"];
+                let voters = data["voters"].as_array().map(Vec::len);
+                ensure!(
+                    data["healthy"] == true
+                        && data["failure_tolerance"] == 1
+                        && voters == Some(3)
+                        && data["servers"].as_object().map(serde_json::Map::len) == Some(3),
+                    "{state}"
+                );
+                Ok(())
+            })
+            .await?;
+            check_metrics(&cluster, index, root.expose()).await?;
+        }
+        check_permissions(&cluster, root.expose()).await?;
+        check_redirects(&mut cluster, active).await
+    });
 }
 
 /// Checks `sys/metrics` in both formats.
-async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<()> {
+async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> TestResult {
     let mut http = Http::connect(cluster, index, root).await?;
     let text = http
         .request("GET", "sys/metrics?format=prometheus", "")
@@ -101,10 +102,11 @@ async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> Out
     let is_text = text
         .head
         .contains("content-type: application/openmetrics-text");
-    ensure(
+    ensure!(
         is_text && text.body.contains("tenure_requests_total{"),
-        || text.head.clone(),
-    )?;
+        "{}",
+        text.head
+    );
     let response = http
         .request("GET", "sys/metrics", "")
         .await?
@@ -114,12 +116,12 @@ async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> Out
         let all = response[kind].as_array().cloned().unwrap_or_default();
         all.iter().any(|one| one["Name"] == name)
     };
-    ensure(
+    ensure!(
         has_metric("Counters", "tenure_requests")
             && has_metric("Gauges", "tenure_unsealed")
             && has_metric("Samples", "tenure_request_duration_seconds"),
-        || response.to_string(),
-    )?;
+        "{response}"
+    );
     http.request("GET", "sys/metrics?format=x", "")
         .await?
         .must_be(400)?;
@@ -131,7 +133,7 @@ async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> Out
 }
 
 /// Checks that each endpoint requires a permission on its own path.
-async fn check_permissions(cluster: &ServerCluster, root: &str) -> Outcome<()> {
+async fn check_permissions(cluster: &ServerCluster, root: &str) -> TestResult {
     let mut api = RoundRobinHttp::connect(cluster, root).await?;
     let paths = [
         "sys/ha-status",
@@ -164,7 +166,7 @@ async fn check_permissions(cluster: &ServerCluster, root: &str) -> Outcome<()> {
 
 /// Checks that a client can request a redirect instead of forwarding. See "forwarding" in
 /// docs/semantics.md.
-async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> Outcome<()> {
+async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResult {
     let leader = cluster.node(active)?.url();
     let root = cluster.root();
     let no_forwarding = format!(
@@ -181,7 +183,7 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> Outcome<
         } else {
             let response = response.must_be(307)?;
             let expected = format!("location: {leader}{path}\r\n");
-            ensure(response.head.contains(&expected), || response.head.clone())?;
+            ensure!(response.head.contains(&expected), "{}", response.head);
         }
         // A standby serves reads itself instead of redirecting.
         http.send("GET", "/v1/auth/token/lookup-self", &no_forwarding, "")
@@ -195,97 +197,92 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> Outcome<
 /// over HTTP. See "step-down and join" in docs/semantics.md.
 #[test]
 fn single_node_step_down_and_join_over_http() {
-    run(
-        "http_cluster::single_node_step_down_and",
-        async |scenario| {
-            let options = ServerOptions {
-                tls: false,
-                ..ServerOptions::new(1)?
-            };
-            let first =
-                ServerCluster::start(scenario.dir(), &scenario.logs(), options.clone()).await?;
-            let first_address = first.node(0)?.api;
-            let root = first.root();
-            let mut http = Http::plain(first_address, root.expose()).await?;
-            // With no other node, step-down succeeds without effect, as in Vault and OpenBao.
-            http.request("PUT", "sys/step-down", "")
-                .await?
-                .must_be(204)?;
-            http.request("PUT", "cubbyhole/a", r#"{"k":"v"}"#)
-                .await?
-                .must_be(204)?;
-            http.request(
-                "POST",
-                "sys/storage/raft/join",
-                r#"{"leader_api_addr":"http://a:1"}"#,
-            )
-            .await?
-            .must_be(400)?;
-
-            let dir = scenario.dir().join("late");
-            let mut joining_cluster =
-                ServerCluster::spawn(&dir, &scenario.logs(), options.clone()).await?;
-            let node = joining_cluster.node_mut(0)?;
-            node.kill();
-            // Rename the node, because its default name is that of the first node.
-            node.name = "late".to_owned();
-            node.data = dir.join("data");
-            node.configure(&[], &options)?;
-            node.spawn(&options, &scenario.logs())?;
-            node.wait_up().await?;
-            let mut joining = Http::plain(node.api, "").await?;
-            let join = "sys/storage/raft/join";
-            for (body, status) in [
-                ("{}", 400),
-                (r#"{"leader_api_addr":"ftp://a"}"#, 400),
-                (r#"{"leader_api_addr":"http://127.0.0.1:1/x"}"#, 400),
-                (r#"{"leader_api_addr":"http://127.0.0.1:1"}"#, 503),
-                (r#"{"auto_join":"provider=x"}"#, 400),
-            ] {
-                let response = joining.request("POST", join, body).await?;
-                response
-                    .must_be(status)
-                    .map_err(|error| format!("{body}: {error}"))?;
-            }
-            let body =
-                json!({ "leader_api_addr": format!("http://{first_address}"), "retry": true });
-            let joined = joining
-                .request("POST", join, &body.to_string())
-                .await?
-                .must_be(200)?;
-            let expected =
-                json!({ "joined": true, "warnings": ["these fields were ignored: retry"] });
-            ensure(joined.json() == expected, || joined.body.clone())?;
-            for share in first.keys()?.quorum() {
-                let body = json!({ "key": STANDARD.encode(share) }).to_string();
-                joining
-                    .request("PUT", "sys/unseal", &body)
-                    .await?
-                    .must_be(200)?;
-            }
-            wait_until("the node has joined", CONVERGE_TIMEOUT, async || {
-                let health = joining.request("GET", "sys/health", "").await?;
-                health.must_be(429)?;
-                let path = "sys/storage/raft/configuration";
-                let peers = http.request("GET", path, "").await?.must_be(200)?.json();
-                let servers = &peers["data"]["config"]["servers"];
-                let voters = servers
-                    .as_array()
-                    .map(|all| all.iter().filter(|s| s["voter"] == true).count());
-                ensure(voters == Some(2), || peers.to_string())
-            })
-            .await?;
-            http.request(
-                "POST",
-                "sys/storage/raft/remove-peer",
-                r#"{"server_id":"late"}"#,
-            )
+    run(async |scenario| {
+        let options = ServerOptions {
+            tls: false,
+            ..ServerOptions::new(1)?
+        };
+        let first = ServerCluster::start(scenario.dir(), &scenario.logs(), options.clone()).await?;
+        let first_address = first.node(0)?.api;
+        let root = first.root();
+        let mut http = Http::plain(first_address, root.expose()).await?;
+        // With no other node, step-down succeeds without effect, as in Vault and OpenBao.
+        http.request("PUT", "sys/step-down", "")
             .await?
             .must_be(204)?;
-            http.request("GET", "cubbyhole/a", "")
+        http.request("PUT", "cubbyhole/a", r#"{"k":"v"}"#)
+            .await?
+            .must_be(204)?;
+        http.request(
+            "POST",
+            "sys/storage/raft/join",
+            r#"{"leader_api_addr":"http://a:1"}"#,
+        )
+        .await?
+        .must_be(400)?;
+
+        let dir = scenario.dir().join("late");
+        let mut joining_cluster =
+            ServerCluster::spawn(&dir, &scenario.logs(), options.clone()).await?;
+        let node = joining_cluster.node_mut(0)?;
+        node.kill();
+        // Rename the node, because its default name is that of the first node.
+        node.name = "late".to_owned();
+        node.data = dir.join("data");
+        node.configure(&[], &options)?;
+        node.spawn(&options, &scenario.logs())?;
+        node.wait_up().await?;
+        let mut joining = Http::plain(node.api, "").await?;
+        let join = "sys/storage/raft/join";
+        for (body, status) in [
+            ("{}", 400),
+            (r#"{"leader_api_addr":"ftp://a"}"#, 400),
+            (r#"{"leader_api_addr":"http://127.0.0.1:1/x"}"#, 400),
+            (r#"{"leader_api_addr":"http://127.0.0.1:1"}"#, 503),
+            (r#"{"auto_join":"provider=x"}"#, 400),
+        ] {
+            let response = joining.request("POST", join, body).await?;
+            response
+                .must_be(status)
+                .map_err(|error| format!("{body}: {error}"))?;
+        }
+        let body = json!({ "leader_api_addr": format!("http://{first_address}"), "retry": true });
+        let joined = joining
+            .request("POST", join, &body.to_string())
+            .await?
+            .must_be(200)?;
+        let expected = json!({ "joined": true, "warnings": ["these fields were ignored: retry"] });
+        ensure!(joined.json() == expected, "{}", joined.body);
+        for share in first.keys()?.quorum() {
+            let body = json!({ "key": STANDARD.encode(share) }).to_string();
+            joining
+                .request("PUT", "sys/unseal", &body)
                 .await?
-                .must_be(200)
-                .map(drop)
-        },
-    );
+                .must_be(200)?;
+        }
+        wait_until("the node has joined", CONVERGE_TIMEOUT, async || {
+            let health = joining.request("GET", "sys/health", "").await?;
+            health.must_be(429)?;
+            let path = "sys/storage/raft/configuration";
+            let peers = http.request("GET", path, "").await?.must_be(200)?.json();
+            let servers = &peers["data"]["config"]["servers"];
+            let voters = servers
+                .as_array()
+                .map(|all| all.iter().filter(|s| s["voter"] == true).count());
+            ensure!(voters == Some(2), "{peers}");
+            Ok(())
+        })
+        .await?;
+        http.request(
+            "POST",
+            "sys/storage/raft/remove-peer",
+            r#"{"server_id":"late"}"#,
+        )
+        .await?
+        .must_be(204)?;
+        http.request("GET", "cubbyhole/a", "")
+            .await?
+            .must_be(200)
+            .map(drop)
+    });
 }

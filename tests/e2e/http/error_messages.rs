@@ -2,16 +2,16 @@
 //! phrases are part of the API, and every node must return them exactly.
 
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerOptions};
+use tenure_tests::server_cluster::ServerOptions;
 
 use crate::http_client::Http;
 use crate::support::http_table::RoundRobinHttp;
-use crate::{ensure, run};
+use crate::{TestResult, run};
 
 /// Method, path, body, expected status and expected phrase.
 type ErrorCase<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
 
-async fn check_errors(api: &mut RoundRobinHttp, cases: &[ErrorCase<'_>]) -> Outcome<()> {
+async fn check_errors(api: &mut RoundRobinHttp, cases: &[ErrorCase<'_>]) -> TestResult {
     for (method, path, body, status, phrase) in cases {
         let response = api.check((method, path, body, *status, "")).await?;
         let json = response.json();
@@ -19,16 +19,14 @@ async fn check_errors(api: &mut RoundRobinHttp, cases: &[ErrorCase<'_>]) -> Outc
             .into_iter()
             .filter_map(|pointer| json.pointer(pointer).and_then(|text| text.as_str()))
             .any(|text| text.starts_with(phrase));
-        ensure(found, || {
-            format!("{method} {path}: no {phrase:?} in {}", response.body)
-        })?;
+        ensure!(found, "{method} {path}: no {phrase:?} in {}", response.body);
     }
     Ok(())
 }
 
 #[test]
 fn errors_start_with_vaults_phrases() {
-    run("http_words::errors_start_with_vaults", async |scenario| {
+    run(async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
         let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         for (path, kind) in [("sys/mounts/one", "kv"), ("sys/mounts/deep/two", "kv-v2")] {
@@ -174,37 +172,32 @@ fn errors_start_with_vaults_phrases() {
 /// counted under the original path.
 #[test]
 fn doubled_slash_is_redirected() {
-    run(
-        "http_words::doubled_slash_is_redirected",
-        async |scenario| {
-            let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
-            let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
-            http.request("POST", "sys/mounts/one", r#"{"type":"kv"}"#)
-                .await?
-                .must_be(204)?;
-            for (method, target, body, redirect_path) in [
-                ("POST", "/v1/one//a", r#"{"a":1}"#, "/v1/one/a"),
-                ("GET", "//v1//one/a", "", "/v1/one/a"),
-                (
-                    "GET",
-                    "/v1/one//?list=true&limit=5",
-                    "",
-                    "/v1/one/?list=true&limit=5",
-                ),
-                ("DELETE", "/v1/one//a", "", "/v1/one/a"),
-            ] {
-                let sent = http.send(method, target, "", body).await?.must_be(307)?;
-                let location = format!("\r\nlocation: {redirect_path}\r\n");
-                ensure(sent.head.contains(&location), || {
-                    format!("{target}: {sent:?}")
-                })?;
-            }
-            // The redirected POST wrote nothing.
-            http.request("GET", "one/a", "").await?.must_be(404)?;
-            http.send("GET", "//example.org/v1/one/a", "", "")
-                .await?
-                .must_be(404)?;
-            Ok(())
-        },
-    );
+    run(async |scenario| {
+        let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        http.request("POST", "sys/mounts/one", r#"{"type":"kv"}"#)
+            .await?
+            .must_be(204)?;
+        for (method, target, body, redirect_path) in [
+            ("POST", "/v1/one//a", r#"{"a":1}"#, "/v1/one/a"),
+            ("GET", "//v1//one/a", "", "/v1/one/a"),
+            (
+                "GET",
+                "/v1/one//?list=true&limit=5",
+                "",
+                "/v1/one/?list=true&limit=5",
+            ),
+            ("DELETE", "/v1/one//a", "", "/v1/one/a"),
+        ] {
+            let sent = http.send(method, target, "", body).await?.must_be(307)?;
+            let location = format!("\r\nlocation: {redirect_path}\r\n");
+            ensure!(sent.head.contains(&location), "{target}: {sent:?}");
+        }
+        // The redirected POST wrote nothing.
+        http.request("GET", "one/a", "").await?.must_be(404)?;
+        http.send("GET", "//example.org/v1/one/a", "", "")
+            .await?
+            .must_be(404)?;
+        Ok(())
+    });
 }

@@ -5,12 +5,12 @@ use serde_json::json;
 use tenure_client::Secret;
 
 use crate::support::http_table::RoundRobinHttp;
-use crate::{ensure, run, stable_cluster, text};
+use crate::{TestResult, run, stable_cluster};
 
 /// See "mounts" and "sys responses" in docs/semantics.md.
 #[test]
 fn mounts() {
-    run("http_mounts::mounts", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         let mount_request = r#"{"type":"kv-v2","description":"d","local":false,"seal_wrap":false,
@@ -171,7 +171,7 @@ fn mounts() {
             .check(("POST", "sys/mounts/odd", with_unknown_fields, 200, ""))
             .await?;
         let message = warned.text("/warnings/0")?;
-        ensure(message.contains("config.colour, shape"), || message.clone())?;
+        ensure!(message.contains("config.colour, shape"), "{message}");
         // Upgrade kv to version 2 in place.
         api.check_all(&[
             ("PUT", "odd/x", r#"{"k":"v"}"#, 204, ""),
@@ -199,7 +199,7 @@ fn mounts() {
 
 /// Vault remounts asynchronously and returns a `migration_id`. Tenure returns one too, but finishes
 /// before responding.
-async fn check_remount(api: &mut RoundRobinHttp) -> tenure_tests::server_cluster::Outcome<()> {
+async fn check_remount(api: &mut RoundRobinHttp) -> TestResult {
     api.check(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
         .await?;
     let request_body = r#"{"from":"a/b/","to":"moved"}"#;
@@ -207,7 +207,7 @@ async fn check_remount(api: &mut RoundRobinHttp) -> tenure_tests::server_cluster
         .check(("POST", "sys/remount", request_body, 200, ""))
         .await?;
     let id = moved.text("/data/migration_id")?;
-    ensure(moved.text("/migration_id")? == id, || moved.body.clone())?;
+    ensure!(moved.text("/migration_id")? == id, "{}", moved.body);
     let status = format!("sys/remount/status/{id}");
     let expected = format!(
         r#"{{"data":{{"migration_id":"{id}","migration_info":
@@ -253,80 +253,75 @@ async fn check_remount(api: &mut RoundRobinHttp) -> tenure_tests::server_cluster
 /// enough for that, over both gRPC and HTTP.
 #[test]
 fn permission_in_a_mount_allows_looking_it_up() {
-    run(
-        "http_mounts::permission_in_a_mount_allows",
-        async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
-            let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
-            let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;
-            let policy = json!({ "policy": policy }).to_string();
-            let request_body = r#"{"policies":["team"],"ttl":"1h"}"#;
-            api.check_all(&[
-                ("POST", "sys/mounts/kv", r#"{"type":"kv-v2"}"#, 204, ""),
-                ("POST", "sys/mounts/other", r#"{"type":"generic"}"#, 204, ""),
-                ("GET", "sys/mounts/other", "", 200, r#"{"type":"generic"}"#),
-                ("PUT", "sys/policies/acl/team", &policy, 204, ""),
+    run(async |scenario| {
+        let cluster = stable_cluster(scenario).await?;
+        let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
+        let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;
+        let policy = json!({ "policy": policy }).to_string();
+        let request_body = r#"{"policies":["team"],"ttl":"1h"}"#;
+        api.check_all(&[
+            ("POST", "sys/mounts/kv", r#"{"type":"kv-v2"}"#, 204, ""),
+            ("POST", "sys/mounts/other", r#"{"type":"generic"}"#, 204, ""),
+            ("GET", "sys/mounts/other", "", 200, r#"{"type":"generic"}"#),
+            ("PUT", "sys/policies/acl/team", &policy, 204, ""),
+        ])
+        .await?;
+        let created = api
+            .check(("POST", "auth/token/create", request_body, 200, ""))
+            .await?;
+        let token = created.text("/auth/client_token")?;
+        api.with_token(&token)
+            .check_all(&[
+                (
+                    "GET",
+                    "sys/internal/ui/mounts/kv/team/x",
+                    "",
+                    200,
+                    r#"{"data":{"path":"kv/"}}"#,
+                ),
+                (
+                    "GET",
+                    "sys/internal/ui/mounts/kv",
+                    "",
+                    200,
+                    r#"{"data":{"type":"kv"}}"#,
+                ),
+                ("GET", "sys/internal/ui/mounts/other/x", "", 403, ""),
+                ("GET", "sys/internal/ui/mounts/none/x", "", 403, ""),
+                ("GET", "sys/mounts", "", 403, ""),
+                ("GET", "sys/mounts/kv", "", 403, ""),
+                ("GET", "sys/mounts/kv/tune", "", 403, ""),
+                ("GET", "sys/auth", "", 403, ""),
+                ("DELETE", "sys/mounts/kv", "", 403, ""),
+                ("POST", "sys/remount", r#"{"from":"kv","to":"c"}"#, 403, ""),
+                ("PUT", "kv/data/team/x", r#"{"data":{"k":"v"}}"#, 200, ""),
+                ("GET", "kv/data/team/x", "", 200, ""),
             ])
             .await?;
-            let created = api
-                .check(("POST", "auth/token/create", request_body, 200, ""))
-                .await?;
-            let token = created.text("/auth/client_token")?;
-            api.with_token(&token)
-                .check_all(&[
-                    (
-                        "GET",
-                        "sys/internal/ui/mounts/kv/team/x",
-                        "",
-                        200,
-                        r#"{"data":{"path":"kv/"}}"#,
-                    ),
-                    (
-                        "GET",
-                        "sys/internal/ui/mounts/kv",
-                        "",
-                        200,
-                        r#"{"data":{"type":"kv"}}"#,
-                    ),
-                    ("GET", "sys/internal/ui/mounts/other/x", "", 403, ""),
-                    ("GET", "sys/internal/ui/mounts/none/x", "", 403, ""),
-                    ("GET", "sys/mounts", "", 403, ""),
-                    ("GET", "sys/mounts/kv", "", 403, ""),
-                    ("GET", "sys/mounts/kv/tune", "", 403, ""),
-                    ("GET", "sys/auth", "", 403, ""),
-                    ("DELETE", "sys/mounts/kv", "", 403, ""),
-                    ("POST", "sys/remount", r#"{"from":"kv","to":"c"}"#, 403, ""),
-                    ("PUT", "kv/data/team/x", r#"{"data":{"k":"v"}}"#, 200, ""),
-                    ("GET", "kv/data/team/x", "", 200, ""),
-                ])
-                .await?;
-            let seen = api
-                .check(("GET", "sys/internal/ui/mounts", "", 200, ""))
-                .await?
-                .json();
-            let names = seen["data"]["secret"]
-                .as_object()
-                .map(|all| all.keys().cloned().collect());
-            let names: Vec<String> = names.unwrap_or_default();
-            let is_listed = |name: &str| names.iter().any(|one| one == name);
-            ensure(
-                is_listed("kv/") && is_listed("cubbyhole/") && !is_listed("other/"),
-                || seen.to_string(),
-            )?;
-            for node in &cluster.nodes {
-                let client = node.client_with_token(&Secret::new(token.clone()));
-                let found = client.get_mount("kv/team/x").await.map_err(text)?;
-                ensure(found.path == "kv/", || found.path.clone())?;
-                let rejection = client.get_mount("other/x").await.err();
-                let reason = rejection.as_ref().and_then(|error| error.reason());
-                ensure(reason == Some("PERMISSION_DENIED"), || {
-                    format!("{reason:?}")
-                })?;
-            }
-            api.with_token("")
-                .check(("GET", "sys/internal/ui/mounts", "", 403, ""))
-                .await
-                .map(drop)
-        },
-    );
+        let seen = api
+            .check(("GET", "sys/internal/ui/mounts", "", 200, ""))
+            .await?
+            .json();
+        let names = seen["data"]["secret"]
+            .as_object()
+            .map(|all| all.keys().cloned().collect());
+        let names: Vec<String> = names.unwrap_or_default();
+        let is_listed = |name: &str| names.iter().any(|one| one == name);
+        ensure!(
+            is_listed("kv/") && is_listed("cubbyhole/") && !is_listed("other/"),
+            "{seen}"
+        );
+        for node in &cluster.nodes {
+            let client = node.client_with_token(&Secret::new(token.clone()));
+            let found = client.get_mount("kv/team/x").await?;
+            ensure!(found.path == "kv/", "{}", found.path);
+            let rejection = client.get_mount("other/x").await.err();
+            let reason = rejection.as_ref().and_then(|error| error.reason());
+            ensure!(reason == Some("PERMISSION_DENIED"), "{reason:?}");
+        }
+        api.with_token("")
+            .check(("GET", "sys/internal/ui/mounts", "", 403, ""))
+            .await
+            .map(drop)
+    });
 }

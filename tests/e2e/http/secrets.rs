@@ -2,16 +2,16 @@
 //! versions, cubbyholes, unmounted paths and multi-page lists.
 
 use serde_json::{Value, json};
-use tenure_tests::server_cluster::{Outcome, ServerOptions};
+use tenure_tests::server_cluster::ServerOptions;
 
 use crate::http_client::Http;
 use crate::support::http_table::RoundRobinHttp;
-use crate::{ensure, run, single_node, stable_cluster, text};
+use crate::{TestResult, run, single_node, stable_cluster};
 
 /// See "kv version 1", "envelope", "statuses" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
-    run("http_secrets::kv1", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         let empty_errors = r#"{"errors":[]}"#;
@@ -99,13 +99,11 @@ fn kv1() {
         let exact = r#"{"n":12345678901234567890,"f":0.10,"e":1.5e40}"#;
         api.check(("PUT", "kv/n", exact, 204, "")).await?;
         let read = api.check(("GET", "kv/n", "", 200, "")).await?;
-        ensure(read.body.contains(exact), || read.body.clone())?;
+        ensure!(read.body.contains(exact), "{}", read.body);
         let large = format!(r#"{{"a":"{}"}}"#, "b".repeat(900 << 10));
         api.check(("PUT", "kv/large", &large, 204, "")).await?;
         let read = api.check(("GET", "kv/large", "", 200, "")).await?;
-        ensure(read.body.contains(&large), || {
-            "the secret was truncated".to_owned()
-        })?;
+        ensure!(read.body.contains(&large), "the secret was truncated");
         let larger = format!(r#"{{"a":"{}"}}"#, "b".repeat(1100 << 10));
         api.check(("PUT", "kv/large", &larger, 413, "")).await?;
         check_json_bombs(&mut api).await
@@ -113,7 +111,7 @@ fn kv1() {
 }
 
 /// Checks that small bodies that would expand in memory are rejected.
-async fn check_json_bombs(api: &mut RoundRobinHttp) -> Outcome<()> {
+async fn check_json_bombs(api: &mut RoundRobinHttp) -> TestResult {
     let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(50_000), "]".repeat(50_000));
     let wide = format!(r#"{{"a":[{}]}}"#, vec!["[]"; 100_000].join(","));
     for body in [deep, wide] {
@@ -125,7 +123,7 @@ async fn check_json_bombs(api: &mut RoundRobinHttp) -> Outcome<()> {
 /// See "kv version 2" in docs/semantics.md.
 #[test]
 fn kv2() {
-    run("http_secrets::kv2", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
@@ -265,9 +263,11 @@ fn kv2() {
         ])
         .await?;
         let response = api.check(("GET", "kv/a", "", 404, "")).await?;
-        ensure(response.text("/warnings/0")?.contains("data/"), || {
-            response.body.clone()
-        })?;
+        ensure!(
+            response.text("/warnings/0")?.contains("data/"),
+            "{}",
+            response.body
+        );
         let token_header = format!("x-vault-token: {}\r\n", root.expose());
         for (kind, status) in [
             ("", 415),
@@ -292,7 +292,7 @@ fn kv2() {
 /// See "cubbyhole" and "default policy" in docs/semantics.md.
 #[test]
 fn cubbyholes_and_unmounted_paths() {
-    run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
@@ -357,12 +357,13 @@ fn cubbyholes_and_unmounted_paths() {
             ])
             .await?;
         let response = api.check(("GET", "kv/a", "", 404, "")).await?;
-        ensure(
+        ensure!(
             response
                 .text("/errors/0")?
                 .starts_with("no handler for route"),
-            || response.body.clone(),
-        )?;
+            "{}",
+            response.body
+        );
         // A caller without a token cannot tell which paths exist.
         for row in [
             ("GET", "kv/a", "", 403, ""),
@@ -384,50 +385,47 @@ fn cubbyholes_and_unmounted_paths() {
 /// consumes one use of the token, and all pages come from the same revision.
 #[test]
 fn list_consumes_one_use_and_reads_one_state() {
-    run(
-        "http_secrets::list_consumes_one_use_and",
-        async |scenario| {
-            let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
-            let root = cluster.root();
-            let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
-            api.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
-                .await?;
-            // More names than fit on one page.
-            let name_count = 1_203;
-            for index in 0..name_count {
-                let path = format!("kv/n{index:04}");
-                api.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
-            }
-            let reader = r#"path "kv/*" { capabilities = ["list"] }
+    run(async |scenario| {
+        let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
+        let root = cluster.root();
+        let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
+        api.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
+            .await?;
+        // More names than fit on one page.
+        let name_count = 1_203;
+        for index in 0..name_count {
+            let path = format!("kv/n{index:04}");
+            api.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
+        }
+        let reader = r#"path "kv/*" { capabilities = ["list"] }
             path "sys/leases/count" { capabilities = ["read", "sudo"] }
             path "sys/leases/lookup/*" { capabilities = ["list", "sudo"] }"#;
-            let policy = json!({ "policy": reader }).to_string();
-            api.check(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
-                .await?;
-            let request_body = r#"{"policies":["lister"],"num_uses":3}"#;
-            let created = api
-                .check(("POST", "auth/token/create", request_body, 200, ""))
-                .await?;
-            api.with_token(&created.text("/auth/client_token")?);
-            for _ in 0..3 {
-                let listed = api.check(("LIST", "kv", "", 200, "")).await?.json();
-                let keys = listed["data"]["keys"]
-                    .as_array()
-                    .cloned()
-                    .unwrap_or_default();
-                ensure(keys.len() == name_count, || format!("{} names", keys.len()))?;
-                let sorted = keys.is_sorted_by_key(|key| key.as_str().map(str::to_owned));
-                ensure(sorted, || "not sorted".to_owned())?;
-            }
-            api.check(("LIST", "kv", "", 403, "")).await?;
-            check_pagination(api.with_token(root.expose()), name_count).await?;
-            check_list_consistency(&cluster, &mut api, root.expose()).await
-        },
-    );
+        let policy = json!({ "policy": reader }).to_string();
+        api.check(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
+            .await?;
+        let request_body = r#"{"policies":["lister"],"num_uses":3}"#;
+        let created = api
+            .check(("POST", "auth/token/create", request_body, 200, ""))
+            .await?;
+        api.with_token(&created.text("/auth/client_token")?);
+        for _ in 0..3 {
+            let listed = api.check(("LIST", "kv", "", 200, "")).await?.json();
+            let keys = listed["data"]["keys"]
+                .as_array()
+                .cloned()
+                .unwrap_or_default();
+            ensure!(keys.len() == name_count, "{} names", keys.len());
+            let sorted = keys.is_sorted_by_key(|key| key.as_str().map(str::to_owned));
+            ensure!(sorted, "not sorted");
+        }
+        api.check(("LIST", "kv", "", 403, "")).await?;
+        check_pagination(api.with_token(root.expose()), name_count).await?;
+        check_list_consistency(&cluster, &mut api, root.expose()).await
+    });
 }
 
 /// Checks that paging with `after` returns every name once, in order.
-async fn check_pagination(api: &mut RoundRobinHttp, name_count: usize) -> Outcome<()> {
+async fn check_pagination(api: &mut RoundRobinHttp, name_count: usize) -> TestResult {
     let (mut seen, limit) = (Vec::new(), 500);
     loop {
         let after = seen.last().cloned().unwrap_or_default();
@@ -444,9 +442,8 @@ async fn check_pagination(api: &mut RoundRobinHttp, name_count: usize) -> Outcom
         }
     }
     let expected = (0..name_count).map(|index| format!("n{index:04}"));
-    ensure(seen.into_iter().eq(expected), || {
-        "not all names, in order".into()
-    })
+    ensure!(seen.into_iter().eq(expected), "not all names, in order");
+    Ok(())
 }
 
 /// A writer repeatedly creates a key and deletes the previous one. Every list must contain one or
@@ -455,7 +452,7 @@ async fn check_list_consistency(
     cluster: &tenure_tests::server_cluster::ServerCluster,
     api: &mut RoundRobinHttp,
     root: &str,
-) -> Outcome<()> {
+) -> TestResult {
     let mut writer = Http::connect(cluster, 0, root).await?;
     let moving = async {
         for round in 0..60 {
@@ -465,7 +462,7 @@ async fn check_list_consistency(
                 writer.request(method, &path, body).await?.must_be(204)?;
             }
         }
-        Ok::<(), String>(())
+        TestResult::Ok(())
     };
     api.with_token(root)
         .check(("PUT", "kv/moving0", r#"{"k":"v"}"#, 204, ""))
@@ -479,12 +476,13 @@ async fn check_list_consistency(
                 .unwrap_or_default();
             let moving = |key: &&Value| key.as_str().is_some_and(|key| key.starts_with("moving"));
             let found = keys.iter().filter(moving).count();
-            ensure(found == 1 || found == 2, || {
-                format!("one list contained {found} of the writer's keys")
-            })?;
+            ensure!(
+                found == 1 || found == 2,
+                "one list contained {found} of the writer's keys"
+            );
         }
-        Ok::<(), String>(())
+        TestResult::Ok(())
     };
     let (moved, listed) = tokio::join!(moving, listing);
-    moved.and(listed).map_err(text)
+    moved.and(listed)
 }

@@ -1,12 +1,12 @@
 //! Routes and response fields that Terraform and Vault's client libraries rely on.
-//! `make test-clients` runs the clients themselves.
+//! `make suite S=clients` runs the clients themselves.
 
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
 use crate::support::http_table::RoundRobinHttp;
-use crate::{ensure, run, start};
+use crate::{TestResult, run, start};
 
 /// The SHA-256 digest of "abc".
 const SUM: &str =
@@ -15,7 +15,7 @@ const OPENAPI: &str = "sys/internal/specs/openapi";
 
 #[test]
 fn routes_and_fields() {
-    run("vault_clients::routes_and_fields", async |scenario| {
+    run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
@@ -27,7 +27,7 @@ fn routes_and_fields() {
     });
 }
 
-async fn settings_read_back_as_written(api: &mut RoundRobinHttp) -> Outcome<()> {
+async fn settings_read_back_as_written(api: &mut RoundRobinHttp) -> TestResult {
     let status = json!({"version": "2.0.1", "tenure_version": env!("CARGO_PKG_VERSION")});
     api.check_all(&[
         ("GET", "sys/seal-status", "", 200, &status.to_string()),
@@ -51,14 +51,14 @@ async fn settings_read_back_as_written(api: &mut RoundRobinHttp) -> Outcome<()> 
         ("identity/entity/name/e", json!({"policies": policies})),
     ] {
         let written = api.send("POST", path, &settings.to_string()).await?;
-        ensure(written.status < 300, || format!("{path}: {written:?}"))?;
+        ensure!(written.status < 300, "{path}: {written:?}");
         let expected = json!({ "data": settings }).to_string();
         api.check(("GET", path, "", 200, &expected)).await?;
     }
     Ok(())
 }
 
-async fn names_can_contain_slashes(api: &mut RoundRobinHttp) -> Outcome<()> {
+async fn names_can_contain_slashes(api: &mut RoundRobinHttp) -> TestResult {
     let (policy, entity) = ("sys/policies/acl/team/app", "identity/entity/name/team/app");
     let name = r#"{"data":{"name":"team/app"}}"#;
     api.check_all(&[
@@ -82,7 +82,7 @@ async fn names_can_contain_slashes(api: &mut RoundRobinHttp) -> Outcome<()> {
     .await
 }
 
-async fn legacy_lease_paths_work(api: &mut RoundRobinHttp) -> Outcome<()> {
+async fn legacy_lease_paths_work(api: &mut RoundRobinHttp) -> TestResult {
     for revoke in [
         "revoke",
         "revoke/ID",
@@ -118,7 +118,7 @@ async fn legacy_lease_paths_work(api: &mut RoundRobinHttp) -> Outcome<()> {
 async fn wrapped_secret_id_has_its_accessor(
     cluster: &ServerCluster,
     api: &mut RoundRobinHttp,
-) -> Outcome<()> {
+) -> TestResult {
     let root = cluster.root();
     let mut http = Http::connect(cluster, 0, "").await?;
     let headers = format!(
@@ -134,7 +134,7 @@ async fn wrapped_secret_id_has_its_accessor(
         .await
 }
 
-async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Outcome<()> {
+async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> TestResult {
     let policy = r#"
         path "mine/data/a" { capabilities = ["read", "create"] }
         path "mine/+/b*" { capabilities = ["deny"] }"#;
@@ -162,7 +162,7 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Out
     let random = ("POST", "sys/tools/random/8", r#"{"format":"hex"}"#, 200, "");
     let first = api.check(random).await?.text("/data/random_bytes")?;
     let second = api.check(random).await?.text("/data/random_bytes")?;
-    ensure(first.len() == 16 && first != second, || first.clone())?;
+    ensure!(first.len() == 16 && first != second, "{first}");
 
     let create = (
         "POST",
@@ -203,7 +203,7 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Out
         .await?;
     let help = ("GET", "sys/leases/renew?help=1", "", 200, "");
     let help = api.check(help).await?.text("/help")?;
-    ensure(help.contains("increment (duration)"), || help.clone())?;
+    ensure!(help.contains("increment (duration)"), "{help}");
 
     let document = api.check(("GET", OPENAPI, "", 200, "")).await?.json();
     for (path, is_described) in [
@@ -214,9 +214,7 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Out
         ("/auth/approle/login", false),
     ] {
         let found = document["paths"][path].is_object();
-        ensure(found == is_described, || {
-            format!("{path} is described: {found}")
-        })?;
+        ensure!(found == is_described, "{path} is described: {found}");
     }
     api.with_token("")
         .check_all(&[("GET", OPENAPI, "", 403, "")])

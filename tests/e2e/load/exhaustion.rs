@@ -7,7 +7,7 @@ use std::time::Duration;
 use tenure_client::proto::lease_service_client::LeaseServiceClient;
 use tenure_client::proto::{KeepAliveRequest, LeaseRenewal, WatchRequest};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
+    ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
 };
 use tenure_tests::time_bound;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,7 +20,7 @@ use crate::cluster::readiness::metric_value;
 use crate::http_client::Http;
 use crate::streams::grant_lease;
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, other_nodes_of, run, start, text, three_nodes, token_request};
+use crate::{TestResult, create_token, other_nodes_of, run, start, three_nodes, token_request};
 
 /// The HTTP/2 connection preface, with no request.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -45,8 +45,7 @@ fn hold_idle_connections(tasks: &mut JoinSet<()>, address: SocketAddr, count: us
 
 #[test]
 fn idle_peer_connections_do_not_prevent_failover() {
-    let name = "crowds::idle_peer_connections_do_not_prevent_failover";
-    run(name, async |scenario| {
+    run(async |scenario| {
         raise_file_limit()?;
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
@@ -57,29 +56,25 @@ fn idle_peer_connections_do_not_prevent_failover() {
         // Long enough for the first connections to be closed and reopened.
         tokio::time::sleep(Duration::from_secs(4)).await;
         let survivors = cluster.client_for_nodes(&other_nodes_of(active))?;
-        survivors
-            .create_token(token_request("before"))
-            .await
-            .map_err(text)?;
+        survivors.create_token(token_request("before")).await?;
         cluster.node_mut(active)?.kill();
         let killed = Instant::now();
         wait_until("a write after the failover", WAIT_TIMEOUT, async || {
-            survivors
-                .create_token(token_request("after"))
-                .await
-                .map_err(text)
+            survivors.create_token(token_request("after")).await
         })
         .await?;
         let took = killed.elapsed();
         scenario.log(format!("the first write came {took:?} after the kill"));
-        ensure(took < time_bound(FAILOVER_TIME_MAX), || {
-            format!("a write took {took:?}")
-        })
+        ensure!(
+            took < time_bound(FAILOVER_TIME_MAX),
+            "a write took {took:?}"
+        );
+        Ok(())
     });
 }
 
 /// Returns options for a single node without TLS.
-fn plaintext_node() -> Outcome<ServerOptions> {
+fn plaintext_node() -> TestResult<ServerOptions> {
     Ok(ServerOptions {
         tls: false,
         ..ServerOptions::new(1)?
@@ -89,8 +84,7 @@ fn plaintext_node() -> Outcome<ServerOptions> {
 /// Connections must not use up the file descriptors that storage needs.
 #[test]
 fn connections_leave_file_descriptors_for_storage() {
-    let name = "crowds::connections_leave_file_descriptors_for_storage";
-    run(name, async |scenario| {
+    run(async |scenario| {
         raise_file_limit()?;
         let few_files = ["sh", "-c", "ulimit -n 1024; exec \"$@\"", "sh"];
         let options = ServerOptions {
@@ -99,8 +93,11 @@ fn connections_leave_file_descriptors_for_storage() {
         };
         let cluster = start(scenario, options).await?;
         check_new_clients_are_served(&cluster, 1_500).await?;
-        let written = cluster.client()?.create_token(token_request("after")).await;
-        written.map(drop).map_err(text)
+        cluster
+            .client()?
+            .create_token(token_request("after"))
+            .await?;
+        Ok(())
     });
 }
 
@@ -108,12 +105,12 @@ fn connections_leave_file_descriptors_for_storage() {
 async fn check_new_clients_are_served(
     cluster: &ServerCluster,
     connection_count: usize,
-) -> Outcome<()> {
+) -> TestResult {
     let (api, root) = (cluster.node(0)?.api, cluster.root().expose().to_owned());
     let mut idle_connections = Vec::new();
     while idle_connections.len() < connection_count {
-        let mut stream = TcpStream::connect(api).await.map_err(text)?;
-        stream.write_all(HTTP2_PREFACE).await.map_err(text)?;
+        let mut stream = TcpStream::connect(api).await?;
+        stream.write_all(HTTP2_PREFACE).await?;
         idle_connections.push(stream);
         if idle_connections.len() % 100 == 0 {
             for path in ["sys/health", "auth/token/lookup-self"] {
@@ -129,8 +126,7 @@ async fn check_new_clients_are_served(
 /// new client must evict an idle connection, not the connection with the pending write.
 #[test]
 fn new_connection_does_not_evict_a_pending_first_call() {
-    let name = "crowds::new_connection_does_not_evict_a_pending_first_call";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             listener: "  max_connections = 16\n".to_owned(),
             ..ServerOptions::new(3)?.with_elections()
@@ -156,17 +152,20 @@ fn new_connection_does_not_evict_a_pending_first_call() {
         wait_until("the write waits", WAIT_TIMEOUT, async || {
             let in_flight =
                 metric_value(cluster.node(survivor)?, "tenure_requests_inflight").await?;
-            ensure(in_flight == 1, || format!("{in_flight} calls"))
+            ensure!(in_flight == 1, "{in_flight} calls");
+            Ok(())
         })
         .await?;
         let mut new_client = Http::connect(&cluster, survivor, "").await?;
         let status = new_client.request("GET", "sys/seal-status", "").await?;
         status.must_be(200)?;
-        let rejected = write.await.map_err(text)?;
+        let rejected = write.await?;
         let rejected = rejected.err().ok_or("a write succeeded without a quorum")?;
-        ensure(rejected.reason() == Some("NO_ACTIVE_NODE"), || {
-            format!("the write was interrupted: {rejected}")
-        })
+        ensure!(
+            rejected.reason() == Some("NO_ACTIVE_NODE"),
+            "the write was interrupted: {rejected}"
+        );
+        Ok(())
     });
 }
 
@@ -174,19 +173,18 @@ fn new_connection_does_not_evict_a_pending_first_call() {
 pub async fn open_idle_stream(
     channel: &tonic::transport::Channel,
     token: &str,
-) -> Outcome<tonic::Streaming<tenure_client::proto::KeepAliveResponse>> {
+) -> TestResult<tonic::Streaming<tenure_client::proto::KeepAliveResponse>> {
     let mut request = Request::new(tokio_stream::pending::<KeepAliveRequest>());
-    let value = format!("Bearer {token}").parse().map_err(text)?;
+    let value = format!("Bearer {token}").parse()?;
     request.metadata_mut().insert("authorization", value);
     let mut client = LeaseServiceClient::new(channel.clone());
     let stream = client.keep_alive(request);
-    Ok(stream.await.map_err(text)?.into_inner())
+    Ok(stream.await?.into_inner())
 }
 
 #[test]
 fn sixteen_tokens_cannot_exhaust_the_streams() {
-    let name = "crowds::sixteen_tokens_cannot_exhaust_the_streams";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
         let mut idle_streams = Vec::new();
@@ -207,15 +205,11 @@ fn sixteen_tokens_cannot_exhaust_the_streams() {
                 lease_id: grant_lease(client, "crowds/a", 3600).await?,
                 increment: None,
             };
-            let renewed = client
-                .keep_alive()
-                .renew(vec![renewal])
-                .await
-                .map_err(text)?;
-            ensure(renewed.len() == 1, || format!("{renewed:?}"))?;
+            let renewed = client.keep_alive().renew(vec![renewal]).await?;
+            ensure!(renewed.len() == 1, "{renewed:?}");
         }
         let mut watch = root.watch(WatchRequest::default());
-        watch.next().await.map_err(text)?;
+        watch.next().await?;
         Ok(())
     });
 }
@@ -224,8 +218,7 @@ fn sixteen_tokens_cannot_exhaust_the_streams() {
 /// when a standby forwards the call.
 #[test]
 fn forwarded_for_address_survives_forwarding() {
-    let name = "crowds::forwarded_for_address_survives_forwarding";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             listener: "  x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n".to_owned(),
             ..ServerOptions::new(3)?

@@ -4,13 +4,11 @@
 use std::time::Duration;
 
 use tenure_client::Secret;
-use tenure_tests::server_cluster::{
-    Fleet, Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{Fleet, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::readiness::metric_value;
-use crate::{ensure, run, start, text};
+use crate::{TestResult, run, start};
 
 const CLIENTS: usize = 90;
 const ROWS_READ: &str = "tenure_state_rows_read_total";
@@ -20,8 +18,7 @@ const IDLE_ROWS_PER_SECOND: f64 = 200.0;
 
 #[test]
 fn idle_clients_read_nothing_and_resume_after_a_failover() {
-    let name = "fleet::idle_clients_read_nothing_and_resume_after_a_failover";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions::new(3)?.with_elections().with_debug_logs();
         let mut cluster = start(scenario, options).await?;
         let fleet = Fleet::start(&cluster, CLIENTS, Duration::from_secs(3600)).await?;
@@ -33,9 +30,11 @@ fn idle_clients_read_nothing_and_resume_after_a_failover() {
             sleep(Duration::from_millis(600)).await;
             let rows = metric_value(node, ROWS_READ).await? - before;
             let rate = rows as f64 / started.elapsed().as_secs_f64();
-            ensure(before > 0 && rate < IDLE_ROWS_PER_SECOND, || {
-                format!("{rate} rows per second, after {before}")
-            })
+            ensure!(
+                before > 0 && rate < IDLE_ROWS_PER_SECOND,
+                "{rate} rows per second, after {before}"
+            );
+            Ok(())
         })
         .await?;
         check_long_messages_are_forwarded(&cluster, standby).await?;
@@ -45,13 +44,14 @@ fn idle_clients_read_nothing_and_resume_after_a_failover() {
         fleet.wait_connected(Some(active), WAIT_TIMEOUT).await?;
         fleet.renew_all(WAIT_TIMEOUT).await?;
         let lost = fleet.lost_leases();
-        ensure(lost == 0, || format!("{lost} leases were lost"))
+        ensure!(lost == 0, "{lost} leases were lost");
+        Ok(())
     });
 }
 
 /// Wraps and unwraps data that is too long for one message of the standby's stream to the active
 /// node.
-async fn check_long_messages_are_forwarded(cluster: &ServerCluster, standby: usize) -> Outcome<()> {
+async fn check_long_messages_are_forwarded(cluster: &ServerCluster, standby: usize) -> TestResult {
     let client = cluster.root_at(standby)?;
     let digits: String = (0..30_000).map(|number| number.to_string()).collect();
     let data = format!(r#"{{"value":"{digits}"}}"#).into_bytes();
@@ -62,10 +62,9 @@ async fn check_long_messages_are_forwarded(cluster: &ServerCluster, standby: usi
         client.open_wrapped(token).await
     })
     .await?;
-    let unwrapped = String::from_utf8(unwrapped.data.clone()).map_err(text)?;
-    ensure(unwrapped.contains(&digits), || {
-        "the unwrapped data differs".to_owned()
-    })?;
+    let unwrapped = String::from_utf8(unwrapped.data.clone())?;
+    ensure!(unwrapped.contains(&digits), "the unwrapped data differs");
     let batches = "forwarding requests to the active node in batches";
-    cluster.node(standby)?.wait_for_log(batches).await
+    cluster.node(standby)?.wait_for_log(batches).await?;
+    Ok(())
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, Traffic};
 
-use crate::{ensure, other_nodes_of, run, start, text};
+use crate::{TestResult, other_nodes_of, run, start};
 
 /// How long the follower stays down. The leader retries it about twenty times per second.
 const DOWNTIME: Duration = Duration::from_secs(20);
@@ -18,7 +18,7 @@ const LINES_MAX: usize = 60;
 /// deduplication there would be about 650.
 #[test]
 fn dead_follower_is_logged_once() {
-    run("logs::dead_follower_is_logged_once", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             log_level: "info".to_owned(),
             ..ServerOptions::new(3)?
@@ -38,13 +38,16 @@ fn dead_follower_is_logged_once() {
             .await?;
         let lines: Vec<&str> = text[log_offset..].lines().collect();
         scenario.log(format!("{} lines in {DOWNTIME:?}", lines.len()));
-        ensure(lines.len() <= LINES_MAX, || {
-            format!("{} lines: see {}", lines.len(), path.display())
-        })?;
+        ensure!(
+            lines.len() <= LINES_MAX,
+            "{} lines: see {}",
+            lines.len(),
+            path.display()
+        );
         let name = format!("node={:?}", cluster.node(dead)?.name);
         let names_peer = lines.iter().any(|line| line.contains(&name));
         let has_raw_values = lines.iter().any(|line| line.contains("Unreachable"));
-        ensure(names_peer && !has_raw_values, || lines.join("\n"))?;
+        ensure!(names_peer && !has_raw_values, "{}", lines.join("\n"));
         // Apart from the timestamp, every line must be unique.
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for line in lines {
@@ -52,14 +55,16 @@ fn dead_follower_is_logged_once() {
             *counts.entry(message).or_default() += 1;
         }
         let most_repeated = counts.iter().max_by_key(|(_, count)| **count);
-        ensure(most_repeated.is_none_or(|(_, count)| *count <= 1), || {
-            format!("repeated message: {most_repeated:?}")
-        })
+        ensure!(
+            most_repeated.is_none_or(|(_, count)| *count <= 1),
+            "repeated message: {most_repeated:?}"
+        );
+        Ok(())
     });
 }
 
-fn read_log(cluster: &mut ServerCluster, index: usize) -> Outcome<(PathBuf, String)> {
+fn read_log(cluster: &mut ServerCluster, index: usize) -> TestResult<(PathBuf, String)> {
     let path = cluster.node_mut(index)?.process()?.stderr().to_owned();
-    let text = std::fs::read_to_string(&path).map_err(text)?;
+    let text = std::fs::read_to_string(&path)?;
     Ok((path, text))
 }

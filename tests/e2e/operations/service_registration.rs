@@ -6,13 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, TestCa, WAIT_TIMEOUT, can_create_networks, wait_until,
+    ServerCluster, ServerOptions, TestCa, WAIT_TIMEOUT, can_create_networks, wait_until,
 };
 
 use crate::auth::kubernetes::POD_MOUNT_SCRIPT;
-use crate::cluster::partition::report_skipped;
 use crate::support::https_stub::{HttpsStub, header};
-use crate::{ALL_NODES, ensure, run, text};
+use crate::{ALL_NODES, TestResult, report_skipped, run};
 
 /// The fake API's state: the token that it accepts, and the labels of each pod.
 #[derive(Default)]
@@ -40,15 +39,17 @@ impl Pods {
     }
 
     /// Checks that a node's pod has exactly Vault's labels, and that those in `set` are true.
-    fn check(&self, index: usize, set: &[&str]) -> Outcome<()> {
+    fn check(&self, index: usize, set: &[&str]) -> TestResult {
         let mut expected = json!({ "vault-version": env!("CARGO_PKG_VERSION") });
         for name in ["active", "initialized", "perf-standby", "sealed"] {
             expected[format!("vault-{name}")] = set.contains(&name).to_string().into();
         }
         let found = self.labels.get(&format!("node-{}", index + 1));
-        ensure(found == Some(&expected), || {
-            format!("node {index} has {found:?} instead of {set:?}")
-        })
+        ensure!(
+            found == Some(&expected),
+            "node {index} has {found:?} instead of {set:?}"
+        );
+        Ok(())
     }
 }
 
@@ -57,52 +58,55 @@ async fn wait_for_roles(
     cluster: &mut ServerCluster,
     pods: &Mutex<Pods>,
     nodes: &[usize],
-) -> Outcome<usize> {
-    wait_until("the labels match the roles", WAIT_TIMEOUT, async || {
-        let [active] = cluster.active_nodes().await[..] else {
-            return Err("no single node is active".to_owned());
-        };
-        for &index in nodes {
-            let role = match index == active {
-                true => "active",
-                false => "perf-standby",
+) -> TestResult<usize> {
+    Ok(
+        wait_until("the labels match the roles", WAIT_TIMEOUT, async || {
+            let [active] = cluster.active_nodes().await[..] else {
+                bail!("no single node is active");
             };
-            pods.lock().unwrap().check(index, &["initialized", role])?;
-        }
-        Ok(active)
-    })
-    .await
+            for &index in nodes {
+                let role = match index == active {
+                    true => "active",
+                    false => "perf-standby",
+                };
+                pods.lock().unwrap().check(index, &["initialized", role])?;
+            }
+            Ok(active)
+        })
+        .await?,
+    )
 }
 
-async fn wait_for_problem(cluster: &ServerCluster, index: usize, present: bool) -> Outcome<()> {
+async fn wait_for_problem(cluster: &ServerCluster, index: usize, present: bool) -> TestResult {
     let client = cluster.root_at(index)?;
     let line = format!(
         "tenure_problem{{kind=\"service_registration_failing\"}} {}",
         u8::from(present)
     );
     wait_until(&line, WAIT_TIMEOUT, async || {
-        let metrics = client.metrics().await.map_err(text)?;
-        ensure(metrics.contains(&line), || "it is missing".to_owned())
+        let metrics = client.metrics().await?;
+        ensure!(metrics.contains(&line), "it is missing");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 #[test]
 fn pod_labels_follow_the_node_state() {
-    let name = "service_registration::pod_labels_follow_the_node_state";
     if !can_create_networks() {
-        return report_skipped(name, "private mount namespaces need root");
+        return report_skipped("private mount namespaces need root");
     }
-    run(name, async |scenario| {
+    run(async |scenario| {
         let (authority, pods) = (TestCa::new()?, Arc::new(Mutex::new(Pods::default())));
         let shared = Arc::clone(&pods);
         let handler =
             move |head: &str, body: &str| (shared.lock().unwrap().patch(head, body), json!({}));
         let api = HttpsStub::start(&authority, &scenario.dir().join("api"), handler).await?;
         let account = scenario.dir().join("serviceaccount");
-        fs::create_dir_all(&account).map_err(text)?;
-        fs::write(account.join("ca.crt"), authority.pem()).map_err(text)?;
-        fs::write(account.join("token"), "first").map_err(text)?;
+        fs::create_dir_all(&account)?;
+        fs::write(account.join("ca.crt"), authority.pem())?;
+        fs::write(account.join("token"), "first")?;
         pods.lock().unwrap().token = "first".to_owned();
 
         // Each pod is named after the directory of its node's configuration file.
@@ -136,7 +140,7 @@ fn pod_labels_follow_the_node_state() {
         cluster.unseal_all().await?;
         cluster.wait_converged().await?;
         wait_for_problem(&cluster, 0, true).await?;
-        fs::write(account.join("token"), "second\n").map_err(text)?;
+        fs::write(account.join("token"), "second\n")?;
         let active = wait_for_roles(&mut cluster, &pods, &ALL_NODES).await?;
         wait_for_problem(&cluster, 0, false).await?;
 

@@ -1,15 +1,15 @@
 //! The server and the agent report their state to systemd.
 
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, tenure_binary};
 use tenure_tests::{Process, Scenario};
 use tokio::net::{TcpStream, UnixDatagram};
 
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 #[test]
 fn the_server_notifies_systemd() {
-    run("systemd::the_server", async |scenario| {
+    run(async |scenario| {
         let storage = format!(
             r#"storage "raft" {{ path = "data" node_id = "a" }}
             api_addr = "http://127.0.0.1:1"
@@ -23,7 +23,7 @@ fn the_server_notifies_systemd() {
 
 #[test]
 fn the_agent_notifies_systemd() {
-    run("systemd::the_agent", async |scenario| {
+    run(async |scenario| {
         let proxy = format!(
             r#"vault {{ address = "http://{}" }} api_proxy {{}}"#,
             free_address()
@@ -38,27 +38,27 @@ async fn check_notifications(
     command: &str,
     config: &str,
     listener_settings: &str,
-) -> Outcome<()> {
+) -> TestResult {
     let address = free_address();
     let listener = format!(
         r#"listener "tcp" {{ address = "{address}" tls_disable = true {listener_settings} }}"#
     );
     let file = scenario.dir().join("config.hcl");
-    std::fs::write(file, format!("{config}\n{listener}")).map_err(text)?;
+    std::fs::write(file, format!("{config}\n{listener}"))?;
     // The scenario's directory can be too long for a socket path.
-    let directory = tempfile::tempdir().map_err(text)?;
+    let directory = tempfile::tempdir()?;
     let path = directory.path().join("notify");
-    let socket = UnixDatagram::bind(&path).map_err(text)?;
+    let socket = UnixDatagram::bind(&path)?;
     let expect = async |prefix: &str| {
         let mut buffer = [0; 128];
         let received = tokio::time::timeout(WAIT_TIMEOUT, socket.recv(&mut buffer)).await;
-        let length = received
-            .map_err(|_| format!("no {prefix}"))?
-            .map_err(text)?;
+        let length = received.map_err(|_| format!("no {prefix}"))??;
         let message = String::from_utf8_lossy(&buffer[..length]);
-        ensure(message.starts_with(prefix), || {
-            format!("expected {prefix}, got {message}")
-        })
+        ensure!(
+            message.starts_with(prefix),
+            "expected {prefix}, got {message}"
+        );
+        Ok(())
     };
 
     let mut program = tenure_tests::command(tenure_binary()?);
@@ -66,14 +66,15 @@ async fn check_notifications(
         .args([command, "-config=config.hcl"])
         .current_dir(scenario.dir())
         .env("NOTIFY_SOCKET", &path);
-    let mut process = Process::spawn(program, &scenario.logs(), command).map_err(text)?;
+    let mut process = Process::spawn(program, &scenario.logs(), command)?;
     expect("READY=1").await?;
-    drop(TcpStream::connect(address).await.map_err(text)?);
+    drop(TcpStream::connect(address).await?);
     process.hang_up();
     expect("RELOADING=1\nMONOTONIC_USEC=").await?;
     expect("READY=1").await?;
     process.terminate();
     expect("STOPPING=1").await?;
     let status = process.wait_exit(WAIT_TIMEOUT)?;
-    ensure(status.success(), || format!("exited with {status}"))
+    ensure!(status.success(), "exited with {status}");
+    Ok(())
 }

@@ -3,10 +3,10 @@
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{CapabilitiesOf, Client};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use crate::http_client::Http;
-use crate::{create_token, ensure, run, single_node, stable_cluster, text, token_request};
+use crate::{TestResult, create_token, run, single_node, stable_cluster, token_request};
 
 const MOUNTS_ONLY_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }"#;
 const SELF_READING_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }
@@ -16,9 +16,9 @@ async fn client_with_policy(
     cluster: &ServerCluster,
     policy: &str,
     rules: &str,
-) -> Outcome<(Client, String)> {
+) -> TestResult<(Client, String)> {
     let root = cluster.client()?;
-    root.write_policy(policy, rules).await.map_err(text)?;
+    root.write_policy(policy, rules).await?;
     let request = CreateTokenRequest {
         policies: vec![policy.to_owned()],
         no_default_policy: true,
@@ -32,7 +32,7 @@ async fn client_with_policy(
 /// names the rule that caused the denial. The node that denied the request logs all three.
 #[test]
 fn denial_names_the_missing_capability_and_logs_the_rule() {
-    run("denials::denial_names_the_missing", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (mounts_only_client, accessor) =
             client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
@@ -44,24 +44,22 @@ fn denial_names_the_missing_capability_and_logs_the_rule() {
             .await
             .err()
             .ok_or("unmounted")?;
-        ensure(error.message() == expected, || error.to_string())?;
+        ensure!(error.message() == expected, "{error}");
         let error = policy_reader
             .unmount("secret")
             .await
             .err()
             .ok_or("unmounted")?;
         let rule = r#" (the deciding rule, path "sys/mounts/*" in policy seeing, grants read)"#;
-        ensure(error.message() == format!("{expected}{rule}"), || {
-            error.to_string()
-        })?;
+        ensure!(error.message() == format!("{expected}{rule}"), "{error}");
         let files = cluster.nodes.iter_mut().map(|node| {
             let process = node.process()?;
-            Ok::<_, String>(process.stderr().to_owned())
+            TestResult::Ok(process.stderr().to_owned())
         });
         let files: Vec<_> = files.collect::<Result<_, _>>()?;
-        wait_until("the denial is logged", WAIT_TIMEOUT, async || {
+        Ok(wait_until("the denial is logged", WAIT_TIMEOUT, async || {
             let logs = files.iter().map(std::fs::read_to_string);
-            let logs: String = logs.collect::<Result<_, _>>().map_err(text)?;
+            let logs: String = logs.collect::<Result<_, _>>()?;
             let mut lines = logs
                 .lines()
                 .filter(|line| line.contains("request denied by policy"));
@@ -70,46 +68,47 @@ fn denial_names_the_missing_capability_and_logs_the_rule() {
                     .iter()
                     .all(|part| line.contains(part))
             };
-            ensure(lines.any(has_all_details), || {
-                "no log line has all the details".into()
-            })
+            ensure!(
+                lines.any(has_all_details),
+                "no log line has all the details"
+            );
+            Ok(())
         })
-        .await
+        .await?)
     });
 }
 
 /// Over HTTP, the first error is the phrase that Vault's clients match.
 #[test]
 fn http_denial_starts_with_vaults_phrase() {
-    run(
-        "denials::http_denial_starts_with_vaults",
-        async |scenario| {
-            let cluster = single_node(scenario).await?;
-            let root = cluster.client()?;
-            let (token, _) = create_token(&root, token_request("somebody")).await?;
-            let mut http = Http::connect(&cluster, 0, token.expose()).await?;
-            let rejected = http.request("GET", "sys/mounts", "").await?.must_be(403)?;
-            let errors = rejected.json()["errors"].clone();
-            ensure(
-                errors[0] == "permission denied"
-                    && errors[1] == "permission denied: read on sys/mounts",
-                || errors.to_string(),
-            )?;
-            let rejected = http
-                .with_token("hvs.unknown")
-                .request("GET", "sys/mounts", "")
-                .await?;
-            let errors = rejected.must_be(403)?.json()["errors"].clone();
-            ensure(errors == serde_json::json!(["permission denied"]), || {
-                errors.to_string()
-            })
-        },
-    );
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let root = cluster.client()?;
+        let (token, _) = create_token(&root, token_request("somebody")).await?;
+        let mut http = Http::connect(&cluster, 0, token.expose()).await?;
+        let rejected = http.request("GET", "sys/mounts", "").await?.must_be(403)?;
+        let errors = rejected.json()["errors"].clone();
+        ensure!(
+            errors[0] == "permission denied"
+                && errors[1] == "permission denied: read on sys/mounts",
+            "{errors}"
+        );
+        let rejected = http
+            .with_token("hvs.unknown")
+            .request("GET", "sys/mounts", "")
+            .await?;
+        let errors = rejected.must_be(403)?.json()["errors"].clone();
+        ensure!(
+            errors == serde_json::json!(["permission denied"]),
+            "{errors}"
+        );
+        Ok(())
+    });
 }
 
 #[test]
 fn capabilities_are_explained_through_every_node() {
-    run("denials::explain", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let (mounts_only_client, accessor) =
             client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
@@ -117,18 +116,15 @@ fn capabilities_are_explained_through_every_node() {
         for index in 0..3 {
             let root = cluster.root_at(index)?;
             let subject = CapabilitiesOf::Accessor(&accessor);
-            let actual = root
-                .explain_capabilities(subject, &paths)
-                .await
-                .map_err(text)?;
+            let actual = root.explain_capabilities(subject, &paths).await?;
             let rules: Vec<_> = actual.iter().filter_map(|one| one.rule.clone()).collect();
-            ensure(
+            ensure!(
                 rules.len() == 2
                     && rules[0].path == "sys/mounts/*"
                     && rules[1].path.is_empty()
                     && rules.iter().all(|rule| rule.policies == ["blind"]),
-                || format!("{actual:?}"),
-            )?;
+                "{actual:?}"
+            );
         }
         let self_explanation =
             mounts_only_client.explain_capabilities(CapabilitiesOf::Caller, &paths);
@@ -136,9 +132,7 @@ fn capabilities_are_explained_through_every_node() {
             .await
             .err()
             .ok_or("an unauthorized caller received an explanation")?;
-        ensure(error.reason() == Some("PERMISSION_DENIED"), || {
-            error.to_string()
-        })?;
+        ensure!(error.reason() == Some("PERMISSION_DENIED"), "{error}");
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let body =
             format!(r#"{{"accessor":"{accessor}","paths":["sys/mounts/a"],"explain":true}}"#);
@@ -148,6 +142,7 @@ fn capabilities_are_explained_through_every_node() {
         let rule = actual
             .must_be(200)?
             .text("/data/rules/sys~1mounts~1a/path")?;
-        ensure(rule == "sys/mounts/*", || rule)
+        ensure!(rule == "sys/mounts/*", "{rule}");
+        Ok(())
     });
 }

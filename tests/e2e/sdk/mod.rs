@@ -13,9 +13,9 @@ use tenure_client::{AuthMethod, Client, Secret, proto};
 use tenure_tests::Scenario;
 use tenure_tests::moto::Moto;
 use tenure_tests::postgres::Postgres;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerNode, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerNode, ServerOptions};
 
-use crate::{start, text};
+use crate::{TestResult, start};
 
 /// The deadline of the tests' own calls, which a busy machine must not exceed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -44,14 +44,14 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start(scenario: &Scenario, nodes: usize) -> Outcome<Self> {
+    async fn start(scenario: &Scenario, nodes: usize) -> TestResult<Self> {
         let database = Postgres::start_quiet(&scenario.logs())?;
         database.sql(DATABASE_SQL)?;
         let cluster = start(scenario, ServerOptions::new(nodes)?.with_elections()).await?;
         let ca_file = scenario.dir().join("sdk-ca.pem");
-        std::fs::write(&ca_file, cluster.ca.pem()).map_err(text)?;
+        std::fs::write(&ca_file, cluster.ca.pem())?;
         let root = cluster.client()?.with_deadline(CALL_TIMEOUT);
-        root.write_policy("app", APP_POLICY).await.map_err(text)?;
+        root.write_policy("app", APP_POLICY).await?;
         let connection = json!({
             "plugin_name": "postgresql-database-plugin",
             "connection_url": format!(
@@ -92,7 +92,7 @@ impl Fixture {
         Ok(fixture)
     }
 
-    async fn write(&self, path: &str, data: Value) -> Outcome<()> {
+    async fn write(&self, path: &str, data: Value) -> TestResult {
         let request = proto::WriteRequest {
             path: path.to_owned(),
             data: data.to_string().into_bytes(),
@@ -101,10 +101,10 @@ impl Fixture {
         let written = self.root.write(request).await;
         written
             .map(drop)
-            .map_err(|error| format!("{path}: {error}"))
+            .map_err(|error| failure!("{path}: {error}"))
     }
 
-    async fn write_approle(&self, name: &str, ttl: u64, max_ttl: u64) -> Outcome<()> {
+    async fn write_approle(&self, name: &str, ttl: u64, max_ttl: u64) -> TestResult {
         let path = format!("auth/approle/role/{name}");
         let role = json!({"token_policies": "app", "token_ttl": ttl, "token_max_ttl": max_ttl});
         self.write(&path, role).await?;
@@ -117,7 +117,7 @@ impl Fixture {
         .await
     }
 
-    async fn write_database_role(&self, name: &str, ttl: u64, max_ttl: u64) -> Outcome<()> {
+    async fn write_database_role(&self, name: &str, ttl: u64, max_ttl: u64) -> TestResult {
         let role = json!({
             "db_name": "pg",
             "creation_statements": CREATION_SQL,
@@ -128,7 +128,7 @@ impl Fixture {
     }
 
     /// Mounts the AWS engine, with the role `web` that assumes an IAM role.
-    async fn enable_aws(&self, scenario: &Scenario) -> Outcome<Moto> {
+    async fn enable_aws(&self, scenario: &Scenario) -> TestResult<Moto> {
         let moto = Moto::start(&scenario.logs())?;
         let config = json!({
             "access_key": moto.admin.id,

@@ -5,25 +5,24 @@ use std::process::Command;
 use tenure_tests::ensure_installed;
 
 use super::*;
-use crate::{ensure, run};
+use crate::{TestResult, run};
 
-fn require_success(command: &mut Command) -> Outcome<()> {
-    let output = command.output().map_err(text)?;
+fn require_success(command: &mut Command) -> TestResult {
+    let output = command.output()?;
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed);
     println!("{printed}");
-    ensure(output.status.success(), || {
-        format!("Python failed:\n{printed}")
-    })
+    ensure!(output.status.success(), "Python failed:\n{printed}");
+    Ok(())
 }
 
 #[test]
 fn the_wheel_passes_its_tests() {
-    run("sdk::python", async |scenario| {
+    run(async |scenario| {
         let python = ensure_installed("python-sdk", &["python"])?;
         let project = repository().join("sdk/python");
         // The scenario's directory has colons, which `PYTHONPATH` takes as separators.
-        let dist = tempfile::tempdir().map_err(text)?;
+        let dist = tempfile::tempdir()?;
         let mut build = tenure_tests::command(&python);
         build.args([
             "-B",
@@ -35,19 +34,17 @@ fn the_wheel_passes_its_tests() {
             "--directory",
         ]);
         require_success(build.arg(dist.path()).current_dir(&project))?;
-        let wheel = std::fs::read_dir(dist.path())
-            .map_err(text)?
-            .flatten()
-            .next();
+        let wheel = std::fs::read_dir(dist.path())?.flatten().next();
         let wheel = wheel.ok_or("no wheel was built")?.path();
         let expected = concat!(
             "tenure_sdk-",
             env!("CARGO_PKG_VERSION"),
             "-py3-none-any.whl"
         );
-        ensure(wheel.ends_with(expected), || {
-            format!("update sdk/python's version: {wheel:?} is not {expected}")
-        })?;
+        ensure!(
+            wheel.ends_with(expected),
+            "update sdk/python's version: {wheel:?} is not {expected}"
+        );
 
         let fixture = Fixture::start(scenario, 1).await?;
         fixture.write_approle("short", 4, 6).await?;

@@ -6,11 +6,11 @@ use tenure_client::{Code, DatabaseCredential, Error, ErrorKind, Handle, KvWatch,
 use tenure_tests::server_cluster::wait_until;
 
 use super::*;
-use crate::{ensure, run};
+use crate::{TestResult, run};
 
 #[test]
 fn calls_sessions_and_handles_work() {
-    run("sdk::rust", async |scenario| {
+    run(async |scenario| {
         let fixture = Fixture::start(scenario, 1).await?;
         kv_and_transit_calls(&fixture).await?;
         bad_logins_fail_at_once(&fixture).await?;
@@ -27,26 +27,21 @@ fn calls_sessions_and_handles_work() {
     });
 }
 
-async fn put(fixture: &Fixture, path: &str, value: &str) -> Outcome<u64> {
+async fn put(fixture: &Fixture, path: &str, value: &str) -> TestResult<u64> {
     let request = proto::PutSecretRequest {
         path: path.to_owned(),
         data: [("key".to_owned(), value.to_owned())].into(),
         ..Default::default()
     };
-    Ok(fixture
-        .root
-        .put_secret(request)
-        .await
-        .map_err(text)?
-        .version)
+    Ok(fixture.root.put_secret(request).await?.version)
 }
 
-async fn log_in(fixture: &Fixture, role: &str) -> Outcome<Session> {
-    fixture.root.session(approle(role)).await.map_err(text)
+async fn log_in(fixture: &Fixture, role: &str) -> TestResult<Session> {
+    Ok(fixture.root.session(approle(role)).await?)
 }
 
-async fn accessor(session: &Session) -> Outcome<String> {
-    Ok(session.client().lookup_self().await.map_err(text)?.accessor)
+async fn accessor(session: &Session) -> TestResult<String> {
+    Ok(session.client().lookup_self().await?.accessor)
 }
 
 /// Waits until `next` returns a result for which `is_expected` is true.
@@ -54,13 +49,13 @@ async fn wait_for<T>(
     handle: &mut Handle<T>,
     description: &str,
     is_expected: impl Fn(&Result<Arc<T>, Error>) -> bool,
-) -> Outcome<()> {
+) -> TestResult {
     let found = async { while !is_expected(&handle.next().await) {} };
     let waited = tokio::time::timeout(CALL_TIMEOUT, found).await;
-    waited.map_err(|_| format!("timed out waiting for {description}: {handle:?}"))
+    waited.map_err(|_| failure!("timed out waiting for {description}: {handle:?}"))
 }
 
-async fn wait_for_value(handle: &mut Handle<proto::KvSecret>, value: &str) -> Outcome<()> {
+async fn wait_for_value(handle: &mut Handle<proto::KvSecret>, value: &str) -> TestResult {
     wait_for(handle, value, |next| {
         next.as_ref()
             .is_ok_and(|secret| secret.data["key"] == value)
@@ -68,7 +63,7 @@ async fn wait_for_value(handle: &mut Handle<proto::KvSecret>, value: &str) -> Ou
     .await
 }
 
-async fn wait_for_error<T>(handle: &mut Handle<T>, code: Code) -> Outcome<()> {
+async fn wait_for_error<T>(handle: &mut Handle<T>, code: Code) -> TestResult {
     wait_for(handle, code.description(), |next| {
         next.as_ref().is_err_and(|error| error.code() == code)
     })
@@ -80,21 +75,24 @@ async fn wait_for_replacement(
     fixture: &Fixture,
     handle: &Handle<DatabaseCredential>,
     old: &DatabaseCredential,
-) -> Outcome<Arc<DatabaseCredential>> {
-    wait_until("the credential is replaced", CALL_TIMEOUT, async || {
-        let new = handle.current().map_err(text)?;
-        let works = *new != *old
-            && fixture
-                .database
-                .can_log_in(&new.username, new.password.expose());
-        ensure(works, || format!("{new:?}")).map(|()| new)
-    })
-    .await
+) -> TestResult<Arc<DatabaseCredential>> {
+    Ok(
+        wait_until("the credential is replaced", CALL_TIMEOUT, async || {
+            let new = handle.current()?;
+            let works = *new != *old
+                && fixture
+                    .database
+                    .can_log_in(&new.username, new.password.expose());
+            ensure!(works, "{new:?}");
+            Ok(new)
+        })
+        .await?,
+    )
 }
 
-async fn next_events(watch: &mut KvWatch) -> Outcome<Vec<proto::KvEvent>> {
+async fn next_events(watch: &mut KvWatch) -> TestResult<Vec<proto::KvEvent>> {
     loop {
-        let events = watch.next().await.map_err(text)?.events;
+        let events = watch.next().await?.events;
         if !events.is_empty() {
             return Ok(events);
         }
@@ -109,7 +107,7 @@ fn watch_request(path: &str) -> proto::KvServiceWatchRequest {
     }
 }
 
-async fn kv_and_transit_calls(fixture: &Fixture) -> Outcome<()> {
+async fn kv_and_transit_calls(fixture: &Fixture) -> TestResult {
     let root = &fixture.root;
     assert_eq!(put(fixture, "calls", "canary").await?, 1);
     let patch = |cas| proto::PatchSecretRequest {
@@ -118,21 +116,21 @@ async fn kv_and_transit_calls(fixture: &Fixture) -> Outcome<()> {
         cas: Some(cas),
         ..Default::default()
     };
-    assert_eq!(root.patch_secret(patch(1)).await.map_err(text)?.version, 2);
+    assert_eq!(root.patch_secret(patch(1)).await?.version, 2);
     let stale = root.patch_secret(patch(1)).await.unwrap_err();
     assert_eq!(stale.reason(), Some("CAS_MISMATCH"));
-    let secret = root.get_secret("secret", "calls").await.map_err(text)?;
+    let secret = root.get_secret("secret", "calls").await?;
     assert_eq!(
         (&*secret.data["key"], &*secret.data["port"]),
         ("canary", "5432")
     );
     assert!(!format!("{secret:?}").contains("canary"));
     let first = root.get_secret_version("secret", "calls", 1).await;
-    assert_eq!(first.map_err(text)?.data.len(), 1);
+    assert_eq!(first?.data.len(), 1);
     let listed = root
         .list_secrets(proto::ListSecretsRequest::default())
         .await;
-    assert_eq!(listed.map_err(text)?.keys, ["calls"]);
+    assert_eq!(listed?.keys, ["calls"]);
 
     fixture.write("transit/keys/orders", json!({})).await?;
     let encrypt = proto::EncryptRequest {
@@ -142,17 +140,14 @@ async fn kv_and_transit_calls(fixture: &Fixture) -> Outcome<()> {
     };
     let decrypt = proto::DecryptRequest {
         key: "orders".to_owned(),
-        ciphertext: root.encrypt(encrypt).await.map_err(text)?.ciphertext,
+        ciphertext: root.encrypt(encrypt).await?.ciphertext,
         ..Default::default()
     };
-    assert_eq!(
-        root.decrypt(decrypt).await.map_err(text)?.plaintext,
-        [0, 255]
-    );
+    assert_eq!(root.decrypt(decrypt).await?.plaintext, [0, 255]);
     Ok(())
 }
 
-async fn bad_logins_fail_at_once(fixture: &Fixture) -> Outcome<()> {
+async fn bad_logins_fail_at_once(fixture: &Fixture) -> TestResult {
     fixture.write_approle("limited", 60, 60).await?;
     fixture
         .write("auth/approle/role/limited", json!({"token_num_uses": 5}))
@@ -172,38 +167,38 @@ async fn bad_logins_fail_at_once(fixture: &Fixture) -> Outcome<()> {
         ),
     ] {
         let error = fixture.root.session(method).await.unwrap_err().to_string();
-        ensure(error.contains(expected), || {
-            format!("no {expected:?} in {error}")
-        })?;
+        ensure!(error.contains(expected), "no {expected:?} in {error}");
     }
     Ok(())
 }
 
-async fn unusable_token_fails_the_login(fixture: &Fixture) -> Outcome<()> {
+async fn unusable_token_fails_the_login(fixture: &Fixture) -> TestResult {
     fixture.write_approle("bound", 3600, 3600).await?;
     let cidrs = json!({"token_bound_cidrs": "192.0.2.0/24"});
     fixture.write("auth/approle/role/bound", cidrs).await?;
     // The login succeeds if a stall delays the first use of its token.
     wait_until("the login fails", CALL_TIMEOUT, async || {
-        let error = log_in(fixture, "bound").await.err().unwrap_or_default();
-        ensure(error.contains("token_bound_cidrs"), || error.clone())
+        let error = log_in(fixture, "bound")
+            .await
+            .err()
+            .ok_or("the login succeeded")?
+            .message;
+        ensure!(error.contains("token_bound_cidrs"), "{error}");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
-async fn secret_handle_follows_changes(fixture: &Fixture) -> Outcome<()> {
+async fn secret_handle_follows_changes(fixture: &Fixture) -> TestResult {
     let session = log_in(fixture, "app").await?;
     let missing = session.track_secret("secret", "tracked").await.unwrap_err();
     assert_eq!(missing.code(), Code::NotFound);
     put(fixture, "tracked", "one").await?;
-    let mut secret = session
-        .track_secret("secret", "tracked")
-        .await
-        .map_err(text)?;
+    let mut secret = session.track_secret("secret", "tracked").await?;
     let report = session
         .track_static_credential("database", "report")
-        .await
-        .map_err(text)?;
+        .await?;
     // The handles keep the session running.
     drop(session);
     wait_for_value(&mut secret, "one").await?;
@@ -213,12 +208,12 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> Outcome<()> {
         path: "tracked".to_owned(),
         ..Default::default()
     };
-    fixture.root.delete_secret(delete).await.map_err(text)?;
+    fixture.root.delete_secret(delete).await?;
     wait_for_error(&mut secret, Code::NotFound).await?;
     put(fixture, "tracked", "three").await?;
     wait_for_value(&mut secret, "three").await?;
 
-    let before = report.current().map_err(text)?;
+    let before = report.current()?;
     fixture
         .write("database/rotate-role/report", json!({}))
         .await?;
@@ -228,53 +223,52 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> Outcome<()> {
 }
 
 /// The TTLs are one hour, so only the session's watch can find these revocations.
-async fn revocations_cause_replacements(fixture: &Fixture) -> Outcome<()> {
+async fn revocations_cause_replacements(fixture: &Fixture) -> TestResult {
     let session = log_in(fixture, "app").await?;
     let client = session.client();
     let mut watch = client.kv_watch(watch_request("relogin"));
-    assert!(watch.next().await.map_err(text)?.state_complete);
+    assert!(watch.next().await?.state_complete);
     let handle = session
         .maintain_database_credential("database", "orders")
-        .await
-        .map_err(text)?;
-    let first = handle.current().map_err(text)?;
+        .await?;
+    let first = handle.current()?;
     assert!(!format!("{first:?} {handle:?}").contains(first.password.expose()));
     let lease = first.lease_id.as_deref().ok_or("no lease")?;
-    fixture.root.revoke_lease(lease).await.map_err(text)?;
+    fixture.root.revoke_lease(lease).await?;
     let second = wait_for_replacement(fixture, &handle, &first).await?;
 
     fixture
         .root
         .revoke_accessor(&accessor(&session).await?)
-        .await
-        .map_err(text)?;
+        .await?;
     let third = wait_for_replacement(fixture, &handle, &second).await?;
     // A client and a watch from before the revocation move to the new token.
     assert_eq!(put(fixture, "relogin", "after").await?, 1);
-    client.get_secret("secret", "relogin").await.map_err(text)?;
+    client.get_secret("secret", "relogin").await?;
     assert_eq!(next_events(&mut watch).await?[0].version, 1);
 
-    session.logout().await.map_err(text)?;
+    session.logout().await?;
     assert!(handle.current().is_err());
     wait_until("the logout revokes the user", CALL_TIMEOUT, async || {
-        ensure(!fixture.database.users()?.contains(&third.username), || {
-            third.username.clone()
-        })
+        ensure!(
+            !fixture.database.users()?.contains(&third.username),
+            "{}",
+            third.username
+        );
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
-async fn aws_handle_holds_temporary_credentials(fixture: &Fixture) -> Outcome<()> {
+async fn aws_handle_holds_temporary_credentials(fixture: &Fixture) -> TestResult {
     let session = log_in(fixture, "app").await?;
     let request = proto::IssueAwsCredentialRequest {
         role: "web".to_owned(),
         ..Default::default()
     };
-    let handle = session
-        .maintain_aws_credential(request)
-        .await
-        .map_err(text)?;
-    let keys = handle.current().map_err(text)?;
+    let handle = session.maintain_aws_credential(request).await?;
+    let keys = handle.current()?;
     assert!(keys.session_token.is_some() && handle.expires_at().is_some());
     assert!(!format!("{keys:?}").contains(keys.secret_key.expose()));
     Ok(())
@@ -282,7 +276,7 @@ async fn aws_handle_holds_temporary_credentials(fixture: &Fixture) -> Outcome<()
 
 /// A stall may outlast these TTLs, so this checks only that replacements happen. `services` checks
 /// that they happen in time.
-async fn max_ttls_cause_replacements(fixture: &Fixture) -> Outcome<()> {
+async fn max_ttls_cause_replacements(fixture: &Fixture) -> TestResult {
     fixture.write_approle("short", 4, 6).await?;
     fixture.write_database_role("short", 4, 6).await?;
     let check = async |approle: &str, database_role: &str| {
@@ -299,65 +293,42 @@ async fn max_ttls_cause_replacements(fixture: &Fixture) -> Outcome<()> {
     tokio::try_join!(check("app", "short"), check("short", "orders")).map(drop)
 }
 
-async fn secret_is_polled_when_no_stream_is_available(fixture: &Fixture) -> Outcome<()> {
+async fn secret_is_polled_when_no_stream_is_available(fixture: &Fixture) -> TestResult {
     put(fixture, "polled", "one").await?;
     // The handle must not wait for a stream until the deadline.
     let patient = fixture.root.with_deadline(CALL_TIMEOUT * 10);
-    let session = patient.session(approle("app")).await.map_err(text)?;
+    let session = patient.session(approle("app")).await?;
     let client = session.client().with_deadline(Duration::from_secs(1));
     let mut streams = Vec::new();
     loop {
         let mut watch = client.kv_watch(watch_request("polled"));
         match watch.next().await {
             Err(error) if error.reason() == Some("TOO_MANY_STREAMS") => break,
-            Err(error) if !error.is_transient() => return Err(text(error)),
+            Err(error) if !error.is_transient() => bail!("{error}"),
             _ => streams.push(watch),
         }
     }
-    let mut secret = session
-        .track_secret("secret", "polled")
-        .await
-        .map_err(text)?;
+    let mut secret = session.track_secret("secret", "polled").await?;
     put(fixture, "polled", "two").await?;
     wait_for_value(&mut secret, "two").await
 }
 
-async fn withdrawn_access_is_reported(fixture: &Fixture) -> Outcome<()> {
+async fn withdrawn_access_is_reported(fixture: &Fixture) -> TestResult {
     let session = log_in(fixture, "app").await?;
-    let mut secret = session
-        .track_secret("secret", "tracked")
-        .await
-        .map_err(text)?;
+    let mut secret = session.track_secret("secret", "tracked").await?;
     let mut database = session
         .maintain_database_credential("database", "orders")
-        .await
-        .map_err(text)?;
+        .await?;
     let without_kv = APP_POLICY.replace("secret/", "other/");
-    fixture
-        .root
-        .write_policy("app", &without_kv)
-        .await
-        .map_err(text)?;
+    fixture.root.write_policy("app", &without_kv).await?;
     wait_for_error(&mut secret, Code::PermissionDenied).await?;
-    fixture
-        .root
-        .write_policy("app", APP_POLICY)
-        .await
-        .map_err(text)?;
+    fixture.root.write_policy("app", APP_POLICY).await?;
     wait_for_value(&mut secret, "three").await?;
 
     // Without its role, the session cannot log in again.
     let accessor = accessor(&session).await?;
-    fixture
-        .root
-        .delete("auth/approle/role/app")
-        .await
-        .map_err(text)?;
-    fixture
-        .root
-        .revoke_accessor(&accessor)
-        .await
-        .map_err(text)?;
+    fixture.root.delete("auth/approle/role/app").await?;
+    fixture.root.revoke_accessor(&accessor).await?;
     wait_for_error(&mut secret, Code::InvalidArgument).await?;
     wait_for(&mut database, "the expiry", |next| {
         next.as_ref()

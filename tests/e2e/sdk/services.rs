@@ -11,7 +11,7 @@ use tenure_tests::server_cluster::wait_until;
 use tokio::time::{sleep, sleep_until};
 
 use super::*;
-use crate::{ensure, run};
+use crate::{TestResult, run};
 
 /// The TTL and the max TTL, in seconds. A credential reaches its max TTL at its first renewal,
 /// after about 13 s, and a token at its second, after about 38 s.
@@ -26,9 +26,9 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(50);
 type Queries = Vec<String>;
 
 #[test]
-#[ignore = "takes 80 s, and needs the installed Python SDK: run `make test-clients`"]
+#[ignore = "takes 80 s, and needs the installed Python SDK: run `make suite S=clients`"]
 fn no_query_fails_across_leader_kills_and_max_ttls() {
-    run("sdk::services", async |scenario| {
+    run(async |scenario| {
         let python = std::env::var_os("TENURE_TEST_SDK_PYTHON");
         let python =
             python.ok_or("TENURE_TEST_SDK_PYTHON is not set: run tests/clients/sdk/run")?;
@@ -51,14 +51,17 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
                 "TENURE_ADDR",
                 client.addresses().collect::<Vec<_>>().join(","),
             );
-        let mut service = Process::spawn(command, &scenario.logs(), "service").map_err(text)?;
+        let mut service = Process::spawn(command, &scenario.logs(), "service")?;
         wait_until("the Python service queries", CALL_TIMEOUT, async || {
-            ensure(!python_queries(&service)?.is_empty(), || {
+            ensure!(
+                !python_queries(&service)?.is_empty(),
+                "{}",
                 service.log_tail(30)
-            })
+            );
+            Ok(())
         })
         .await?;
-        let session = client.session(approle("rust")).await.map_err(text)?;
+        let session = client.session(approle("rust")).await?;
 
         let (database, is_done) = (fixture.database.address, AtomicBool::new(false));
         let faults = async {
@@ -78,9 +81,11 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
         };
         let (rust_queries, ()) =
             tokio::try_join!(rust_service(&session, database, &is_done), faults)?;
-        ensure(service.exited().is_none(), || {
-            format!("the Python service failed:\n{}", service.log_tail(30))
-        })?;
+        ensure!(
+            service.exited().is_none(),
+            "the Python service failed:\n{}",
+            service.log_tail(30)
+        );
         service.kill();
 
         let remaining = fixture.database.users()?;
@@ -95,16 +100,17 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
             let exists = |user: Option<&String>| user.is_some_and(|user| remaining.contains(user));
             let is_current = !exists(queries.first()) && exists(queries.last());
             // Too many users would mean that credentials are replaced instead of renewed.
-            ensure(is_current && (3..=9).contains(&users.len()), || {
-                format!("{report}; {remaining:?} remain")
-            })?;
+            ensure!(
+                is_current && (3..=9).contains(&users.len()),
+                "{report}; {remaining:?} remain"
+            );
         }
         Ok(())
     });
 }
 
-fn python_queries(service: &Process) -> Outcome<Queries> {
-    let printed = std::fs::read_to_string(service.stdout()).map_err(text)?;
+fn python_queries(service: &Process) -> TestResult<Queries> {
+    let printed = std::fs::read_to_string(service.stdout())?;
     Ok(printed.lines().map(str::to_owned).collect())
 }
 
@@ -114,18 +120,17 @@ async fn rust_service(
     session: &Session,
     database: std::net::SocketAddr,
     is_done: &AtomicBool,
-) -> Outcome<Queries> {
+) -> TestResult<Queries> {
     let handle = session
         .maintain_database_credential("database", "orders")
-        .await
-        .map_err(text)?;
-    let mut credential = handle.current().map_err(text)?;
+        .await?;
+    let mut credential = handle.current()?;
     let mut connection = connect(database, &credential).await?;
     let mut queries = Queries::new();
     while !is_done.load(Ordering::Relaxed) {
         // The connection is used once more after a replacement, as a request in flight would.
         queries.push(query(&connection).await?);
-        let current = handle.current().map_err(text)?;
+        let current = handle.current()?;
         if current != credential {
             connection = connect(database, &current).await?;
             credential = current;
@@ -140,7 +145,7 @@ async fn rust_service(
 async fn connect(
     database: std::net::SocketAddr,
     credential: &DatabaseCredential,
-) -> Outcome<tokio_postgres::Client> {
+) -> TestResult<tokio_postgres::Client> {
     let mut config = tokio_postgres::Config::new();
     config
         .hostaddr(database.ip())
@@ -154,7 +159,7 @@ async fn connect(
     Ok(client)
 }
 
-async fn query(connection: &tokio_postgres::Client) -> Outcome<String> {
+async fn query(connection: &tokio_postgres::Client) -> TestResult<String> {
     let row = connection.query_one("SELECT current_user::text, count(*) FROM orders", &[]);
     let row = row
         .await

@@ -5,21 +5,20 @@ use std::time::Duration;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
 use tenure_client::{Client, Code, Error, Secret};
-use tenure_tests::server_cluster::{
-    Keys, Outcome, ServerCluster, ServerOptions, Traffic, wait_until,
-};
+use tenure_tests::server_cluster::{Keys, ServerCluster, ServerOptions, Traffic, wait_until};
 
 use crate::http_client::Http;
 use crate::{
-    ALL_NODES, create_token, ensure, other_nodes_of, run, start, text, three_nodes, token_request,
+    ALL_NODES, TestResult, create_token, other_nodes_of, run, start, three_nodes, token_request,
 };
 
 /// The timeout for operations on a cluster under load.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(40);
 
-fn ensure_code<T>(label: &str, result: Result<T, Error>, expected: Code) -> Outcome<()> {
+fn ensure_code<T>(label: &str, result: Result<T, Error>, expected: Code) -> TestResult {
     let code = result.err().map(|error| error.code());
-    ensure(code == Some(expected), || format!("{label}: {code:?}"))
+    ensure!(code == Some(expected), "{label}: {code:?}");
+    Ok(())
 }
 
 fn rekey_request(shares: u32, threshold: u32, require_verification: bool) -> StartRekeyRequest {
@@ -32,19 +31,16 @@ fn rekey_request(shares: u32, threshold: u32, require_verification: bool) -> Sta
 }
 
 /// Rekeys the cluster and returns the new keys.
-pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) -> Outcome<Keys> {
+pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) -> TestResult<Keys> {
     let root = RekeyTarget::Root;
     let started = client
         .start_rekey(rekey_request(shares, threshold, false))
         .await;
-    let nonce = started.map_err(text)?.nonce;
+    let nonce = started?.nonce;
     for share in keys.quorum() {
-        let result = client.update_rekey(root, &nonce, share).await;
-        let result = result.map_err(text)?;
+        let result = client.update_rekey(root, &nonce, share).await?;
         if result.complete {
-            ensure(!result.in_doubt, || {
-                "the outcome of the rekey is unknown".into()
-            })?;
+            ensure!(!result.in_doubt, "the outcome of the rekey is unknown");
             return Ok(Keys {
                 shares: result.shares,
                 threshold: threshold as usize,
@@ -52,11 +48,11 @@ pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) ->
             });
         }
     }
-    Err("a quorum of shares did not complete the rekey".into())
+    Err(failure!("a quorum of shares did not complete the rekey"))
 }
 
-async fn key_term(client: &Client) -> Outcome<u32> {
-    Ok(client.key_status().await.map_err(text)?.term)
+async fn key_term(client: &Client) -> TestResult<u32> {
+    Ok(client.key_status().await?.term)
 }
 
 /// The barrier key is rotated under load. One standby is paused through two rotations and a rekey,
@@ -66,58 +62,51 @@ async fn key_term(client: &Client) -> Outcome<u32> {
 /// Fails if a standby keeps its old keys when it applies a key change.
 #[test]
 fn standbys_follow_rotations_and_rekeys() {
-    run(
-        "keys::standbys_follow_rotations_and_rekeys",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let traffic = Traffic::start(&cluster, &ALL_NODES, 4)?;
-            traffic.wait_acked(50).await?;
-            let active = cluster.wait_active().await?;
-            let [paused, killed] = other_nodes_of(active);
-            let client = cluster.client_for_nodes(&[active, killed])?;
-            let (before, _) = create_token(&client, token_request("before")).await?;
-            client.rotate().await.map_err(text)?;
-            traffic.wait_acked(50).await?;
-            for index in ALL_NODES {
-                cluster.node(index)?.ensure_accepts(&before).await?;
-            }
-            ensure(key_term(&client).await? == 2, || "not term 2".into())?;
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let traffic = Traffic::start(&cluster, &ALL_NODES, 4)?;
+        traffic.wait_acked(50).await?;
+        let active = cluster.wait_active().await?;
+        let [paused, killed] = other_nodes_of(active);
+        let client = cluster.client_for_nodes(&[active, killed])?;
+        let (before, _) = create_token(&client, token_request("before")).await?;
+        client.rotate().await?;
+        traffic.wait_acked(50).await?;
+        for index in ALL_NODES {
+            cluster.node(index)?.ensure_accepts(&before).await?;
+        }
+        ensure!(key_term(&client).await? == 2, "not term 2");
 
-            cluster.node_mut(paused)?.process()?.pause();
-            client.rotate().await.map_err(text)?;
-            client.rotate().await.map_err(text)?;
-            let old = cluster.keys()?.clone();
-            let new = rekey(&client, &old, 4, 2).await?;
-            cluster.keys = Some(new.clone());
-            let (after_rekey, _) = create_token(&client, token_request("since")).await?;
-            cluster.node_mut(paused)?.process()?.resume();
-            cluster.node(paused)?.ensure_accepts(&after_rekey).await?;
-            cluster.node(paused)?.ensure_accepts(&before).await?;
-            scenario.log("the paused node followed the key changes");
+        cluster.node_mut(paused)?.process()?.pause();
+        client.rotate().await?;
+        client.rotate().await?;
+        let old = cluster.keys()?.clone();
+        let new = rekey(&client, &old, 4, 2).await?;
+        cluster.keys = Some(new.clone());
+        let (after_rekey, _) = create_token(&client, token_request("since")).await?;
+        cluster.node_mut(paused)?.process()?.resume();
+        cluster.node(paused)?.ensure_accepts(&after_rekey).await?;
+        cluster.node(paused)?.ensure_accepts(&before).await?;
+        scenario.log("the paused node followed the key changes");
 
-            cluster.node_mut(killed)?.kill();
-            let client = cluster.client_for_nodes(&[active, paused])?;
-            client.rotate().await.map_err(text)?;
-            let (last, _) = create_token(&client, token_request("last")).await?;
-            cluster.restart(killed).await?;
-            check_old_shares_are_rejected(&cluster, killed, &old).await?;
-            cluster.node(killed)?.unseal(new.quorum()).await?;
-            for index in ALL_NODES {
-                for token in [&before, &after_rekey, &last] {
-                    cluster.node(index)?.ensure_accepts(token).await?;
-                }
-                let status = cluster.node(index)?.status().await.map_err(text)?;
-                ensure((status.shares, status.threshold) == (4, 2), || {
-                    format!("{status:?}")
-                })?;
+        cluster.node_mut(killed)?.kill();
+        let client = cluster.client_for_nodes(&[active, paused])?;
+        client.rotate().await?;
+        let (last, _) = create_token(&client, token_request("last")).await?;
+        cluster.restart(killed).await?;
+        check_old_shares_are_rejected(&cluster, killed, &old).await?;
+        cluster.node(killed)?.unseal(new.quorum()).await?;
+        for index in ALL_NODES {
+            for token in [&before, &after_rekey, &last] {
+                cluster.node(index)?.ensure_accepts(token).await?;
             }
-            ensure(key_term(&cluster.client()?).await? == 5, || {
-                "not term 5".into()
-            })?;
-            let ledger = traffic.finish().await?;
-            ledger.verify(&cluster, &ALL_NODES).await
-        },
-    );
+            let status = cluster.node(index)?.status().await?;
+            ensure!((status.shares, status.threshold) == (4, 2), "{status:?}");
+        }
+        ensure!(key_term(&cluster.client()?).await? == 5, "not term 5");
+        let ledger = traffic.finish().await?;
+        Ok(ledger.verify(&cluster, &ALL_NODES).await?)
+    });
 }
 
 /// Checks that a quorum of old shares does not unseal the node.
@@ -125,11 +114,10 @@ async fn check_old_shares_are_rejected(
     cluster: &ServerCluster,
     index: usize,
     old: &Keys,
-) -> Outcome<()> {
+) -> TestResult {
     let error = submit_invalid_shares(cluster, index, old.quorum()).await?;
-    ensure(error == Some(Code::InvalidArgument), || {
-        format!("{error:?}")
-    })
+    ensure!(error == Some(Code::InvalidArgument), "{error:?}");
+    Ok(())
 }
 
 /// Submits shares that must not unseal the node. Returns the last error code, if any.
@@ -137,16 +125,16 @@ async fn submit_invalid_shares(
     cluster: &ServerCluster,
     index: usize,
     shares: &[Vec<u8>],
-) -> Outcome<Option<Code>> {
+) -> TestResult<Option<Code>> {
     let client = cluster.node(index)?.client();
     let mut last = None;
     for share in shares {
         match client.unseal(share).await {
-            Ok(status) => ensure(status.sealed, || "old shares unsealed a node".into())?,
+            Ok(status) => ensure!(status.sealed, "old shares unsealed a node"),
             Err(error) => last = Some(error.code()),
         }
     }
-    client.reset_unseal().await.map_err(text)?;
+    client.reset_unseal().await?;
     Ok(last)
 }
 
@@ -154,13 +142,13 @@ async fn submit_invalid_shares(
 /// joins with the new shares.
 #[test]
 fn only_new_shares_unseal_after_a_restart() {
-    run("keys::only_new_shares_unseal_after", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let client = cluster.client()?;
         let (token, _) = create_token(&client, token_request("kept")).await?;
         let old = cluster.keys()?.clone();
         let new = rekey(&client, &old, 5, 3).await?;
-        client.rotate().await.map_err(text)?;
+        client.rotate().await?;
         cluster.keys = Some(new.clone());
         for node in &mut cluster.nodes {
             node.kill();
@@ -184,7 +172,8 @@ fn only_new_shares_unseal_after_a_restart() {
         scenario.log("the new shares unsealed every node");
         let fourth = cluster.add_node().await?;
         cluster.unseal(fourth).await?;
-        cluster.node(fourth)?.ensure_accepts(&token).await
+        cluster.node(fourth)?.ensure_accepts(&token).await?;
+        Ok(())
     });
 }
 
@@ -193,16 +182,13 @@ fn only_new_shares_unseal_after_a_restart() {
 /// with the same share, but not with the nonce alone.
 #[test]
 fn rekey_survives_an_immediate_crash() {
-    run("keys::rekey_survives_an_immediate", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         for round in 0..3 {
             let client = cluster.client()?;
             let old = cluster.keys()?.clone();
             let target = RekeyTarget::Root;
-            let started = client
-                .start_rekey(rekey_request(5, 3, false))
-                .await
-                .map_err(text)?;
+            let started = client.start_rekey(rekey_request(5, 3, false)).await?;
             let mut last_update = None;
             for share in old.quorum() {
                 last_update = client
@@ -215,13 +201,13 @@ fn rekey_survives_an_immediate_crash() {
                 .ok_or("the rekey did not complete")?;
             if round == 0 {
                 let [first, .., last] = old.quorum() else {
-                    return Err("no quorum".into());
+                    bail!("no quorum");
                 };
-                let again = client.update_rekey(target, &started.nonce, last).await;
-                let again = again.map_err(text)?;
-                ensure(again.shares == last_update.shares, || {
-                    "the repeated call returned different shares".into()
-                })?;
+                let again = client.update_rekey(target, &started.nonce, last).await?;
+                ensure!(
+                    again.shares == last_update.shares,
+                    "the repeated call returned different shares"
+                );
                 let other = client.update_rekey(target, &started.nonce, first).await;
                 ensure_code("another share", other, Code::FailedPrecondition)?;
             }
@@ -243,7 +229,7 @@ fn rekey_survives_an_immediate_crash() {
 /// shares do not count, and verification can be restarted.
 #[test]
 fn new_shares_take_effect_once_verified() {
-    run("keys::new_shares_take_effect_once", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         let client = cluster.client()?;
         let target = RekeyTarget::Root;
@@ -254,10 +240,7 @@ fn new_shares_take_effect_once_verified() {
                 .await;
             ensure_code("an impossible split", started, Code::InvalidArgument)?;
         }
-        let started = client
-            .start_rekey(rekey_request(3, 2, true))
-            .await
-            .map_err(text)?;
+        let started = client.start_rekey(rekey_request(3, 2, true)).await?;
         let again = client.start_rekey(rekey_request(3, 2, true)).await;
         ensure_code("a second concurrent rekey", again, Code::FailedPrecondition)?;
         let wrong = client.update_rekey(target, "00", &old.shares[0]).await;
@@ -265,39 +248,30 @@ fn new_shares_take_effect_once_verified() {
         let mut bad = old.shares[0].clone();
         bad[3] ^= 1;
         let submitted = client.update_rekey(target, &started.nonce, &old.shares[1]);
-        ensure(!submitted.await.map_err(text)?.complete, || {
-            "one share completed the rekey".into()
-        })?;
+        ensure!(!submitted.await?.complete, "one share completed the rekey");
         let wrong = client.update_rekey(target, &started.nonce, &bad).await;
         ensure_code("a wrong share", wrong, Code::InvalidArgument)?;
-        let status = client.rekey_status(target).await.map_err(text)?;
-        ensure(status.started && status.progress == 1, || {
-            format!("{status:?}")
-        })?;
+        let status = client.rekey_status(target).await?;
+        ensure!(status.started && status.progress == 1, "{status:?}");
         let mut new = None;
         for share in old.quorum() {
             let submitted = client.update_rekey(target, &started.nonce, share).await;
-            new = Some(submitted.map_err(text)?);
+            new = Some(submitted?);
         }
         let new = new
             .filter(|response| response.complete)
             .ok_or("not complete")?;
-        ensure(new.shares.len() == 3, || "not three shares".into())?;
+        ensure!(new.shares.len() == 3, "not three shares");
 
-        let verification = client.rekey_verification(target).await.map_err(text)?;
+        let verification = client.rekey_verification(target).await?;
         let verify =
             async |nonce: &str, share: &[u8]| client.verify_rekey(target, nonce, share).await;
-        verify(&verification.nonce, &new.shares[0])
-            .await
-            .map_err(text)?;
-        let reset = client
-            .reset_rekey_verification(target, "")
-            .await
-            .map_err(text)?;
-        ensure(
+        verify(&verification.nonce, &new.shares[0]).await?;
+        let reset = client.reset_rekey_verification(target, "").await?;
+        ensure!(
             reset.progress == 0 && reset.nonce != verification.nonce,
-            || format!("{reset:?}"),
-        )?;
+            "{reset:?}"
+        );
         let stale = verify(&verification.nonce, &new.shares[1]).await;
         ensure_code("the previous nonce", stale, Code::InvalidArgument)?;
         let wrong = verify(&reset.nonce, &old.shares[0]).await;
@@ -306,8 +280,8 @@ fn new_shares_take_effect_once_verified() {
             wrong,
             Code::InvalidArgument,
         )?;
-        let one = verify(&reset.nonce, &new.shares[1]).await.map_err(text)?;
-        ensure(!one.complete, || "one share completed verification".into())?;
+        let one = verify(&reset.nonce, &new.shares[1]).await?;
+        ensure!(!one.complete, "one share completed verification");
 
         // The new shares are not in effect yet.
         cluster.node_mut(0)?.kill();
@@ -323,10 +297,7 @@ fn new_shares_take_effect_once_verified() {
             Code::FailedPrecondition,
         )?;
 
-        let started = client
-            .start_rekey(rekey_request(3, 2, true))
-            .await
-            .map_err(text)?;
+        let started = client.start_rekey(rekey_request(3, 2, true)).await?;
         let mut new = None;
         for share in old.quorum() {
             new = client
@@ -337,8 +308,7 @@ fn new_shares_take_effect_once_verified() {
         let new = new.ok_or("not complete")?;
         let verification = new.status.ok_or("no status")?.verification_nonce;
         for share in &new.shares[1..] {
-            let submitted = client.verify_rekey(target, &verification, share).await;
-            submitted.map_err(text)?;
+            client.verify_rekey(target, &verification, share).await?;
         }
         cluster.node_mut(0)?.kill();
         cluster.restart(0).await?;
@@ -348,29 +318,29 @@ fn new_shares_take_effect_once_verified() {
             threshold: 2,
             root: old.root,
         };
-        cluster.node(0)?.unseal(verified.quorum()).await
+        Ok(cluster.node(0)?.unseal(verified.quorum()).await?)
     });
 }
 
 /// Decodes a root token with its one-time password.
-fn decode_root_token(encoded: &str, otp: &str) -> Outcome<Secret> {
-    let bytes = STANDARD_NO_PAD.decode(encoded).map_err(text)?;
+fn decode_root_token(encoded: &str, otp: &str) -> TestResult<Secret> {
+    let bytes = STANDARD_NO_PAD.decode(encoded)?;
     let token = bytes.iter().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();
-    Ok(Secret::new(String::from_utf8(token).map_err(text)?))
+    Ok(Secret::new(String::from_utf8(token)?))
 }
 
 /// A quorum generates a root token through a standby. An attempt is lost when the active node is
 /// killed, and a new one works on the next active node.
 #[test]
 fn root_token_is_generated_through_a_standby() {
-    run("keys::root_token_is_generated_through", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let standby = cluster.standby().await?;
         let keys = cluster.keys()?.clone();
         let client = cluster.root_at(standby)?;
         let short = client.start_generate_root("short").await;
         ensure_code("a short one-time password", short, Code::InvalidArgument)?;
-        let started = client.start_generate_root("").await.map_err(text)?;
+        let started = client.start_generate_root("").await?;
         let status = started.status.ok_or("no status")?;
         let again = client.start_generate_root("").await;
         ensure_code(
@@ -378,14 +348,14 @@ fn root_token_is_generated_through_a_standby() {
             again,
             Code::FailedPrecondition,
         )?;
-        let actual = client.generate_root_status().await.map_err(text)?;
-        ensure(actual.nonce == status.nonce && actual.required == 3, || {
-            format!("{actual:?}")
-        })?;
+        let actual = client.generate_root_status().await?;
+        ensure!(
+            actual.nonce == status.nonce && actual.required == 3,
+            "{actual:?}"
+        );
         client
             .update_generate_root(&status.nonce, &keys.shares[0])
-            .await
-            .map_err(text)?;
+            .await?;
 
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
@@ -413,12 +383,7 @@ fn root_token_is_generated_through_a_standby() {
         let nonce = started.status.ok_or("no status")?.nonce;
         let mut last_update = None;
         for share in keys.quorum() {
-            last_update = Some(
-                client
-                    .update_generate_root(&nonce, share)
-                    .await
-                    .map_err(text)?,
-            );
+            last_update = Some(client.update_generate_root(&nonce, share).await?);
         }
         let last_update = last_update
             .filter(|response| response.complete)
@@ -428,14 +393,14 @@ fn root_token_is_generated_through_a_standby() {
             cluster.node(index)?.ensure_accepts(&token).await?;
         }
         let root = cluster.node(next)?.client_with_token(&token);
-        let token_info = root.lookup_self().await.map_err(text)?;
-        ensure(
+        let token_info = root.lookup_self().await?;
+        ensure!(
             token_info.path == "auth/token/root"
                 && token_info.expire_time.is_none()
                 && token_info.policies == ["root"],
-            || format!("{token_info:?}"),
-        )?;
-        root.revoke_self().await.map_err(text)?;
+            "{token_info:?}"
+        );
+        root.revoke_self().await?;
         for index in other_nodes_of(active) {
             cluster.node(index)?.ensure_rejects(&token).await?;
         }
@@ -451,22 +416,19 @@ async fn check_verification_is_protected(
     root: &Client,
     keys: &Keys,
     nonce: &str,
-) -> Outcome<()> {
+) -> TestResult {
     let target = RekeyTarget::Root;
     for share in keys.quorum() {
-        let submitted = anonymous.update_rekey(target, nonce, share).await;
-        submitted.map_err(text)?;
+        anonymous.update_rekey(target, nonce, share).await?;
     }
-    let status = anonymous.rekey_status(target).await.map_err(text)?;
-    let verification = anonymous.rekey_verification(target).await.map_err(text)?;
-    ensure(
+    let status = anonymous.rekey_status(target).await?;
+    let verification = anonymous.rekey_verification(target).await?;
+    ensure!(
         status.started && verification.started && verification.shares == 1,
-        || format!("{status:?} {verification:?}"),
-    )?;
+        "{status:?} {verification:?}"
+    );
     let actual = [status.nonce, status.verification_nonce, verification.nonce];
-    ensure(actual.iter().all(String::is_empty), || {
-        format!("{actual:?}")
-    })?;
+    ensure!(actual.iter().all(String::is_empty), "{actual:?}");
     ensure_code(
         "restarting another client's verification",
         anonymous.reset_rekey_verification(target, "").await,
@@ -477,71 +439,68 @@ async fn check_verification_is_protected(
         anonymous.cancel_rekey(target, "").await,
         Code::InvalidArgument,
     )?;
-    root.cancel_rekey(target, "").await.map_err(text)
+    Ok(root.cancel_rekey(target, "").await?)
 }
 
 /// The barrier key is rotated once per interval of cluster time, and all nodes follow.
 #[test]
 fn barrier_key_rotates_automatically() {
-    run(
-        "keys::barrier_key_rotates_automatically",
-        async |scenario| {
-            let options = ServerOptions {
-                adjustable_clocks: true,
-                ..ServerOptions::new(3)?.with_elections()
-            };
-            let mut cluster = start(scenario, options).await?;
-            let client = cluster.client()?;
-            let root = cluster.root();
-            let mut http = Http::connect(&cluster, 0, root.expose()).await?;
-            let path = "sys/rotate/config";
-            let response = http.request("GET", path, "").await?.must_be(200)?.json();
-            let expected = serde_json::json!(
-                {"enabled": true, "interval": 0, "max_operations": 3_865_470_566_u64}
-            );
-            ensure(response["data"] == expected, || response.to_string())?;
-            for bad in [
-                r#"{"interval":"23h"}"#,
-                r#"{"interval":"-24h"}"#,
-                r#"{"max_operations":999999}"#,
-                r#"{"max_operations":3865470567}"#,
-                r#"{"max_operations":-1}"#,
-                r#"{"enabled":"perhaps"}"#,
-            ] {
-                http.request("POST", path, bad).await?.must_be(400)?;
+    run(async |scenario| {
+        let options = ServerOptions {
+            adjustable_clocks: true,
+            ..ServerOptions::new(3)?.with_elections()
+        };
+        let mut cluster = start(scenario, options).await?;
+        let client = cluster.client()?;
+        let root = cluster.root();
+        let mut http = Http::connect(&cluster, 0, root.expose()).await?;
+        let path = "sys/rotate/config";
+        let response = http.request("GET", path, "").await?.must_be(200)?.json();
+        let expected = serde_json::json!(
+            {"enabled": true, "interval": 0, "max_operations": 3_865_470_566_u64}
+        );
+        ensure!(response["data"] == expected, "{response}");
+        for bad in [
+            r#"{"interval":"23h"}"#,
+            r#"{"interval":"-24h"}"#,
+            r#"{"max_operations":999999}"#,
+            r#"{"max_operations":3865470567}"#,
+            r#"{"max_operations":-1}"#,
+            r#"{"enabled":"perhaps"}"#,
+        ] {
+            http.request("POST", path, bad).await?.must_be(400)?;
+        }
+        http.request("POST", path, r#"{"interval":"24h"}"#)
+            .await?
+            .must_be(204)?;
+        let response = http.request("GET", path, "").await?.must_be(200)?.json();
+        ensure!(response["data"]["interval"] == "24h0m0s", "{response}");
+        for expected in [2, 3] {
+            let hours = 25 * (i64::from(expected) - 1);
+            cluster.simulate_outage(hours * 3_600_000).await?;
+            wait_until("the key is rotated", SLOW_TIMEOUT, async || {
+                let term = key_term(&client).await?;
+                ensure!(term == expected, "term {term}");
+                Ok(())
+            })
+            .await?;
+            for index in ALL_NODES {
+                cluster.node(index)?.ensure_accepts(&root).await?;
             }
-            http.request("POST", path, r#"{"interval":"24h"}"#)
-                .await?
-                .must_be(204)?;
-            let response = http.request("GET", path, "").await?.must_be(200)?.json();
-            ensure(response["data"]["interval"] == "24h0m0s", || {
-                response.to_string()
-            })?;
-            for expected in [2, 3] {
-                let hours = 25 * (i64::from(expected) - 1);
-                cluster.simulate_outage(hours * 3_600_000).await?;
-                wait_until("the key is rotated", SLOW_TIMEOUT, async || {
-                    let term = key_term(&client).await?;
-                    ensure(term == expected, || format!("term {term}"))
-                })
-                .await?;
-                for index in ALL_NODES {
-                    cluster.node(index)?.ensure_accepts(&root).await?;
-                }
-                // The next active node continues the schedule.
-                client.step_down().await.map_err(text)?;
-                cluster.wait_active().await?;
-            }
-            ensure(key_term(&client).await? == 3, || "not term 3".into())
-        },
-    );
+            // The next active node continues the schedule.
+            client.step_down().await?;
+            cluster.wait_active().await?;
+        }
+        ensure!(key_term(&client).await? == 3, "not term 3");
+        Ok(())
+    });
 }
 
 /// Rekey and generate-root need a token unless the listener allows unauthenticated access. In that
 /// case, cancelling requires an authorized token or the nonce, which other clients cannot see.
 #[test]
 fn unauthenticated_endpoints_follow_the_listener_setting() {
-    run("keys::unauthenticated_endpoints", async |scenario| {
+    run(async |scenario| {
         let default_cluster = start(scenario, ServerOptions::new(1)?).await?;
         let anonymous = default_cluster.node(0)?.client();
         ensure_code(
@@ -584,12 +543,12 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
              disable_unauthed_generate_root_endpoints = false\n"
             .to_owned();
         let dir = scenario.dir().join("open");
-        std::fs::create_dir_all(&dir).map_err(text)?;
+        std::fs::create_dir_all(&dir)?;
         let permissive_cluster = ServerCluster::start(&dir, &scenario.logs(), options).await?;
         let anonymous = permissive_cluster.node(0)?.client();
         let keys = permissive_cluster.keys()?.clone();
         ensure_code("rotate", anonymous.rotate().await, Code::Unauthenticated)?;
-        let started = anonymous.start_generate_root("").await.map_err(text)?;
+        let started = anonymous.start_generate_root("").await?;
         let nonce = started.status.ok_or("no status")?.nonce;
         // Other unauthenticated clients look the same as the initiator, so they must not learn
         // the nonce.
@@ -597,21 +556,14 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
             let wrong = anonymous.cancel_generate_root(nonce).await;
             ensure_code("cancel with another nonce", wrong, Code::InvalidArgument)?;
         }
-        let status = anonymous.generate_root_status().await.map_err(text)?;
-        ensure(status.started && status.nonce.is_empty(), || {
-            format!("{status:?}")
-        })?;
+        let status = anonymous.generate_root_status().await?;
+        ensure!(status.started && status.nonce.is_empty(), "{status:?}");
         let root = permissive_cluster.client()?;
-        let status = root.generate_root_status().await.map_err(text)?;
-        ensure(status.nonce == nonce, || format!("{status:?}"))?;
+        let status = root.generate_root_status().await?;
+        ensure!(status.nonce == nonce, "{status:?}");
         let mut last_update = None;
         for share in keys.quorum() {
-            last_update = Some(
-                anonymous
-                    .update_generate_root(&nonce, share)
-                    .await
-                    .map_err(text)?,
-            );
+            last_update = Some(anonymous.update_generate_root(&nonce, share).await?);
         }
         let encoded = last_update.ok_or("no share was submitted")?.encoded_token;
         permissive_cluster
@@ -623,24 +575,14 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
         let invalid = permissive_cluster
             .node(0)?
             .client_with_token(&Secret::new("hvs.none"));
-        let started = invalid
-            .start_rekey(rekey_request(1, 1, true))
-            .await
-            .map_err(text)?;
+        let started = invalid.start_rekey(rekey_request(1, 1, true)).await?;
         check_verification_is_protected(&anonymous, &root, &keys, &started.nonce).await?;
-        let started = invalid
-            .start_rekey(rekey_request(1, 1, false))
-            .await
-            .map_err(text)?;
+        let started = invalid.start_rekey(rekey_request(1, 1, false)).await?;
         anonymous
             .cancel_rekey(RekeyTarget::Root, &started.nonce)
-            .await
-            .map_err(text)?;
-        let status = anonymous
-            .rekey_status(RekeyTarget::Root)
-            .await
-            .map_err(text)?;
-        ensure(!status.started, || format!("{status:?}"))?;
+            .await?;
+        let status = anonymous.rekey_status(RekeyTarget::Root).await?;
+        ensure!(!status.started, "{status:?}");
         let recovery = StartRekeyRequest {
             target: RekeyTarget::Recovery.into(),
             ..rekey_request(1, 1, false)

@@ -12,11 +12,11 @@ use pgp::types::KeyDetails;
 use rand_core::OsRng;
 use serde_json::{Value, json};
 use tenure_client::Secret;
-use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{Keys, ServerCluster, ServerOptions};
 
 use crate::cli::basics::CliUser;
 use crate::http_client::Http;
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 /// A share holder with an OpenPGP key pair.
 struct Holder {
@@ -26,7 +26,7 @@ struct Holder {
 }
 
 impl Holder {
-    fn new() -> Outcome<Self> {
+    fn new() -> TestResult<Self> {
         let mut subkey = SubkeyParamsBuilder::default();
         let subkey = subkey
             .key_type(KeyType::ECDH(ECCCurve::Curve25519Legacy))
@@ -37,17 +37,17 @@ impl Holder {
             .key_type(KeyType::Ed25519Legacy)
             .can_certify(true)
             .primary_user_id("holder <holder@example.com>".into())
-            .subkeys(vec![subkey.map_err(text)?])
+            .subkeys(vec![subkey?])
             .build();
-        let pair = params.map_err(text)?.generate(OsRng).map_err(text)?;
+        let pair = params?.generate(OsRng)?;
         let public = pair.to_public_key();
         let mut binary = Vec::new();
-        public.to_writer(&mut binary).map_err(text)?;
+        public.to_writer(&mut binary)?;
         let armored = public.to_armored_bytes(ArmorOptions::default());
         Ok(Self {
             pair,
             binary,
-            armored: armored.map_err(text)?,
+            armored: armored?,
         })
     }
 
@@ -60,28 +60,28 @@ impl Holder {
     }
 
     /// Decrypts a base64-encoded message.
-    fn decrypt(&self, message: &Value) -> Outcome<Vec<u8>> {
+    fn decrypt(&self, message: &Value) -> TestResult<Vec<u8>> {
         let message = message.as_str().ok_or("no message")?;
-        let message = STANDARD.decode(message).map_err(text)?;
-        let message = Message::from_bytes(message.as_slice()).map_err(text)?;
-        let mut decrypted = message.decrypt(&"".into(), &self.pair).map_err(text)?;
-        decrypted.as_data_vec().map_err(text)
+        let message = STANDARD.decode(message)?;
+        let message = Message::from_bytes(message.as_slice())?;
+        let mut decrypted = message.decrypt(&"".into(), &self.pair)?;
+        Ok(decrypted.as_data_vec()?)
     }
 
     /// Decrypts a share.
-    fn decrypt_share(&self, message: &Value) -> Outcome<Vec<u8>> {
-        hex::decode(self.decrypt(message)?).map_err(text)
+    fn decrypt_share(&self, message: &Value) -> TestResult<Vec<u8>> {
+        Ok(hex::decode(self.decrypt(message)?)?)
     }
 
-    fn decrypt_token(&self, message: &Value) -> Outcome<Secret> {
-        let token = String::from_utf8(self.decrypt(message)?).map_err(text)?;
+    fn decrypt_token(&self, message: &Value) -> TestResult<Secret> {
+        let token = String::from_utf8(self.decrypt(message)?)?;
         Ok(Secret::new(token))
     }
 }
 
-fn decrypt_shares(holders: &[Holder], messages: &Value) -> Outcome<Vec<Vec<u8>>> {
+fn decrypt_shares(holders: &[Holder], messages: &Value) -> TestResult<Vec<Vec<u8>>> {
     let messages = messages.as_array().ok_or("no messages")?;
-    ensure(messages.len() == holders.len(), || format!("{messages:?}"))?;
+    ensure!(messages.len() == holders.len(), "{messages:?}");
     let pairs = holders.iter().zip(messages);
     pairs
         .map(|(holder, message)| holder.decrypt_share(message))
@@ -93,7 +93,7 @@ fn decrypt_shares(holders: &[Holder], messages: &Value) -> Outcome<Vec<Vec<u8>>>
 /// deleted.
 #[test]
 fn shares_and_tokens_under_pgp_keys() {
-    run("pgp::shares_and_tokens_under_pgp_keys", async |scenario| {
+    run(async |scenario| {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?).await?;
         let holders = [Holder::new()?, Holder::new()?, Holder::new()?];
@@ -106,11 +106,11 @@ fn shares_and_tokens_under_pgp_keys() {
                     .to_string()
             })
             .collect();
-        std::fs::write(&files[0], &holders[0].binary).map_err(text)?;
-        std::fs::write(&files[1], &holders[1].armored).map_err(text)?;
-        std::fs::write(&files[2], holders[2].base64()).map_err(text)?;
+        std::fs::write(&files[0], &holders[0].binary)?;
+        std::fs::write(&files[1], &holders[1].armored)?;
+        std::fs::write(&files[2], holders[2].base64())?;
         let ca = scenario.dir().join("ca.pem");
-        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
+        std::fs::write(&ca, cluster.ca.pem())?;
         let address = cluster.node(0)?.url();
         let user = |token: Option<&Secret>| CliUser {
             home: scenario.dir(),
@@ -122,12 +122,13 @@ fn shares_and_tokens_under_pgp_keys() {
         let anonymous = user(None);
         for bad in ["-pgp-keys=keybase:somebody", "-pgp-keys=/nonexistent"] {
             let code = anonymous.exit_code(&["operator", "init", bad])?;
-            ensure(code == Some(1), || format!("{bad}: {code:?}"))?;
+            ensure!(code == Some(1), "{bad}: {code:?}");
         }
         let exit_code = anonymous.exit_code(&["operator", "init", "-n", "4", &pgp_keys_flag])?;
-        ensure(exit_code == Some(2), || {
-            format!("four shares, three keys: {exit_code:?}")
-        })?;
+        ensure!(
+            exit_code == Some(2),
+            "four shares, three keys: {exit_code:?}"
+        );
         let token_key_flag = format!("-root-token-pgp-key={}", files[1]);
         let init = [
             "operator",
@@ -140,7 +141,7 @@ fn shares_and_tokens_under_pgp_keys() {
             &token_key_flag,
             "-format=json",
         ];
-        let initialized: Value = serde_json::from_str(&anonymous.run_ok(&init)?).map_err(text)?;
+        let initialized: Value = serde_json::from_str(&anonymous.run_ok(&init)?)?;
         let root = holders[1].decrypt_token(&initialized["root_token"])?;
         let keys = Keys {
             shares: decrypt_shares(&holders, &initialized["unseal_keys_b64"])?,
@@ -170,11 +171,9 @@ fn rekey(
     keys: &Keys,
     holders: &[Holder],
     pgp_keys_flag: &str,
-) -> Outcome<Keys> {
+) -> TestResult<Keys> {
     let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
-    ensure(retrieve_code == Some(2), || {
-        format!("no backup yet: {retrieve_code:?}")
-    })?;
+    ensure!(retrieve_code == Some(2), "no backup yet: {retrieve_code:?}");
     let started = [
         "operator",
         "rekey",
@@ -187,37 +186,37 @@ fn rekey(
         "-backup",
     ];
     let started = admin.run_ok(&[&started[..], &["-format=json"]].concat())?;
-    let started: Value = serde_json::from_str(&started).map_err(text)?;
+    let started: Value = serde_json::from_str(&started)?;
     let fingerprints: Vec<String> = holders.iter().map(Holder::fingerprint).collect();
-    ensure(
+    ensure!(
         started["pgp_fingerprints"] == json!(fingerprints) && started["backup"] == true,
-        || started.to_string(),
-    )?;
+        "{started}"
+    );
     let mut response = Value::Null;
     for share in keys.quorum() {
         let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
-        ensure(retrieve_code == Some(2), || {
-            format!("a backup exists before the rekey completed: {retrieve_code:?}")
-        })?;
+        ensure!(
+            retrieve_code == Some(2),
+            "a backup exists before the rekey completed: {retrieve_code:?}"
+        );
         let submitted = ["operator", "rekey", "-format=json", "-"];
         let submitted = admin.run_ok_with_input(&submitted, &hex::encode(share))?;
-        response = serde_json::from_str(&submitted).map_err(text)?;
+        response = serde_json::from_str(&submitted)?;
     }
     let new = decrypt_shares(holders, &response["keys_base64"])?;
     let backup = admin.run_ok(&["operator", "rekey", "-backup-retrieve", "-format=json"])?;
-    let backup: Value = serde_json::from_str(&backup).map_err(text)?;
-    ensure(backup["nonce"] == started["nonce"], || backup.to_string())?;
+    let backup: Value = serde_json::from_str(&backup)?;
+    ensure!(backup["nonce"] == started["nonce"], "{backup}");
     for (index, fingerprint) in fingerprints.iter().enumerate() {
         let backup = &backup["keys_base64"][fingerprint];
-        ensure(*backup == json!([response["keys_base64"][index]]), || {
-            format!("{fingerprint}: {backup}")
-        })?;
+        ensure!(
+            *backup == json!([response["keys_base64"][index]]),
+            "{fingerprint}: {backup}"
+        );
     }
     admin.run_ok(&["operator", "rekey", "-backup-delete"])?;
     let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
-    ensure(retrieve_code == Some(2), || {
-        format!("deleted: {retrieve_code:?}")
-    })?;
+    ensure!(retrieve_code == Some(2), "deleted: {retrieve_code:?}");
     Ok(Keys {
         shares: new,
         ..keys.clone()
@@ -225,7 +224,7 @@ fn rekey(
 }
 
 /// Checks invalid requests, a verified rekey and root token generation over HTTP.
-async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Outcome<()> {
+async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> TestResult {
     let mut http = Http::connect(cluster, 0, keys.root.expose()).await?;
     let valid_key = holders[0].base64();
     let rekey_body = |extra_fields: Value| {
@@ -255,7 +254,7 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         http.request("GET", path, "").await?.must_be(400)?;
     }
 
-    let armored = String::from_utf8(holders[0].armored.clone()).map_err(text)?;
+    let armored = String::from_utf8(holders[0].armored.clone())?;
     let body =
         rekey_body(json!({"pgp_keys": [armored], "backup": true, "require_verification": true}));
     let started = http
@@ -269,11 +268,11 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         let submitted = http.request("PUT", "sys/rekey/update", &body).await?;
         response = submitted.must_be(200)?.json();
     }
-    ensure(
+    ensure!(
         response["pgp_fingerprints"] == json!([holders[0].fingerprint()])
             && response["backup"] == true,
-        || response.to_string(),
-    )?;
+        "{response}"
+    );
     // The new shares are not verified yet, so there is no backup.
     http.request("GET", "sys/rekey/backup", "")
         .await?
@@ -283,20 +282,21 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
     let verified = http
         .request("PUT", "sys/rekey/verify", &body.to_string())
         .await?;
-    ensure(verified.must_be(200)?.json()["complete"] == true, || {
-        "verification did not complete".into()
-    })?;
+    ensure!(
+        verified.must_be(200)?.json()["complete"] == true,
+        "verification did not complete"
+    );
     let backup = http
         .request("GET", "sys/rotate/root/backup", "")
         .await?
         .must_be(200)?
         .json();
     let fingerprint = holders[0].fingerprint();
-    ensure(
+    ensure!(
         backup["data"]["keys"][&fingerprint] == response["keys"]
             && backup["data"]["keys_base64"][&fingerprint] == response["keys_base64"],
-        || backup.to_string(),
-    )?;
+        "{backup}"
+    );
     http.request("DELETE", "sys/rekey/backup", "")
         .await?
         .must_be(204)?;
@@ -323,14 +323,15 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         .await?
         .must_be(200)?
         .json();
-    ensure(
+    ensure!(
         started["pgp_fingerprint"] == fingerprint && started["otp"] == "",
-        || started.to_string(),
-    )?;
+        "{started}"
+    );
     let body = json!({"nonce": started["nonce"], "key": hex::encode(&new)}).to_string();
     let created = http
         .request("PUT", "sys/generate-root/update", &body)
         .await?;
     let token = holders[0].decrypt_token(&created.must_be(200)?.json()["encoded_token"])?;
-    cluster.node(0)?.ensure_accepts(&token).await
+    cluster.node(0)?.ensure_accepts(&token).await?;
+    Ok(())
 }

@@ -1,12 +1,10 @@
 //! The behaviour of a sealed node, unsealing, and sealing again.
 
 use tenure_client::{Code, Health};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, three_nodes, token_request};
 
 /// The only methods that a sealed node executes.
 const ALLOWED_WHILE_SEALED: [&str; 3] = [
@@ -18,16 +16,14 @@ const ALLOWED_WHILE_SEALED: [&str; 3] = [
 /// Calls every RPC on a node that is uninitialized, sealed after init, and sealed by an operator.
 #[test]
 fn every_rpc_while_sealed() {
-    run("sealed::every_rpc_while_sealed", async |scenario| {
+    run(async |scenario| {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
         for index in 0..3 {
             check_rejects_all_methods(&cluster, index, "NOT_INITIALIZED", "hvs.none").await?;
-            let status = cluster.node(index)?.status().await.map_err(text)?;
+            let status = cluster.node(index)?.status().await?;
             let empty = status.shares == 0 && status.threshold == 0 && status.progress == 0;
-            ensure(empty && !status.initialized && status.sealed, || {
-                format!("{status:?}")
-            })?;
+            ensure!(empty && !status.initialized && status.sealed, "{status:?}");
         }
         let keys = cluster.init(5, 3).await?;
         let root = keys.root.expose().to_owned();
@@ -35,16 +31,17 @@ fn every_rpc_while_sealed() {
         cluster.unseal_all().await?;
         cluster.wait_converged().await?;
         let standby = cluster.standby().await?;
-        cluster.root_at(standby)?.seal().await.map_err(text)?;
+        cluster.root_at(standby)?.seal().await?;
         check_rejects_all_methods(&cluster, standby, "SEALED", &root).await?;
         scenario.log("a sealed node rejects all other methods");
         // Every node rejects a second init.
         for index in 0..3 {
             let again = cluster.node(index)?.client().init(5, 3).await;
             let code = again.err().map(|error| error.code());
-            ensure(code == Some(Code::FailedPrecondition), || {
-                format!("init again: {code:?}")
-            })?;
+            ensure!(
+                code == Some(Code::FailedPrecondition),
+                "init again: {code:?}"
+            );
         }
         Ok(())
     });
@@ -57,12 +54,10 @@ async fn check_rejects_all_methods(
     index: usize,
     reason: &str,
     token: &str,
-) -> Outcome<()> {
+) -> TestResult {
     let channel = raw_grpc::channel(cluster, index)?;
     let methods = raw_grpc::methods();
-    ensure(methods.len() >= 20, || {
-        format!("only {} methods", methods.len())
-    })?;
+    ensure!(methods.len() >= 20, "only {} methods", methods.len());
     for path in methods {
         if ALLOWED_WHILE_SEALED.contains(&path.as_str()) {
             continue;
@@ -79,16 +74,15 @@ async fn check_rejects_all_methods(
             } else {
                 actual == reason && status.code() == Code::Unavailable
             };
-            ensure(is_expected && applied == "no", || {
-                format!(
-                    "{path} on node {index}: {:?} {actual} applied {applied}",
-                    status.code()
-                )
-            })?;
+            ensure!(
+                is_expected && applied == "no",
+                "{path} on node {index}: {:?} {actual} applied {applied}",
+                status.code()
+            );
         }
     }
     // Seal status and health checks still work.
-    cluster.node(index)?.status().await.map_err(text)?;
+    cluster.node(index)?.status().await?;
     cluster
         .node(index)?
         .wait_health("", Health::Serving)
@@ -100,79 +94,69 @@ async fn check_rejects_all_methods(
     cluster
         .node(index)?
         .wait_health("tenure.active", Health::NotServing)
-        .await
+        .await?;
+    Ok(())
 }
 
 /// Covers unseal progress and the nonce, duplicate, malformed and wrong shares, reset, and an
 /// already unsealed node.
 #[test]
 fn unsealing_step_by_step() {
-    run("sealed::unsealing_step_by_step", async |scenario| {
+    run(async |scenario| {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?).await?;
         for (shares, threshold) in [(0, 0), (5, 1), (3, 4), (256, 3), (1, 0), (u32::MAX, 2)] {
             let initialized = cluster.node(0)?.client().init(shares, threshold).await;
             let code = initialized.err().map(|error| error.code());
             let expected = Some(Code::InvalidArgument);
-            ensure(code == expected, || {
-                format!("init {shares} {threshold}: {code:?}")
-            })?;
+            ensure!(code == expected, "init {shares} {threshold}: {code:?}");
         }
         let keys = cluster.init(5, 3).await?;
         let node = cluster.node(0)?;
         let client = node.client();
-        let first = client.unseal(&keys.shares[0]).await.map_err(text)?;
-        ensure(first.progress == 1 && !first.nonce.is_empty(), || {
-            format!("{first:?}")
-        })?;
-        let twice = client.unseal(&keys.shares[0]).await.map_err(text)?;
-        ensure(twice.progress == 1 && twice.nonce == first.nonce, || {
-            format!("{twice:?}")
-        })?;
+        let first = client.unseal(&keys.shares[0]).await?;
+        ensure!(first.progress == 1 && !first.nonce.is_empty(), "{first:?}");
+        let twice = client.unseal(&keys.shares[0]).await?;
+        ensure!(
+            twice.progress == 1 && twice.nonce == first.nonce,
+            "{twice:?}"
+        );
         for garbage in [Vec::new(), vec![7], vec![7; 5000]] {
             let code = client
                 .unseal(&garbage)
                 .await
                 .err()
                 .map(|error| error.code());
-            ensure(code == Some(Code::InvalidArgument), || {
-                format!("garbage: {code:?}")
-            })?;
+            ensure!(code == Some(Code::InvalidArgument), "garbage: {code:?}");
         }
-        let status = node.status().await.map_err(text)?;
-        ensure(status.progress == 1, || {
-            format!("after garbage: {status:?}")
-        })?;
-        let reset = client.reset_unseal().await.map_err(text)?;
-        ensure(reset.progress == 0 && reset.nonce.is_empty(), || {
-            format!("{reset:?}")
-        })?;
+        let status = node.status().await?;
+        ensure!(status.progress == 1, "after garbage: {status:?}");
+        let reset = client.reset_unseal().await?;
+        ensure!(reset.progress == 0 && reset.nonce.is_empty(), "{reset:?}");
 
         // A wrong share between two valid ones is rejected and does not reset progress.
         let mut wrong = keys.shares[2].clone();
         wrong[5] ^= 1;
-        client.unseal(&keys.shares[0]).await.map_err(text)?;
+        client.unseal(&keys.shares[0]).await?;
         let rejected = client.unseal(&wrong).await;
         let error = rejected.err().ok_or("a wrong share was accepted")?;
-        ensure(error.code() == Code::InvalidArgument, || error.to_string())?;
-        let status = client.unseal(&keys.shares[1]).await.map_err(text)?;
-        ensure(status.sealed && status.progress == 2, || {
-            format!("{status:?}")
-        })?;
+        ensure!(error.code() == Code::InvalidArgument, "{error}");
+        let status = client.unseal(&keys.shares[1]).await?;
+        ensure!(status.sealed && status.progress == 2, "{status:?}");
 
         for share in &keys.shares[2..3] {
-            client.unseal(share).await.map_err(text)?;
+            client.unseal(share).await?;
         }
-        let unsealed = node.status().await.map_err(text)?;
-        ensure(
+        let unsealed = node.status().await?;
+        ensure!(
             !unsealed.sealed && unsealed.cluster_name == "tenure-test",
-            || format!("{unsealed:?}"),
-        )?;
-        let already_unsealed = client.unseal(&[1]).await.map_err(text)?;
-        ensure(
+            "{unsealed:?}"
+        );
+        let already_unsealed = client.unseal(&[1]).await?;
+        ensure!(
             !already_unsealed.sealed && already_unsealed.progress == 0,
-            || format!("{already_unsealed:?}"),
-        )?;
+            "{already_unsealed:?}"
+        );
         Ok(())
     });
 }
@@ -180,40 +164,36 @@ fn unsealing_step_by_step() {
 /// Root seals the nodes, and the shares unseal them without data loss. Other tokens cannot seal.
 #[test]
 fn seal_and_unseal_preserve_data() {
-    run("sealed::seal_and_unseal_preserve", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let (token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
         for index in 0..3 {
             let code = cluster.node(index)?.client_with_token(&token).seal().await;
             let code = code.err().map(|error| error.code());
-            ensure(code == Some(Code::PermissionDenied), || {
-                format!("seal: {code:?}")
-            })?;
+            ensure!(code == Some(Code::PermissionDenied), "seal: {code:?}");
             let code = cluster.node(index)?.client().seal().await;
             let code = code.err().map(|error| error.code());
-            ensure(code == Some(Code::Unauthenticated), || {
-                format!("seal: {code:?}")
-            })?;
+            ensure!(code == Some(Code::Unauthenticated), "seal: {code:?}");
         }
         // Sealing the active node makes another one take over.
         let active = cluster.wait_active().await?;
-        cluster.root_at(active)?.seal().await.map_err(text)?;
+        cluster.root_at(active)?.seal().await?;
         cluster
             .node(active)?
             .wait_health("tenure.ready", Health::NotServing)
             .await?;
         let next = cluster.wait_active().await?;
-        ensure(next != active, || "a sealed node is active".into())?;
+        ensure!(next != active, "a sealed node is active");
         cluster.node(next)?.ensure_accepts(&token).await?;
         // Seal the remaining nodes.
         for index in (0..3).filter(|index| *index != active) {
             wait_until("a node is sealed", WAIT_TIMEOUT, async || {
-                let sealed = cluster.node(index)?.status().await.map_err(text)?.sealed;
+                let sealed = cluster.node(index)?.status().await?.sealed;
                 if sealed {
                     return Ok(());
                 }
-                cluster.root_at(index)?.seal().await.map_err(text)?;
-                Err("not yet".to_owned())
+                cluster.root_at(index)?.seal().await?;
+                Err(failure!("not yet"))
             })
             .await?;
         }

@@ -12,34 +12,31 @@ use tenure_client::proto::{
     WriteRequest,
 };
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{TestResult, create_token, run, start, token_request};
 
 /// Catches leaks such as a forwarded token or a request URI in a TRACE log line. The test also
 /// writes canaries to a file on purpose, to check that the scanner finds them.
 #[test]
 fn no_name_and_no_secret_on_disk_or_in_logs() {
-    run(
-        "secrecy::no_name_and_no_secret_on_disk_or_in_logs",
-        async |scenario| {
-            let options = ServerOptions {
-                log_level: "trace".to_owned(),
-                ..ServerOptions::new(3)?.with_elections()
-            };
-            let mut cluster = start(scenario, options).await?;
-            let mut canaries = exercise_all_fields(&mut cluster).await?;
-            exercise_key_operations(&mut cluster, &mut canaries).await?;
-            let keys = cluster.keys()?.clone();
-            canaries.push(("the root token", keys.root.expose().as_bytes().to_vec()));
-            for share in keys.shares {
-                canaries.push(("a share", share));
-            }
-            check_scanner_finds_canaries(scenario)?;
-            ensure_not_leaked(&mut cluster, scenario, &canaries)
-        },
-    );
+    run(async |scenario| {
+        let options = ServerOptions {
+            log_level: "trace".to_owned(),
+            ..ServerOptions::new(3)?.with_elections()
+        };
+        let mut cluster = start(scenario, options).await?;
+        let mut canaries = exercise_all_fields(&mut cluster).await?;
+        exercise_key_operations(&mut cluster, &mut canaries).await?;
+        let keys = cluster.keys()?.clone();
+        canaries.push(("the root token", keys.root.expose().as_bytes().to_vec()));
+        for share in keys.shares {
+            canaries.push(("a share", share));
+        }
+        check_scanner_finds_canaries(scenario)?;
+        ensure_not_leaked(&mut cluster, scenario, &canaries)
+    });
 }
 
 /// Stops the nodes and checks that no canary appears in their data or logs.
@@ -47,7 +44,7 @@ pub fn ensure_not_leaked(
     cluster: &mut ServerCluster,
     scenario: &Scenario,
     canaries: &[(&'static str, Vec<u8>)],
-) -> Outcome<()> {
+) -> TestResult {
     // A clean shutdown flushes everything to disk.
     for node in &mut cluster.nodes {
         node.process()?.terminate();
@@ -56,18 +53,17 @@ pub fn ensure_not_leaked(
         let exit = node
             .process()?
             .wait_exit(std::time::Duration::from_secs(30))?;
-        ensure(exit.success(), || {
-            format!("{} exited with {exit}", node.name)
-        })?;
+        ensure!(exit.success(), "{} exited with {exit}", node.name);
     }
     let mut files = Vec::new();
     for node in &cluster.nodes {
         list_files(&node.data, &mut files)?;
     }
     let data_file_count = files.len();
-    ensure(data_file_count > 10, || {
-        format!("only {data_file_count} data files: the scan proves nothing")
-    })?;
+    ensure!(
+        data_file_count > 10,
+        "only {data_file_count} data files: the scan proves nothing"
+    );
     list_files(&scenario.logs(), &mut files)?;
     let searched = Canaries::new(canaries);
     let mut bytes = 0;
@@ -79,13 +75,15 @@ pub fn ensure_not_leaked(
         canaries.len(),
         files.len()
     ));
-    ensure(bytes > 100_000, || {
-        format!("only {bytes} bytes: the scan proves nothing")
-    })
+    ensure!(
+        bytes > 100_000,
+        "only {bytes} bytes: the scan proves nothing"
+    );
+    Ok(())
 }
 
 /// Sends canaries in lease fields.
-async fn exercise_leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn exercise_leases(cluster: &ServerCluster, index: usize) -> TestResult {
     let root = cluster.root_at(index)?;
     let name = |label: &str| format!("QZJXKlease{label}{index}VWPTGH");
     let path = format!("{}/{}", name("a"), name("b"));
@@ -95,30 +93,27 @@ async fn exercise_leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         request_id: name("request"),
         ..GrantLeaseRequest::default()
     };
-    let granted = root.grant_lease(request).await.map_err(text)?;
+    let granted = root.grant_lease(request).await?;
     let other_node = cluster.root_at((index + 1) % 3)?;
     let found = other_node.lookup_lease(&granted.lease_id).await;
-    let payload = found.map_err(text)?.payload;
-    ensure(payload == Some(name("payload").into_bytes()), || {
-        "the payload read back differs".into()
-    })?;
-    let listed = other_node.list_leases(&path, 0, "").await.map_err(text)?;
-    ensure(listed.leases.len() == 1, || {
-        format!("{} leases", listed.leases.len())
-    })?;
-    other_node
-        .renew_lease(&granted.lease_id, None)
-        .await
-        .map_err(text)?;
+    let payload = found?.payload;
+    ensure!(
+        payload == Some(name("payload").into_bytes()),
+        "the payload read back differs"
+    );
+    let listed = other_node.list_leases(&path, 0, "").await?;
+    ensure!(listed.leases.len() == 1, "{} leases", listed.leases.len());
+    other_node.renew_lease(&granted.lease_id, None).await?;
     let unknown = format!("{path}/{}", "a".repeat(24));
-    ensure(root.lookup_lease(&unknown).await.is_err(), || {
-        "an unknown lease was returned".into()
-    })?;
-    root.revoke_prefix(&path).await.map_err(text)
+    ensure!(
+        root.lookup_lease(&unknown).await.is_err(),
+        "an unknown lease was returned"
+    );
+    Ok(root.revoke_prefix(&path).await?)
 }
 
 /// Sends canaries in the path, query, headers and body of valid and invalid HTTP requests.
-async fn exercise_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn exercise_http(cluster: &ServerCluster, index: usize) -> TestResult {
     let name = |label: &str| format!("QZJXKhttp{label}{index}VWPTGH");
     let root = cluster.root();
     let mut http = Http::connect(cluster, index, root.expose()).await?;
@@ -177,7 +172,7 @@ async fn exercise_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 }
 
 /// Sends canaries to mounts, both kv versions and the cubbyhole.
-async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> TestResult {
     let root = cluster.root_at(index)?;
     let other_node = cluster.root_at((index + 1) % 3)?;
     let name = |label: &str| format!("QZJXKsecret{label}{index}VWPTGH");
@@ -191,8 +186,7 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> 
             description: name("description"),
             ..MountRequest::default()
         })
-        .await
-        .map_err(text)?;
+        .await?;
         let (part, body) = match kind {
             "kv-v1" => (String::new(), data.clone()),
             _ => ("/data".to_owned(), versioned.clone()),
@@ -203,24 +197,26 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> 
             data: body.as_bytes().to_vec(),
             request_id: format!("{}{kind}", name("request")),
         };
-        root.write(write(&path, &body)).await.map_err(text)?;
-        let read = other_node.read(&path, b"").await.map_err(text)?;
+        root.write(write(&path, &body)).await?;
+        let read = other_node.read(&path, b"").await?;
         let has_value = String::from_utf8_lossy(&read.data).contains(&name("value"));
-        ensure(has_value, || "the secret read back differs".into())?;
+        ensure!(has_value, "the secret read back differs");
         // Invalid input must not be logged either.
         let broken = format!("{body}{}", name("broken"));
         let wrong = root.write(write(&format!("{path}x"), &broken)).await;
         let unknown = root.read(&name("nomount"), b"").await;
-        ensure(wrong.is_err() && unknown.is_err(), || {
-            "invalid input was accepted".into()
-        })?;
+        ensure!(
+            wrong.is_err() && unknown.is_err(),
+            "invalid input was accepted"
+        );
     }
     let cubbyhole_write = WriteRequest {
         path: format!("cubbyhole/{}", name("cubbyhole")),
         data: data.into_bytes(),
         ..WriteRequest::default()
     };
-    root.write(cubbyhole_write).await.map(drop).map_err(text)
+    root.write(cubbyhole_write).await?;
+    Ok(())
 }
 
 /// Exercises generate-root and rekey. The canaries are valid and wrong shares, the root key, the
@@ -228,25 +224,25 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> 
 async fn exercise_key_operations(
     cluster: &mut ServerCluster,
     canaries: &mut Vec<(&'static str, Vec<u8>)>,
-) -> Outcome<()> {
+) -> TestResult {
     let standby = cluster.standby().await?;
     let root = cluster.root_at(standby)?;
     let keys = cluster.keys()?.clone();
-    root.rotate().await.map_err(text)?;
+    root.rotate().await?;
 
     let otp = "QZJXKotp01234567890123VWPTGH";
-    let started = root.start_generate_root(otp).await.map_err(text)?;
+    let started = root.start_generate_root(otp).await?;
     let nonce = started.status.ok_or("no status")?.nonce;
     let mut wrong = keys.shares[0].clone();
     wrong[1] ^= 0x55;
     let rejected = root.update_generate_root(&nonce, &wrong).await;
-    ensure(rejected.is_err(), || "a wrong share was accepted".into())?;
+    ensure!(rejected.is_err(), "a wrong share was accepted");
     let mut encoded = String::new();
     for share in keys.quorum() {
         let submitted = root.update_generate_root(&nonce, share).await;
-        encoded = submitted.map_err(text)?.encoded_token;
+        encoded = submitted?.encoded_token;
     }
-    let token = STANDARD_NO_PAD.decode(&encoded).map_err(text)?;
+    let token = STANDARD_NO_PAD.decode(&encoded)?;
     let token = token.iter().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();
     canaries.push(("an encoded root token", encoded.into_bytes()));
     canaries.push(("a generated root token", token));
@@ -260,28 +256,24 @@ async fn exercise_key_operations(
         ..StartRekeyRequest::default()
     };
     let target = RekeyTarget::Root;
-    let nonce = root.start_rekey(request).await.map_err(text)?.nonce;
+    let nonce = root.start_rekey(request).await?.nonce;
     let mut last_update = None;
     for share in keys.quorum() {
-        last_update = Some(
-            root.update_rekey(target, &nonce, share)
-                .await
-                .map_err(text)?,
-        );
+        last_update = Some(root.update_rekey(target, &nonce, share).await?);
     }
     let last_update = last_update.ok_or("the rekey returned no response")?;
     let nonce = last_update.status.ok_or("no status")?.verification_nonce;
     let share = last_update.shares.first().ok_or("no share")?;
     let verified = root.verify_rekey(target, &nonce, share).await;
-    ensure(verified.map_err(text)?.complete, || {
-        "verification did not complete".into()
-    })?;
+    ensure!(verified?.complete, "verification did not complete");
     canaries.push(("the root key", share.clone()));
     Ok(())
 }
 
 /// Sends valid and invalid canaries in every string field through every node, and returns them.
-async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>)>> {
+async fn exercise_all_fields(
+    cluster: &mut ServerCluster,
+) -> TestResult<Vec<(&'static str, Vec<u8>)>> {
     let mut canaries: Vec<(&'static str, Vec<u8>)> = Vec::new();
     for index in 0..3 {
         let root = cluster.root_at(index)?;
@@ -303,17 +295,17 @@ async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'stat
         };
         let rule = format!(r#"path "sys/QZJXKrule{index}VWPTGH/*" {{ capabilities = ["read"] }}"#);
         let policy = format!("qzjxkpolicy{index}vwptgh");
-        root.write_policy(&policy, &rule).await.map_err(text)?;
-        ensure(
-            root.read_policy(&policy).await.map_err(text)? == rule,
-            || "the policy read back differs".into(),
-        )?;
-        ensure(
+        root.write_policy(&policy, &rule).await?;
+        ensure!(
+            root.read_policy(&policy).await? == rule,
+            "the policy read back differs"
+        );
+        ensure!(
             root.write_policy(&policy, &format!("{rule} QZJXKrule{index}VWPTGH"))
                 .await
                 .is_err(),
-            || "a malformed policy was written".into(),
-        )?;
+            "a malformed policy was written"
+        );
         let (token, accessor) = create_token(&root, request.clone()).await?;
         create_token(&root, request).await?;
         let (child, child_accessor) = create_token(
@@ -323,15 +315,13 @@ async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'stat
         .await?;
         for token in [&token, &child] {
             cluster.node((index + 1) % 3)?.ensure_accepts(token).await?;
-            root.renew_token(token, None).await.map_err(text)?;
+            root.renew_token(token, None).await?;
         }
         exercise_leases(cluster, index).await?;
         exercise_http(cluster, index).await?;
         exercise_secrets(cluster, index).await?;
         let (revoked, revoked_accessor) = create_token(&root, token_request("")).await?;
-        root.revoke_accessor(&revoked_accessor)
-            .await
-            .map_err(text)?;
+        root.revoke_accessor(&revoked_accessor).await?;
         // Invalid input must not be logged either.
         let wrong = Secret::new(other.clone());
         let all_rejected = root.lookup_token(&wrong).await.is_err()
@@ -351,8 +341,8 @@ async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'stat
                 .lookup_self()
                 .await
                 .is_err();
-        ensure(all_rejected, || "a wrong token is accepted".into())?;
-        let join_token = root.create_join_token(None).await.map_err(text)?;
+        ensure!(all_rejected, "a wrong token is accepted");
+        let join_token = root.create_join_token(None).await?;
         let _ = root
             .unseal(format!("QZJXKshare{index}VWPTGH").as_bytes())
             .await;
@@ -377,9 +367,9 @@ async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'stat
     Ok(canaries)
 }
 
-fn list_files(dir: &Path, files: &mut Vec<PathBuf>) -> Outcome<()> {
-    for entry in fs::read_dir(dir).map_err(text)? {
-        let path = entry.map_err(text)?.path();
+fn list_files(dir: &Path, files: &mut Vec<PathBuf>) -> TestResult {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
         if path.is_dir() {
             list_files(&path, files)?;
         } else {
@@ -408,18 +398,15 @@ impl Canaries {
     }
 
     /// Searches a file's contents and name. Returns the file's size.
-    pub fn scan(&self, file: &Path) -> Outcome<usize> {
-        let mut bytes = fs::read(file).map_err(text)?;
+    pub fn scan(&self, file: &Path) -> TestResult<usize> {
+        let mut bytes = fs::read(file)?;
         let len = bytes.len();
         bytes.extend_from_slice(file.to_string_lossy().as_bytes());
         for (offset, pair) in bytes.windows(2).enumerate() {
             let start = usize::from(pair[0]) << 8 | usize::from(pair[1]);
             for (label, encoding, text) in &self.by_start[start] {
                 if bytes[offset..].starts_with(text) {
-                    return Err(format!(
-                        "{label} ({encoding}) is in {} at {offset}",
-                        file.display()
-                    ));
+                    bail!("{label} ({encoding}) is in {} at {offset}", file.display());
                 }
             }
         }
@@ -457,7 +444,7 @@ fn encodings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
 }
 
 /// Checks that the scanner finds a canary in every encoding.
-fn check_scanner_finds_canaries(scenario: &Scenario) -> Outcome<()> {
+fn check_scanner_finds_canaries(scenario: &Scenario) -> TestResult {
     let file = scenario.dir().join("planted");
     let canary: [(&'static str, Vec<u8>); 1] = [("planted", b"QZJXKplantedVWPTGH".to_vec())];
     let secret = &canary[0].1;
@@ -470,11 +457,12 @@ fn check_scanner_finds_canaries(scenario: &Scenario) -> Outcome<()> {
             URL_SAFE_NO_PAD.encode(&line).into_bytes(),
         ];
         for bytes in encoded_forms {
-            fs::write(&file, [b"noise ".as_slice(), &bytes, b" noise"].concat()).map_err(text)?;
-            ensure(Canaries::new(&canary).scan(&file).is_err(), || {
-                "the scan misses a canary".into()
-            })?;
+            fs::write(&file, [b"noise ".as_slice(), &bytes, b" noise"].concat())?;
+            ensure!(
+                Canaries::new(&canary).scan(&file).is_err(),
+                "the scan misses a canary"
+            );
         }
     }
-    fs::remove_file(&file).map_err(text)
+    Ok(fs::remove_file(&file)?)
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use prost::bytes::Bytes;
 use tenure_client::proto::{LookupAccessorRequest, MountRequest, ReadRequest, WriteRequest};
-use tenure_tests::server_cluster::{Outcome, ServerOptions};
+use tenure_tests::server_cluster::ServerOptions;
 use tenure_tests::{Random, is_slow_run, scale};
 use tonic::transport::Channel;
 
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{TestResult, create_token, run, start, token_request};
 
 /// Calls of each kind per trial, at scale 1.
 const SAMPLES: usize = 2_000;
@@ -30,48 +30,47 @@ struct Pair {
 }
 
 /// Checks guarantee G19 in GUARANTEES.md. Fails if, for example, an unauthorized write checks
-/// whether its path exists before it is denied. Only `make test-slow` compares the times.
+/// whether its path exists before it is denied. Only `make suite S=slow` compares the times.
 #[test]
 fn timing_does_not_reveal_existence() {
-    run(
-        "timing::timing_does_not_reveal_existence",
-        async |scenario| {
-            let cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let client = cluster.client()?;
-            let mount = MountRequest {
-                path: "known".to_owned(),
-                r#type: "kv".to_owned(),
-                ..MountRequest::default()
-            };
-            client.mount(mount).await.map_err(text)?;
-            let data = format!(r#"{{"k":"{}"}}"#, "v".repeat(50_000));
-            let secret = write_request("known/aaaaaaaa", &data);
-            client.write(secret).await.map_err(text)?;
-            let (_, accessor) = create_token(&client, token_request("somebody")).await?;
-            let (unauthorized, _) = create_token(&client, token_request("stranger")).await?;
+    run(async |scenario| {
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let client = cluster.client()?;
+        let mount = MountRequest {
+            path: "known".to_owned(),
+            r#type: "kv".to_owned(),
+            ..MountRequest::default()
+        };
+        client.mount(mount).await?;
+        let data = format!(r#"{{"k":"{}"}}"#, "v".repeat(50_000));
+        let secret = write_request("known/aaaaaaaa", &data);
+        client.write(secret).await?;
+        let (_, accessor) = create_token(&client, token_request("somebody")).await?;
+        let (unauthorized, _) = create_token(&client, token_request("stranger")).await?;
 
-            let channel = raw_grpc::channel(&cluster, 0)?;
-            let mut random = Random::new(scenario.seed);
-            for pair in pairs(&accessor) {
-                let mut scores = Vec::new();
-                for _ in 0..TRIALS {
-                    let token = unauthorized.expose();
-                    let (present, absent) = run_trial(&channel, token, &pair, &mut random).await?;
-                    scores.push(rank_score(&present, &absent));
-                    if scores.last().is_some_and(|z: &f64| z.abs() <= Z_MAX) {
-                        break;
-                    }
+        let channel = raw_grpc::channel(&cluster, 0)?;
+        let mut random = Random::new(scenario.seed);
+        for pair in pairs(&accessor) {
+            let mut scores = Vec::new();
+            for _ in 0..TRIALS {
+                let token = unauthorized.expose();
+                let (present, absent) = run_trial(&channel, token, &pair, &mut random).await?;
+                scores.push(rank_score(&present, &absent));
+                if scores.last().is_some_and(|z: &f64| z.abs() <= Z_MAX) {
+                    break;
                 }
-                scenario.log(format!("{}: z = {scores:.2?}", pair.label));
-                let same_sign = scores.iter().all(|z| *z > 0.0) || scores.iter().all(|z| *z < 0.0);
-                let significant = scores.len() == TRIALS && scores.iter().all(|z| z.abs() > Z_MAX);
-                ensure(!(significant && same_sign && is_slow_run()), || {
-                    format!("{}: timing reveals existence: z = {scores:.2?}", pair.label)
-                })?;
             }
-            Ok(())
-        },
-    );
+            scenario.log(format!("{}: z = {scores:.2?}", pair.label));
+            let same_sign = scores.iter().all(|z| *z > 0.0) || scores.iter().all(|z| *z < 0.0);
+            let significant = scores.len() == TRIALS && scores.iter().all(|z| z.abs() > Z_MAX);
+            ensure!(
+                !(significant && same_sign && is_slow_run()),
+                "{}: timing reveals existence: z = {scores:.2?}",
+                pair.label
+            );
+        }
+        Ok(())
+    });
 }
 
 fn write_request(path: &str, data: &str) -> WriteRequest {
@@ -128,7 +127,7 @@ async fn run_trial(
     token: &str,
     pair: &Pair,
     random: &mut Random,
-) -> Outcome<(Vec<Duration>, Vec<Duration>)> {
+) -> TestResult<(Vec<Duration>, Vec<Duration>)> {
     let (mut present, mut absent) = (Vec::new(), Vec::new());
     let samples = if is_slow_run() { SAMPLES * scale() } else { 10 };
     while present.len() < samples || absent.len() < samples {
@@ -142,9 +141,11 @@ async fn run_trial(
         let result = raw_grpc::call(channel, pair.method, message.clone(), Some(token)).await;
         let took = started.elapsed();
         let code = result.err().map(|status| status.code());
-        ensure(code == Some(tonic::Code::PermissionDenied), || {
-            format!("{}: {code:?}", pair.label)
-        })?;
+        ensure!(
+            code == Some(tonic::Code::PermissionDenied),
+            "{}: {code:?}",
+            pair.label
+        );
         if is_present {
             present.push(took);
         } else {

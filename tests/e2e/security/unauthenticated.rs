@@ -15,12 +15,10 @@ use tenure_raft::identity::NodeKey;
 use tenure_raft::peers::{JoinPin, Peers};
 use tenure_raft::tls::PeerTlsOptions;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use crate::seal::auto_unseal::{init_auto_unsealed, static_seal_options};
-use crate::{create_token, ensure, run, stable_cluster, text, token_request};
+use crate::{TestResult, create_token, run, stable_cluster, token_request};
 
 /// Number of clients that continuously submit invalid shares.
 const FLOOD_CLIENTS: usize = 8;
@@ -64,59 +62,59 @@ impl Drop for ShareFlood {
 }
 
 /// Three holders each submit their share once, during a flood of invalid shares.
-async fn unseal_during_flood(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn unseal_during_flood(cluster: &ServerCluster, index: usize) -> TestResult {
     let client = cluster.node(index)?.client();
     let flood = ShareFlood::start(&client);
     wait_until("the flood is running", WAIT_TIMEOUT, async || {
         let sent = flood.sent.load(Ordering::Relaxed);
-        ensure(sent > 200, || format!("{sent} sent"))
+        ensure!(sent > 200, "{sent} sent");
+        Ok(())
     })
     .await?;
     let mut progress = 0;
     for share in cluster.keys()?.quorum() {
-        let status = client.unseal(share).await.map_err(text)?;
+        let status = client.unseal(share).await?;
         progress += 1;
-        ensure(!status.sealed || status.progress == progress, || {
-            format!("after {progress} valid shares: {status:?}")
-        })?;
+        ensure!(
+            !status.sealed || status.progress == progress,
+            "after {progress} valid shares: {status:?}"
+        );
         tokio::time::sleep(HOLDER_INTERVAL).await;
     }
-    let status = client.seal_status().await.map_err(text)?;
-    ensure(!status.sealed, || format!("{status:?}"))
+    let status = client.seal_status().await?;
+    ensure!(!status.sealed, "{status:?}");
+    Ok(())
 }
 
 /// Invalid shares from the holders' own address do not disturb unsealing, on a member or on a
 /// joining node. Each holder submits only once.
 #[test]
 fn invalid_shares_do_not_disturb_unsealing() {
-    run(
-        "strangers::invalid_shares_do_not_disturb",
-        async |scenario| {
-            let options = ServerOptions::new(1)?;
-            let mut cluster =
-                ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            cluster.init(5, 3).await?;
-            let invalid_share = cluster.node(0)?.client().unseal(&[7; 33]).await;
-            let code = invalid_share.err().map(|error| error.code());
-            ensure(code == Some(Code::InvalidArgument), || format!("{code:?}"))?;
-            unseal_during_flood(&cluster, 0).await?;
-            scenario.log("the first node is unsealed");
-            let new = cluster.add_node().await?;
-            wait_until("the new node found the cluster", WAIT_TIMEOUT, async || {
-                let status = cluster.node(new)?.status().await.map_err(text)?;
-                ensure(status.threshold == 3, || format!("{status:?}"))
-            })
-            .await?;
-            unseal_during_flood(&cluster, new).await?;
-            cluster.wait_converged().await
-        },
-    );
+    run(async |scenario| {
+        let options = ServerOptions::new(1)?;
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        cluster.init(5, 3).await?;
+        let invalid_share = cluster.node(0)?.client().unseal(&[7; 33]).await;
+        let code = invalid_share.err().map(|error| error.code());
+        ensure!(code == Some(Code::InvalidArgument), "{code:?}");
+        unseal_during_flood(&cluster, 0).await?;
+        scenario.log("the first node is unsealed");
+        let new = cluster.add_node().await?;
+        wait_until("the new node found the cluster", WAIT_TIMEOUT, async || {
+            let status = cluster.node(new)?.status().await?;
+            ensure!(status.threshold == 3, "{status:?}");
+            Ok(())
+        })
+        .await?;
+        unseal_during_flood(&cluster, new).await?;
+        Ok(cluster.wait_converged().await?)
+    });
 }
 
 /// Right after init, a script submits each share once to each node in turn. No share is lost.
 #[test]
 fn nodes_unseal_in_sequence_without_retries() {
-    run("strangers::nodes_unseal_in_sequence", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions::new(3)?;
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         cluster.init(5, 3).await?;
@@ -129,9 +127,9 @@ fn nodes_unseal_in_sequence_without_retries() {
                     .map_err(|error| format!("{}: {error}", node.name))?
                     .sealed;
             }
-            ensure(!sealed, || format!("{} is sealed", node.name))?;
+            ensure!(!sealed, "{} is sealed", node.name);
         }
-        cluster.wait_converged().await
+        Ok(cluster.wait_converged().await?)
     });
 }
 
@@ -139,67 +137,66 @@ fn nodes_unseal_in_sequence_without_retries() {
 /// the new node replaces it.
 #[test]
 fn duplicate_name_does_not_evict_a_live_member() {
-    run(
-        "strangers::duplicate_name_does_not_evict",
-        async |scenario| {
-            let mut cluster = stable_cluster(scenario).await?;
-            let victim = cluster.standby().await?;
-            let name = cluster.node(victim)?.name.clone();
-            let before = cluster.member(victim).await?;
-            let copy = cluster.add_node().await?;
-            cluster.node_mut(copy)?.name = name.clone();
-            cluster.restart(copy).await?;
-            let client = cluster.node(copy)?.client();
-            let mut error = None;
-            for share in cluster.keys()?.quorum() {
-                error = client.unseal(share).await.err();
-            }
-            let error = error.ok_or("the copy joined")?;
-            ensure(
-                error.reason() == Some("JOIN_REFUSED") && error.to_string().contains(&name),
-                || format!("{error}"),
-            )?;
-            let status = client.seal_status().await.map_err(text)?;
-            ensure(status.join_error.contains(&name), || format!("{status:?}"))?;
-            let members = cluster.members().await?.members;
-            let is_still_member = members
-                .iter()
-                .any(|member| member.node_id == before.node_id);
-            ensure(members.len() == 3 && is_still_member, || {
-                format!("{before:?} isn't among {members:?}")
-            })?;
-            let victim_node = cluster.node(victim)?;
-            victim_node
-                .wait_health("tenure.ready", Health::Serving)
-                .await?;
-            create_token(
-                &cluster.root_at(victim)?,
-                token_request("through-the-living"),
-            )
+    run(async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let victim = cluster.standby().await?;
+        let name = cluster.node(victim)?.name.clone();
+        let before = cluster.member(victim).await?;
+        let copy = cluster.add_node().await?;
+        cluster.node_mut(copy)?.name = name.clone();
+        cluster.restart(copy).await?;
+        let client = cluster.node(copy)?.client();
+        let mut error = None;
+        for share in cluster.keys()?.quorum() {
+            error = client.unseal(share).await.err();
+        }
+        let error = error.ok_or("the copy joined")?;
+        ensure!(
+            error.reason() == Some("JOIN_REFUSED") && error.to_string().contains(&name),
+            "{error}"
+        );
+        let status = client.seal_status().await?;
+        ensure!(status.join_error.contains(&name), "{status:?}");
+        let members = cluster.members().await?.members;
+        let is_still_member = members
+            .iter()
+            .any(|member| member.node_id == before.node_id);
+        ensure!(
+            members.len() == 3 && is_still_member,
+            "{before:?} isn't among {members:?}"
+        );
+        let victim_node = cluster.node(victim)?;
+        victim_node
+            .wait_health("tenure.ready", Health::Serving)
             .await?;
-            let active = cluster.wait_active().await?;
-            cluster
-                .node(active)?
-                .wait_for_log("uses the name of a running member")
-                .await?;
-            scenario.log("the live member was kept");
+        create_token(
+            &cluster.root_at(victim)?,
+            token_request("through-the-living"),
+        )
+        .await?;
+        let active = cluster.wait_active().await?;
+        cluster
+            .node(active)?
+            .wait_for_log("uses the name of a running member")
+            .await?;
+        scenario.log("the live member was kept");
 
-            cluster.node_mut(victim)?.kill();
-            cluster.unseal(copy).await?;
-            wait_until(
-                "the new node replaces the dead one",
-                WAIT_TIMEOUT,
-                async || {
-                    let members = cluster.members().await?.members;
-                    let is_gone = members
-                        .iter()
-                        .all(|member| member.node_id != before.node_id);
-                    ensure(is_gone && members.len() == 3, || format!("{members:?}"))
-                },
-            )
-            .await
-        },
-    );
+        cluster.node_mut(victim)?.kill();
+        cluster.unseal(copy).await?;
+        Ok(wait_until(
+            "the new node replaces the dead one",
+            WAIT_TIMEOUT,
+            async || {
+                let members = cluster.members().await?.members;
+                let is_gone = members
+                    .iter()
+                    .all(|member| member.node_id != before.node_id);
+                ensure!(is_gone && members.len() == 3, "{members:?}");
+                Ok(())
+            },
+        )
+        .await?)
+    });
 }
 
 /// Requests a join challenge as a non-member, and decrypts it with the seal provider's key.
@@ -207,23 +204,23 @@ async fn decrypt_join_challenge(
     scenario: &Scenario,
     cluster: &ServerCluster,
     index: usize,
-) -> Outcome<RootKey> {
+) -> TestResult<RootKey> {
     let dir = scenario.dir().join(format!("stranger{index}"));
-    std::fs::create_dir_all(&dir).map_err(text)?;
-    let key = Arc::new(NodeKey::load_or_create(&dir).map_err(text)?);
-    let peers = Peers::new(key, PeerTlsOptions::default()).map_err(text)?;
+    std::fs::create_dir_all(&dir)?;
+    let key = Arc::new(NodeKey::load_or_create(&dir)?);
+    let peers = Peers::new(key, PeerTlsOptions::default())?;
     let address = cluster.node(index)?.peer.to_string();
     let joined = peers.join_channel(&address, JoinPin::Unpinned).await;
-    let (channel, _) = joined.map_err(text)?;
+    let (channel, _) = joined?;
     let challenge_data = JoinServiceClient::new(channel)
         .challenge(ChallengeRequest {})
         .await;
-    let challenge_data = challenge_data.map_err(text)?.into_inner().challenge;
+    let challenge_data = challenge_data?.into_inner().challenge;
     // The first byte is the format version.
-    let challenge_data = JoinChallenge::decode(challenge_data.slice(1..)).map_err(text)?;
+    let challenge_data = JoinChallenge::decode(challenge_data.slice(1..))?;
     let stored = StoredRootKey::from_bytes(&challenge_data.provider_key).ok_or("no sealed key")?;
     let key = Secret::new([7; 32]);
-    open_stored(&key, &stored.sealed).map_err(text)
+    Ok(open_stored(&key, &stored.sealed)?)
 }
 
 /// With auto-unseal, a non-member that has the seal provider's key can decrypt a join challenge,
@@ -231,43 +228,39 @@ async fn decrypt_join_challenge(
 /// The non-member can still join, and the cluster logs a warning, unless a join token is required.
 #[test]
 fn join_challenge_does_not_reveal_the_root_key() {
-    run(
-        "strangers::join_challenge_does_not_reveal",
-        async |scenario| {
-            let options = static_seal_options(scenario.dir(), 2)?;
-            let mut cluster =
-                ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            init_auto_unsealed(&mut cluster).await?;
-            cluster.wait_converged().await?;
-            let challenge_data = [
-                decrypt_join_challenge(scenario, &cluster, 0).await?,
-                decrypt_join_challenge(scenario, &cluster, 1).await?,
-            ];
-            ensure(challenge_data[0] != challenge_data[1], || {
-                "both nodes returned the same key".into()
-            })?;
-            let warning = "admitted a new node that has access to the seal provider";
-            cluster.node(0)?.wait_for_log(warning).await?;
+    run(async |scenario| {
+        let options = static_seal_options(scenario.dir(), 2)?;
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        init_auto_unsealed(&mut cluster).await?;
+        cluster.wait_converged().await?;
+        let challenge_data = [
+            decrypt_join_challenge(scenario, &cluster, 0).await?,
+            decrypt_join_challenge(scenario, &cluster, 1).await?,
+        ];
+        ensure!(
+            challenge_data[0] != challenge_data[1],
+            "both nodes returned the same key"
+        );
+        let warning = "admitted a new node that has access to the seal provider";
+        cluster.node(0)?.wait_for_log(warning).await?;
 
-            cluster.options.storage = "  join_token_required = true\n".into();
-            for index in 0..2 {
-                cluster.restart(index).await?;
-            }
-            cluster.wait_converged().await?;
-            let new = cluster.add_node().await?;
-            wait_until("the new node is rejected", WAIT_TIMEOUT, async || {
-                let status = cluster.node(new)?.status().await.map_err(text)?;
-                ensure(status.join_error.contains("join token"), || {
-                    format!("{status:?}")
-                })
-            })
-            .await?;
-            let token = cluster.client()?.create_join_token(None).await;
-            let token = token.map_err(text)?.token;
-            let peers = vec![cluster.node(0)?.peer.to_string()];
-            let client = cluster.node(new)?.client();
-            client.join(&peers, Some(&token)).await.map_err(text)?;
-            cluster.wait_converged().await
-        },
-    );
+        cluster.options.storage = "  join_token_required = true\n".into();
+        for index in 0..2 {
+            cluster.restart(index).await?;
+        }
+        cluster.wait_converged().await?;
+        let new = cluster.add_node().await?;
+        wait_until("the new node is rejected", WAIT_TIMEOUT, async || {
+            let status = cluster.node(new)?.status().await?;
+            ensure!(status.join_error.contains("join token"), "{status:?}");
+            Ok(())
+        })
+        .await?;
+        let token = cluster.client()?.create_join_token(None).await;
+        let token = token?.token;
+        let peers = vec![cluster.node(0)?.peer.to_string()];
+        let client = cluster.node(new)?.client();
+        client.join(&peers, Some(&token)).await?;
+        Ok(cluster.wait_converged().await?)
+    });
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tenure_client::proto::{CreateTokenRequest, LeaseRenewal};
 use tenure_client::{Client, KeepAlive, Secret, Watch};
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 use tenure_tests::time_bound;
 use tokio::time::{Instant, timeout};
 
 use super::{CLOSE_TIMEOUT, grant_lease, open_watch, wait_for_close, watch};
-use crate::{create_token, ensure, run, seconds, stable_cluster, text, token_request};
+use crate::{TestResult, create_token, run, seconds, stable_cluster, token_request};
 
 const WATCHER_POLICY: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }"#;
@@ -22,7 +22,7 @@ struct Streams {
     lease: String,
 }
 
-async fn open_streams(cluster: &ServerCluster, node: usize, token: &Secret) -> Outcome<Streams> {
+async fn open_streams(cluster: &ServerCluster, node: usize, token: &Secret) -> TestResult<Streams> {
     let client = cluster.node(node)?.client_with_token(token);
     let lease = grant_lease(&client, &format!("ends/{node}"), 3600).await?;
     let mut keep_alive = client.keep_alive();
@@ -46,7 +46,7 @@ async fn renew(keep_alive: &mut KeepAlive, lease: &str) -> Result<(), tenure_cli
 }
 
 /// Checks that the token's streams on every node close promptly with `reason`.
-async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> Outcome<()> {
+async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> TestResult {
     let started = Instant::now();
     // Emit an event so that the streams have work to do. It belongs to another token, so they may
     // not be allowed to see it.
@@ -55,123 +55,113 @@ async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> 
         let node = node_streams.node;
         let error = wait_for_close(&mut node_streams.watch, time_bound(CLOSE_TIMEOUT)).await;
         let error = error.map_err(|cause| format!("node {node}: {cause}"))?;
-        ensure(error.reason() == Some(reason), || {
-            format!("node {node}: {error}")
-        })?;
+        ensure!(error.reason() == Some(reason), "node {node}: {error}");
         if reason == "INVALID_TOKEN" {
             let error = renew(&mut node_streams.keep_alive, &node_streams.lease)
                 .await
                 .err();
             let error =
                 error.ok_or_else(|| format!("node {node}: a keep-alive stream is still open"))?;
-            ensure(error.reason() == Some(reason), || {
-                format!("node {node}: {error}")
-            })?;
+            ensure!(error.reason() == Some(reason), "node {node}: {error}");
         }
     }
-    ensure(started.elapsed() < time_bound(3 * CLOSE_TIMEOUT), || {
-        format!("{:?}", started.elapsed())
-    })
+    ensure!(
+        started.elapsed() < time_bound(3 * CLOSE_TIMEOUT),
+        "{:?}",
+        started.elapsed()
+    );
+    Ok(())
 }
 
 /// Covers a revoked token, a child of a revoked token, an expired token and a deleted policy. Fails
 /// if a watch rechecks its caller only when it has events to deliver.
 #[test]
 fn streams_close_with_their_token() {
-    run(
-        "streams::closing::streams_close_with_their",
-        async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
-            let root = cluster.client()?;
-            root.write_policy("ends", WATCHER_POLICY)
-                .await
-                .map_err(text)?;
-            let request = |ttl| CreateTokenRequest {
-                policies: vec!["ends".into()],
-                ttl: seconds(ttl),
-                ..token_request("ends")
-            };
-            let open_on_all_nodes = async |token: &Secret| -> Outcome<Vec<Streams>> {
-                let mut streams = Vec::new();
-                for node in 0..3 {
-                    streams.push(open_streams(&cluster, node, token).await?);
-                }
-                Ok(streams)
-            };
-            let (leaf, _) = create_token(&root, request(3600)).await?;
-            let streams = open_on_all_nodes(&leaf).await?;
-            root.revoke_token(&leaf).await.map_err(text)?;
-            check_all_close(streams, &root, "INVALID_TOKEN")
-                .await
-                .map_err(|reason| format!("leaf: {reason}"))?;
+    run(async |scenario| {
+        let cluster = stable_cluster(scenario).await?;
+        let root = cluster.client()?;
+        root.write_policy("ends", WATCHER_POLICY).await?;
+        let request = |ttl| CreateTokenRequest {
+            policies: vec!["ends".into()],
+            ttl: seconds(ttl),
+            ..token_request("ends")
+        };
+        let open_on_all_nodes = async |token: &Secret| -> TestResult<Vec<Streams>> {
+            let mut streams = Vec::new();
+            for node in 0..3 {
+                streams.push(open_streams(&cluster, node, token).await?);
+            }
+            Ok(streams)
+        };
+        let (leaf, _) = create_token(&root, request(3600)).await?;
+        let streams = open_on_all_nodes(&leaf).await?;
+        root.revoke_token(&leaf).await?;
+        check_all_close(streams, &root, "INVALID_TOKEN")
+            .await
+            .map_err(|reason| format!("leaf: {reason}"))?;
 
-            let (parent, _) = create_token(&root, request(3600)).await?;
-            let (child, _) =
-                create_token(&cluster.node(1)?.client_with_token(&parent), request(3600)).await?;
-            let streams = open_on_all_nodes(&child).await?;
-            root.revoke_token(&parent).await.map_err(text)?;
-            check_all_close(streams, &root, "INVALID_TOKEN")
-                .await
-                .map_err(|reason| format!("tree: {reason}"))?;
+        let (parent, _) = create_token(&root, request(3600)).await?;
+        let (child, _) =
+            create_token(&cluster.node(1)?.client_with_token(&parent), request(3600)).await?;
+        let streams = open_on_all_nodes(&child).await?;
+        root.revoke_token(&parent).await?;
+        check_all_close(streams, &root, "INVALID_TOKEN")
+            .await
+            .map_err(|reason| format!("tree: {reason}"))?;
 
-            // The TTL is long enough to open all streams on a busy machine.
-            let (short_lived, _) = create_token(&root, request(15)).await?;
-            let streams = open_on_all_nodes(&short_lived).await?;
-            tokio::time::sleep(Duration::from_secs(15)).await;
-            check_all_close(streams, &root, "INVALID_TOKEN")
-                .await
-                .map_err(|reason| format!("expiry: {reason}"))?;
+        // The TTL is long enough to open all streams on a busy machine.
+        let (short_lived, _) = create_token(&root, request(15)).await?;
+        let streams = open_on_all_nodes(&short_lived).await?;
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        check_all_close(streams, &root, "INVALID_TOKEN")
+            .await
+            .map_err(|reason| format!("expiry: {reason}"))?;
 
-            // The `default` policy would still allow watching the token's own leases.
-            let no_default_request = CreateTokenRequest {
-                no_default_policy: true,
-                ..request(3600)
-            };
-            let (restricted, _) = create_token(&root, no_default_request).await?;
-            let streams = open_on_all_nodes(&restricted).await?;
-            root.delete_policy("ends").await.map_err(text)?;
-            check_all_close(streams, &root, "PERMISSION_DENIED")
-                .await
-                .map_err(|reason| format!("policy: {reason}"))
-        },
-    );
+        // The `default` policy would still allow watching the token's own leases.
+        let no_default_request = CreateTokenRequest {
+            no_default_policy: true,
+            ..request(3600)
+        };
+        let (restricted, _) = create_token(&root, no_default_request).await?;
+        let streams = open_on_all_nodes(&restricted).await?;
+        root.delete_policy("ends").await?;
+        check_all_close(streams, &root, "PERMISSION_DENIED")
+            .await
+            .map_err(|reason| failure!("policy: {reason}"))
+    });
 }
 
 /// Sealing a node closes its streams, and clients resume them on another node.
 #[test]
 fn streams_close_when_their_node_is_sealed() {
-    run(
-        "streams::closing::streams_close_when_their",
-        async |scenario| {
-            let mut cluster = stable_cluster(scenario).await?;
-            let standby = cluster.standby().await?;
-            let third = 3 - standby - cluster.wait_active().await?;
-            let mut pinned = open_watch(watch(&cluster.root_at(standby)?, "node", None)).await?;
-            let mut failover_watch = open_watch(watch(
-                &cluster.client_for_nodes(&[standby, third])?,
-                "node",
-                None,
-            ))
-            .await?;
-            cluster.root_at(standby)?.seal().await.map_err(text)?;
-            // A client with only this node retries until its deadline.
-            let error = wait_for_close(&mut pinned, Duration::from_secs(15)).await?;
-            ensure(error.reason() == Some("SEALED"), || error.to_string())?;
-            let id = grant_lease(&cluster.root_at(third)?, "node/moved", 60).await?;
-            let actual = timeout(Duration::from_secs(10), async {
-                loop {
-                    let message = failover_watch.next().await.map_err(text)?;
-                    if !message.events.is_empty() {
-                        return Ok::<_, String>(super::summaries(&message.events));
-                    }
+    run(async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let standby = cluster.standby().await?;
+        let third = 3 - standby - cluster.wait_active().await?;
+        let mut pinned = open_watch(watch(&cluster.root_at(standby)?, "node", None)).await?;
+        let mut failover_watch = open_watch(watch(
+            &cluster.client_for_nodes(&[standby, third])?,
+            "node",
+            None,
+        ))
+        .await?;
+        cluster.root_at(standby)?.seal().await?;
+        // A client with only this node retries until its deadline.
+        let error = wait_for_close(&mut pinned, Duration::from_secs(15)).await?;
+        ensure!(error.reason() == Some("SEALED"), "{error}");
+        let id = grant_lease(&cluster.root_at(third)?, "node/moved", 60).await?;
+        let actual = timeout(Duration::from_secs(10), async {
+            loop {
+                let message = failover_watch.next().await?;
+                if !message.events.is_empty() {
+                    return TestResult::Ok(super::summaries(&message.events));
                 }
-            });
-            let actual = actual
-                .await
-                .map_err(|_| "the watch did not resume on another node")??;
-            ensure(actual == [format!("granted {id}")], || {
-                format!("{actual:?}")
-            })
-        },
-    );
+            }
+        });
+        let actual = actual
+            .await
+            .map_err(|_| "the watch did not resume on another node")??;
+        ensure!(actual == [format!("granted {id}")], "{actual:?}");
+        Ok(())
+    });
 }

@@ -9,12 +9,11 @@ use std::time::Duration;
 use tenure_client::proto::lease_event::Subject;
 use tenure_client::proto::{LeaseEvent, LeaseEventKind};
 use tenure_client::{Applied, Client};
-use tenure_tests::server_cluster::Outcome;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::{grant_lease, open_watch, watch};
-use crate::{ensure, run, text, three_nodes};
+use crate::{TestResult, run, three_nodes};
 
 /// The outcomes that a client observed for one lease.
 #[derive(Default)]
@@ -60,7 +59,7 @@ async fn run_lease_client(
     histories
 }
 
-fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
+fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<TestResult<Vec<LeaseEvent>>> {
     let mut watch = watch(
         &client.with_deadline(Duration::from_secs(60)),
         "ledger",
@@ -69,7 +68,7 @@ fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<
     tokio::spawn(async move {
         let mut seen = Vec::new();
         loop {
-            let message = watch.next().await.map_err(text)?;
+            let message = watch.next().await?;
             let is_final = message.events.iter().any(|event| {
                 matches!(&event.subject, Some(Subject::LeaseId(id)) if id.starts_with("ledger/end/"))
             });
@@ -87,83 +86,79 @@ fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<
 /// Fails if a watch resumes one revision too late.
 #[test]
 fn no_event_is_lost_or_duplicated() {
-    run(
-        "streams::ledger::no_event_is_lost_or_duplicated",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let start = open_watch(watch(&cluster.client()?, "ledger", None)).await?;
-            let start = start.revision().ok_or("no revision")? + 1;
-            let mut watches = Vec::new();
-            for first in 0..3 {
-                let order = [first, (first + 1) % 3, (first + 2) % 3];
-                watches.push(spawn_event_collector(
-                    &cluster.client_for_nodes(&order)?,
-                    start,
-                ));
-            }
-            let stop = Arc::new(AtomicBool::new(false));
-            let workers: Outcome<Vec<_>> = (0..4)
-                .map(|number| {
-                    Ok(tokio::spawn(run_lease_client(
-                        cluster.client()?,
-                        number,
-                        Arc::clone(&stop),
-                    )))
-                })
-                .collect();
-            let workers = workers?;
-            for _ in 0..2 {
-                sleep(Duration::from_secs(2)).await;
-                let active = cluster.wait_active().await?;
-                cluster.node_mut(active)?.kill();
-                sleep(Duration::from_secs(3)).await;
-                cluster.restart(active).await?;
-                cluster.unseal(active).await?;
-                scenario.log(format!("node {active} was killed and is back"));
-            }
-            sleep(Duration::from_secs(1)).await;
-            stop.store(true, Ordering::Relaxed);
-            let mut histories = BTreeMap::new();
-            for worker in workers {
-                histories.extend(worker.await.map_err(text)?);
-            }
-            grant_lease(&cluster.client()?, "ledger/end", 60).await?;
-            let mut delivered = Vec::new();
-            for watch in watches {
-                let seen = timeout(Duration::from_secs(60), watch).await;
-                delivered.push(
-                    seen.map_err(|_| "a watch did not reach the final event")?
-                        .map_err(text)??,
-                );
-            }
-            for (number, seen) in delivered.iter().enumerate() {
-                check_events_match_histories(seen, &histories)
-                    .map_err(|reason| format!("watch {number}: {reason}"))?;
-                ensure(*seen == delivered[0], || {
-                    format!("watch {number} delivered different events")
-                })?;
-            }
-            scenario.log(format!(
-                "{} leases, {} events on each of three watches",
-                histories.len(),
-                delivered[0].len()
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let start = open_watch(watch(&cluster.client()?, "ledger", None)).await?;
+        let start = start.revision().ok_or("no revision")? + 1;
+        let mut watches = Vec::new();
+        for first in 0..3 {
+            let order = [first, (first + 1) % 3, (first + 2) % 3];
+            watches.push(spawn_event_collector(
+                &cluster.client_for_nodes(&order)?,
+                start,
             ));
-            Ok(())
-        },
-    );
+        }
+        let stop = Arc::new(AtomicBool::new(false));
+        let workers: TestResult<Vec<_>> = (0..4)
+            .map(|number| {
+                Ok(tokio::spawn(run_lease_client(
+                    cluster.client()?,
+                    number,
+                    Arc::clone(&stop),
+                )))
+            })
+            .collect();
+        let workers = workers?;
+        for _ in 0..2 {
+            sleep(Duration::from_secs(2)).await;
+            let active = cluster.wait_active().await?;
+            cluster.node_mut(active)?.kill();
+            sleep(Duration::from_secs(3)).await;
+            cluster.restart(active).await?;
+            cluster.unseal(active).await?;
+            scenario.log(format!("node {active} was killed and is back"));
+        }
+        sleep(Duration::from_secs(1)).await;
+        stop.store(true, Ordering::Relaxed);
+        let mut histories = BTreeMap::new();
+        for worker in workers {
+            histories.extend(worker.await?);
+        }
+        grant_lease(&cluster.client()?, "ledger/end", 60).await?;
+        let mut delivered = Vec::new();
+        for watch in watches {
+            let seen = timeout(Duration::from_secs(60), watch).await;
+            delivered.push(seen.map_err(|_| "a watch did not reach the final event")???);
+        }
+        for (number, seen) in delivered.iter().enumerate() {
+            check_events_match_histories(seen, &histories)
+                .map_err(|reason| format!("watch {number}: {reason}"))?;
+            ensure!(
+                *seen == delivered[0],
+                "watch {number} delivered different events"
+            );
+        }
+        scenario.log(format!(
+            "{} leases, {} events on each of three watches",
+            histories.len(),
+            delivered[0].len()
+        ));
+        Ok(())
+    });
 }
 
 fn check_events_match_histories(
     seen: &[LeaseEvent],
     histories: &BTreeMap<String, LeaseHistory>,
-) -> Outcome<()> {
-    ensure(seen.is_sorted_by_key(|event| event.revision), || {
-        "not in order".into()
-    })?;
+) -> TestResult {
+    ensure!(
+        seen.is_sorted_by_key(|event| event.revision),
+        "not in order"
+    );
     let mut counts: BTreeMap<&str, [usize; 5]> = BTreeMap::new();
     for event in seen {
         let Some(Subject::LeaseId(id)) = &event.subject else {
-            return Err(format!("{event:?}"));
+            bail!("{event:?}");
         };
         counts.entry(id).or_default()[event.kind() as usize] += 1;
     }
@@ -179,17 +174,19 @@ fn check_events_match_histories(
             && expired == 0
             && renewals.contains(&renewed)
             && revocations.contains(&revoked);
-        ensure(is_expected, || {
-            format!(
-                "{id}: {count:?}, expected {renewals:?} renewals and {revocations:?} revocations"
-            )
-        })?;
+        ensure!(
+            is_expected,
+            "{id}: {count:?}, expected {renewals:?} renewals and {revocations:?} revocations"
+        );
     }
     let grants = seen
         .iter()
         .filter(|event| event.kind() == LeaseEventKind::Granted)
         .count();
-    ensure(grants == counts.len(), || {
-        format!("{grants} grants of {} leases", counts.len())
-    })
+    ensure!(
+        grants == counts.len(),
+        "{grants} grants of {} leases",
+        counts.len()
+    );
+    Ok(())
 }

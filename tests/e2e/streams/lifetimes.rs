@@ -7,12 +7,12 @@ use std::time::Duration;
 use tenure_agent::lifetimes::{LeaseTerms, Lifetimes};
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Renewable, RenewalEvent, Secret};
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, in_parallel, wait_until};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::grant_lease;
-use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, seconds, stable_cluster, three_nodes, token_request};
 
 /// Number of tokens, each with one lease.
 const TOKEN_COUNT: usize = 10_000;
@@ -33,23 +33,23 @@ async fn register_one(
     lifetimes: &Lifetimes,
     name: &str,
     ttl: i64,
-) -> Outcome<(Secret, String, String)> {
+) -> TestResult<(Secret, String, String)> {
     let requested_at = std::time::Instant::now();
     let request = CreateTokenRequest {
         ttl: seconds(ttl),
         ..token_request("kept")
     };
     let (token, accessor) = create_token(root, request).await?;
-    (lifetimes.track_token(&token, &accessor, lease_terms(requested_at, ttl))).map_err(text)?;
-    let owner = root.with_token(token.clone()).map_err(text)?;
+    (lifetimes.track_token(&token, &accessor, lease_terms(requested_at, ttl)))?;
+    let owner = root.with_token(token.clone())?;
     let requested_at = std::time::Instant::now();
     let lease = grant_lease(&owner, name, ttl).await?;
-    (lifetimes.track_lease(&accessor, &lease, lease_terms(requested_at, ttl))).map_err(text)?;
+    (lifetimes.track_lease(&accessor, &lease, lease_terms(requested_at, ttl)))?;
     Ok((token, accessor, lease))
 }
 
 /// Waits until `expected` is reported as gone, and returns how long that took.
-async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome<Duration> {
+async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> TestResult<Duration> {
     let started = Instant::now();
     let reading = async {
         loop {
@@ -69,8 +69,7 @@ async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome
 /// tracked token authenticates the streams, and another takes over when it is revoked.
 #[test]
 fn revocation_through_any_node_is_reported() {
-    let name = "streams::lifetimes::revocation_through_any_node_is_reported";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (_login, sessions) = watch::channel(None);
@@ -85,22 +84,25 @@ fn revocation_through_any_node_is_reported() {
         // Revoke in reverse order, so that the token that opened the streams goes last.
         for (index, (token, accessor, lease)) in registered.iter().enumerate().take(5).rev() {
             let revoker = cluster.root_at(index % 3)?;
-            revoker.revoke_lease(lease).await.map_err(text)?;
+            revoker.revoke_lease(lease).await?;
             let took = wait_until_gone(&lifetimes, &Renewable::Lease(lease.clone())).await?;
-            ensure(took < first_renewal, || {
-                format!("lease {index}: reported after {took:?}")
-            })?;
-            revoker.revoke_token(token).await.map_err(text)?;
+            ensure!(
+                took < first_renewal,
+                "lease {index}: reported after {took:?}"
+            );
+            revoker.revoke_token(token).await?;
             let took =
                 wait_until_gone(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
-            ensure(took < first_renewal, || {
-                format!("token {index}: reported after {took:?}")
-            })?;
+            ensure!(
+                took < first_renewal,
+                "token {index}: reported after {took:?}"
+            );
         }
         let (token, _, lease) = &registered[5];
         tokio::time::sleep(Duration::from_secs(15)).await;
-        let owner = root.with_token(token.clone()).map_err(text)?;
-        owner.lookup_lease(lease).await.map(drop).map_err(text)
+        let owner = root.with_token(token.clone())?;
+        owner.lookup_lease(lease).await?;
+        Ok(())
     });
 }
 
@@ -108,8 +110,7 @@ fn revocation_through_any_node_is_reported() {
 #[test]
 #[ignore = "takes minutes"]
 fn ten_thousand_tokens_survive_failover() {
-    let name = "streams::lifetimes::ten_thousand_tokens_survive_failover";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let root = cluster.client()?.with_deadline(Duration::from_secs(30));
         let (_login, sessions) = watch::channel(None);
@@ -134,7 +135,7 @@ fn ten_thousand_tokens_survive_failover() {
                 let registered =
                     register_one(&root, &lifetimes, &format!("many/{number}"), TTL).await?;
                 ids.lock().await.insert(registered.2);
-                Ok(())
+                TestResult::Ok(())
             }
         })
         .await?;
@@ -143,23 +144,27 @@ fn ten_thousand_tokens_survive_failover() {
         cluster.node_mut(active)?.kill();
         scenario.log("the active node is killed");
         let killed_at = Instant::now();
-        let count = async || root.count_leases("many").await.map_err(text);
+        let count = async || root.count_leases("many").await;
         wait_until(
             "all have outlived their TTL",
             TTL_WAIT_TIMEOUT,
             async || {
-                ensure(!reader.is_finished(), || {
-                    "a token or lease expired or was revoked".into()
-                })?;
+                ensure!(
+                    !reader.is_finished(),
+                    "a token or lease expired or was revoked"
+                );
                 let lived = killed_at.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
-                ensure(lived, || "not yet".into())
+                ensure!(lived, "not yet");
+                Ok(())
             },
         )
         .await?;
         let count = count().await?;
-        ensure(!reader.is_finished() && count == TOKEN_COUNT as u64, || {
-            format!("{count} leases remain")
-        })
+        ensure!(
+            !reader.is_finished() && count == TOKEN_COUNT as u64,
+            "{count} leases remain"
+        );
+        Ok(())
     });
 }
 

@@ -18,23 +18,23 @@ use std::time::Duration;
 use tenure_client::proto::lease_event::Subject;
 use tenure_client::proto::{GrantLeaseRequest, LeaseEvent, LeaseEventKind, WatchRequest};
 use tenure_client::{Client, Error, Watch};
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT};
+use tenure_tests::server_cluster::WAIT_TIMEOUT;
 use tokio::time::{Instant, timeout};
 
-use crate::{seconds, text};
+use crate::{TestResult, seconds};
 
 /// A revoked token's stream closes within this time. The node checks the token within 300 ms, and
 /// the machine may be busy.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub async fn grant_lease(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
+pub async fn grant_lease(client: &Client, path: &str, ttl: i64) -> TestResult<String> {
     let request = GrantLeaseRequest {
         path: path.to_owned(),
         payload: b"a payload".to_vec(),
         ttl: seconds(ttl),
         ..GrantLeaseRequest::default()
     };
-    let granted = client.grant_lease(request).await.map_err(text)?;
+    let granted = client.grant_lease(request).await?;
     Ok(granted.lease_id)
 }
 
@@ -48,27 +48,27 @@ pub fn watch(client: &Client, prefix: &str, start_revision: Option<u64>) -> Watc
 }
 
 /// Waits for the watch's first message, after which it reports every event.
-pub async fn open_watch(mut watch: Watch) -> Outcome<Watch> {
-    watch.next().await.map_err(text)?;
+pub async fn open_watch(mut watch: Watch) -> TestResult<Watch> {
+    watch.next().await?;
     Ok(watch)
 }
 
 /// Reads until at least `count` events have arrived.
-pub async fn read_events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>> {
+pub async fn read_events(watch: &mut Watch, count: usize) -> TestResult<Vec<LeaseEvent>> {
     let mut seen = Vec::new();
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while seen.len() < count {
         let left = deadline.saturating_duration_since(Instant::now());
         match timeout(left, watch.next()).await {
-            Ok(message) => seen.extend(message.map_err(text)?.events),
-            Err(_) => return Err(format!("{} of {count} events: {seen:?}", seen.len())),
+            Ok(message) => seen.extend(message?.events),
+            Err(_) => bail!("{} of {count} events: {seen:?}", seen.len()),
         }
     }
     Ok(seen)
 }
 
 /// Reads until the watch fails, and returns the error.
-pub async fn wait_for_close(watch: &mut Watch, within: Duration) -> Outcome<Error> {
+pub async fn wait_for_close(watch: &mut Watch, within: Duration) -> TestResult<Error> {
     let reading = async {
         loop {
             if let Err(error) = watch.next().await {
@@ -77,7 +77,7 @@ pub async fn wait_for_close(watch: &mut Watch, within: Duration) -> Outcome<Erro
         }
     };
     let closed = timeout(within, reading).await;
-    closed.map_err(|_| format!("the watch is still open after {within:?}"))
+    closed.map_err(|_| failure!("the watch is still open after {within:?}"))
 }
 
 /// Describes an event's kind and subject in a few words.

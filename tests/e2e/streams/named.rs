@@ -7,14 +7,14 @@ use tenure_client::proto::{
     TokenRenewal, TokenType, WatchRequest, WatchResponse,
 };
 use tenure_client::{Client, Secret, Watch};
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT};
+use tenure_tests::server_cluster::WAIT_TIMEOUT;
 use tenure_tests::{is_slow_run, time_bound};
 use tokio::time::{Instant, timeout};
 
 use super::{grant_lease, open_watch, summaries};
 use crate::operations::audit;
 use crate::security::secrecy::{Canaries, ensure_not_leaked};
-use crate::{create_token, ensure, run, stable_cluster, start, text, token_request};
+use crate::{TestResult, create_token, run, stable_cluster, start, token_request};
 
 /// A revocation is reported within this time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,17 +44,17 @@ async fn read_until(
     watch: &mut Watch,
     label: &str,
     predicate: impl Fn(&WatchResponse) -> bool,
-) -> Outcome<(Vec<LeaseEvent>, Vec<(u32, String)>)> {
+) -> TestResult<(Vec<LeaseEvent>, Vec<(u32, String)>)> {
     let (mut events, mut tokens) = (Vec::new(), Vec::new());
     let reading = async {
         loop {
-            let message = watch.next().await.map_err(text)?;
+            let message = watch.next().await?;
             let found = predicate(&message);
             events.extend(message.events);
             let named = message.tokens.into_iter();
             tokens.extend(named.map(|token| (token.position, token.reason)));
             if found {
-                return Ok::<_, String>(());
+                return TestResult::Ok(());
             }
         }
     };
@@ -77,15 +77,12 @@ fn reports_invalid(position: u32) -> impl Fn(&WatchResponse) -> bool {
 /// token. An already invalid token is reported in the first message.
 #[test]
 fn revocations_of_named_tokens_are_reported() {
-    let name = "streams::named::revocations_of_named_tokens_are_reported";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
-        root.write_policy("granter", GRANTER_POLICY)
-            .await
-            .map_err(text)?;
+        root.write_policy("granter", GRANTER_POLICY).await?;
         for index in 0..3 {
-            let client_at = |token: &Secret, node: usize| -> Outcome<Client> {
+            let client_at = |token: &Secret, node: usize| -> TestResult<Client> {
                 Ok(cluster.node((index + node) % 3)?.client_with_token(token))
             };
             let (stream_token, _) = create_token(&root, granter_request()).await?;
@@ -112,7 +109,7 @@ fn revocations_of_named_tokens_are_reported() {
                     .await?
                     .0,
             );
-            root.revoke_token(&revoked).await.map_err(text)?;
+            root.revoke_token(&revoked).await?;
             let prefix = format!("named/{index}");
             let mut leases = Vec::new();
             for (owner, name) in [
@@ -133,31 +130,28 @@ fn revocations_of_named_tokens_are_reported() {
                 (0, "INVALID_TOKEN".to_owned()),
                 (3, "PERMISSION_DENIED".to_owned()),
             ];
-            ensure(first == expected, || format!("{first:?}"))?;
+            ensure!(first == expected, "{first:?}");
 
             // The leases of the token that opened the stream are not reported.
-            root.revoke_lease(&leases[3]).await.map_err(text)?;
+            root.revoke_lease(&leases[3]).await?;
             cluster
                 .root_at((index + 1) % 3)?
                 .revoke_lease(&leases[1])
-                .await
-                .map_err(text)?;
+                .await?;
             let (events, _) =
                 read_until(&mut watch, "a lease", |message| !message.events.is_empty()).await?;
-            ensure(
+            ensure!(
                 summaries(&events) == [format!("revoked {}", leases[1])],
-                || format!("{:?}", summaries(&events)),
-            )?;
+                "{:?}",
+                summaries(&events)
+            );
             let revoker = cluster.root_at((index + 2) % 3)?;
-            revoker.revoke_token(&one).await.map_err(text)?;
+            revoker.revoke_token(&one).await?;
             let (events, _) = read_until(&mut watch, "a token", reports_invalid(1)).await?;
-            ensure(events.is_empty(), || format!("{:?}", summaries(&events)))?;
-            revoker
-                .revoke_token(&without_watch_permission)
-                .await
-                .map_err(text)?;
+            ensure!(events.is_empty(), "{:?}", summaries(&events));
+            revoker.revoke_token(&without_watch_permission).await?;
             read_until(&mut watch, "a token that may not watch", reports_invalid(3)).await?;
-            revoker.revoke_token(&parent).await.map_err(text)?;
+            revoker.revoke_token(&parent).await?;
             read_until(&mut watch, "a child", reports_invalid(4)).await?;
 
             // The watch continues for the remaining token.
@@ -166,20 +160,22 @@ fn revocations_of_named_tokens_are_reported() {
                 summaries(&message.events).contains(&format!("granted {last}"))
             };
             let (events, tokens) = read_until(&mut watch, "a grant", is_last).await?;
-            ensure(events.len() == 1 && tokens.is_empty(), || {
-                format!("{:?} {tokens:?}", summaries(&events))
-            })?;
-            revoker.revoke_prefix(&prefix).await.map_err(text)?;
+            ensure!(
+                events.len() == 1 && tokens.is_empty(),
+                "{:?} {tokens:?}",
+                summaries(&events)
+            );
+            revoker.revoke_prefix(&prefix).await?;
             let deadline = Instant::now() + WAIT_TIMEOUT;
             let mut revocations = Vec::new();
             while revocations.len() < 2 && Instant::now() < deadline {
-                revocations.extend(watch.next().await.map_err(text)?.events);
+                revocations.extend(watch.next().await?.events);
             }
             let mut revocations = summaries(&revocations);
             revocations.sort();
             let mut expected = [format!("revoked {last}"), format!("revoked {}", leases[2])];
             expected.sort();
-            ensure(revocations == expected, || format!("{revocations:?}"))?;
+            ensure!(revocations == expected, "{revocations:?}");
         }
         Ok(())
     });
@@ -203,18 +199,15 @@ fn acting_for(token: &Secret, leases: &[&String]) -> TokenRenewal {
 /// Fails if the leases are renewed as the stream's own token.
 #[test]
 fn keep_alive_acts_for_named_tokens() {
-    let name = "streams::named::keep_alive_acts_for_named_tokens";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
-        root.write_policy("granter", GRANTER_POLICY)
-            .await
-            .map_err(text)?;
+        root.write_policy("granter", GRANTER_POLICY).await?;
         for index in 0..3 {
             let node = cluster.node(index)?;
             let (stream_token, _) = create_token(&root, granter_request()).await?;
             let (revoked, _) = create_token(&root, granter_request()).await?;
-            root.revoke_token(&revoked).await.map_err(text)?;
+            root.revoke_token(&revoked).await?;
             let (good, _) = create_token(&root, granter_request()).await?;
             let lease = grant_lease(&node.client_with_token(&good), "acts/good", 3600).await?;
             let limited = CreateTokenRequest {
@@ -230,8 +223,7 @@ fn keep_alive_acts_for_named_tokens() {
             let non_renewable = node
                 .client_with_token(&limited)
                 .grant_lease(non_renewable)
-                .await
-                .map_err(text)?;
+                .await?;
             let batch = CreateTokenRequest {
                 r#type: TokenType::Batch.into(),
                 ..granter_request()
@@ -252,10 +244,7 @@ fn keep_alive_acts_for_named_tokens() {
                 ],
             };
             let mut stream = node.client_with_token(&stream_token).keep_alive();
-            let response = stream
-                .exchange(&message, WAIT_TIMEOUT)
-                .await
-                .map_err(text)?;
+            let response = stream.exchange(&message, WAIT_TIMEOUT).await?;
             let reasons = |response: &tenure_client::proto::KeepAliveResponse| {
                 let reasons = response.tokens.iter().map(|token| {
                     let leases = token.results.iter().map(|lease| lease.reason.as_str());
@@ -271,23 +260,22 @@ fn keep_alive_acts_for_named_tokens() {
                 "INVALID_TOKEN:",
                 ":",
             ];
-            ensure(reasons(&response) == expected, || {
-                format!("{:?}", reasons(&response))
-            })?;
+            ensure!(reasons(&response) == expected, "{:?}", reasons(&response));
             let ttl = response.tokens[1].lease_duration.map(|ttl| ttl.seconds);
-            ensure(ttl.is_some_and(|ttl| ttl > 3500), || format!("{ttl:?}"))?;
+            ensure!(ttl.is_some_and(|ttl| ttl > 3500), "{ttl:?}");
             // The grant consumed one use and the previous message two, which leaves one for this
             // message.
             let again = KeepAliveRequest {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&limited, &[]), acting_for(&limited, &[])],
             };
-            let response = stream.exchange(&again, WAIT_TIMEOUT).await.map_err(text)?;
+            let response = stream.exchange(&again, WAIT_TIMEOUT).await?;
             let mut sorted_reasons = reasons(&response);
             sorted_reasons.sort();
-            ensure(sorted_reasons == ["INVALID_TOKEN:", "LAST_USE:"], || {
-                format!("{sorted_reasons:?}")
-            })?;
+            ensure!(
+                sorted_reasons == ["INVALID_TOKEN:", "LAST_USE:"],
+                "{sorted_reasons:?}"
+            );
 
             let many = KeepAliveRequest {
                 renewals: Vec::new(),
@@ -295,17 +283,15 @@ fn keep_alive_acts_for_named_tokens() {
             };
             let rejection = stream.exchange(&many, WAIT_TIMEOUT).await.err();
             let reason = rejection.as_ref().and_then(|error| error.reason());
-            ensure(reason == Some("INVALID_ARGUMENT"), || {
-                format!("{rejection:?}")
-            })?;
+            ensure!(reason == Some("INVALID_ARGUMENT"), "{rejection:?}");
             let many = node
                 .client_with_token(&stream_token)
                 .watch(watch_request_for(&vec![&good; 1_001]));
             let rejection = open_watch(many).await.err();
-            ensure(
-                rejection.is_some_and(|error| error.contains("at most 1000")),
-                || "a watch of 1,001 tokens was not rejected".into(),
-            )?;
+            ensure!(
+                rejection.is_some_and(|error| error.message.contains("at most 1000")),
+                "a watch of 1,001 tokens was not rejected"
+            );
         }
         Ok(())
     });
@@ -314,8 +300,7 @@ fn keep_alive_acts_for_named_tokens() {
 /// Tokens named in streams appear in no log, audit record or data file, even at trace level.
 #[test]
 fn no_named_token_is_written_anywhere() {
-    let name = "streams::named::no_named_token_is_written_anywhere";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let options = tenure_tests::server_cluster::ServerOptions {
             log_level: "trace".to_owned(),
             ..audit::options_with_file_device(3)?
@@ -338,9 +323,8 @@ fn no_named_token_is_written_anywhere() {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&named, &[&lease]), acting_for(&unknown, &[])],
             };
-            let result = client.keep_alive().exchange(&message, WAIT_TIMEOUT).await;
-            let result = result.map_err(text)?;
-            ensure(result.tokens[0].reason.is_empty(), || format!("{result:?}"))?;
+            let result = client.keep_alive().exchange(&message, WAIT_TIMEOUT).await?;
+            ensure!(result.tokens[0].reason.is_empty(), "{result:?}");
         }
         let canary = |token: &Secret| ("a token", token.expose().as_bytes().to_vec());
         let canaries = [canary(&named), canary(&unknown), canary(&stream_token)];
@@ -359,7 +343,7 @@ fn no_named_token_is_written_anywhere() {
                 .count();
         }
         // Each renewal is audited as a call by the named token.
-        ensure(renewed == 3, || format!("{renewed} records of renewals"))?;
+        ensure!(renewed == 3, "{renewed} records of renewals");
         ensure_not_leaked(&mut cluster, scenario, &canaries)
     });
 }
@@ -368,7 +352,7 @@ fn no_named_token_is_written_anywhere() {
 fn cpu_time(
     cluster: &mut tenure_tests::server_cluster::ServerCluster,
     index: usize,
-) -> Outcome<u64> {
+) -> TestResult<u64> {
     let time = cluster.node_mut(index)?.process()?.cpu_time()?;
     Ok(time.as_millis() as u64 / 10)
 }
@@ -378,8 +362,7 @@ fn cpu_time(
 #[test]
 fn a_watch_of_a_thousand_tokens_is_cheap() {
     const WATCHES: u64 = 10;
-    let name = "streams::named::a_watch_of_a_thousand_tokens_is_cheap";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let standby = cluster.standby().await?;
         let root = cluster.client()?;
@@ -388,12 +371,12 @@ fn a_watch_of_a_thousand_tokens_is_cheap() {
             let (root, tokens) = (root.clone(), std::sync::Arc::clone(&tokens));
             async move {
                 let (token, _) = create_token(&root, token_request("many")).await?;
-                tokens.lock().map_err(text)?.push(token);
-                Ok(())
+                tokens.lock().unwrap().push(token);
+                TestResult::Ok(())
             }
         })
         .await?;
-        let tokens = tokens.lock().map_err(text)?.clone();
+        let tokens = tokens.lock().unwrap().clone();
         let (stream_token, _) = create_token(&root, token_request("opener")).await?;
         let stream_token = cluster.node(standby)?.client_with_token(&stream_token);
         let period = Duration::from_secs(if is_slow_run() { 10 } else { 1 });
@@ -415,12 +398,11 @@ fn a_watch_of_a_thousand_tokens_is_cheap() {
         scenario.log(format!(
             "{cpu_used:?}: {WATCHES} watches take {extra_cpu}0 ms of CPU in {period:?}"
         ));
-        ensure(
+        ensure!(
             watches.len() == WATCHES as usize && watches.try_join_next().is_none(),
-            || "a watch was closed".into(),
-        )?;
-        ensure(extra_cpu < 30 * WATCHES || !is_slow_run(), || {
-            format!("{cpu_used:?}")
-        })
+            "a watch was closed"
+        );
+        ensure!(extra_cpu < 30 * WATCHES || !is_slow_run(), "{cpu_used:?}");
+        Ok(())
     });
 }

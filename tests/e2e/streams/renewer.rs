@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Renewable, RenewalEvent, Renewer};
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, in_parallel, wait_until};
 use tokio::time::{sleep, timeout};
 
 use super::grant_lease;
-use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, seconds, stable_cluster, three_nodes, token_request};
 
 const LEASES: u64 = 200;
 /// Short enough that the token and its leases would expire several times during the test.
@@ -28,7 +28,7 @@ async fn wait_for_event<T>(
     renewer: &Renewer,
     label: &str,
     mut matcher: impl FnMut(&Renewable, &RenewalEvent) -> Option<T>,
-) -> Outcome<T> {
+) -> TestResult<T> {
     let reading = async {
         loop {
             let (item, event) = renewer.next().await;
@@ -38,7 +38,7 @@ async fn wait_for_event<T>(
         }
     };
     let found = timeout(WAIT_TIMEOUT, reading).await;
-    found.map_err(|_| format!("no event: {label}"))
+    found.map_err(|_| failure!("no event: {label}"))
 }
 
 /// A token and 200 leases with an 8 s TTL stay valid for 30 s, while the active node is killed. All
@@ -47,65 +47,62 @@ async fn wait_for_event<T>(
 /// The renewal schedule and retries are tested in client/src/renewer/tests.rs.
 #[test]
 fn renews_across_failover_until_dropped() {
-    run(
-        "streams::renewer::renews_across_failover_until",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let root = cluster.client()?;
-            let (token, accessor) = create_token(&root, short_token_request("renewer")).await?;
-            let client = cluster.client()?.with_token(token).map_err(text)?;
-            let renewer = std::sync::Arc::new(client.renewer().and_token(None));
-            in_parallel((0..LEASES).collect(), 8, |number| {
-                let (client, renewer) = (client.clone(), std::sync::Arc::clone(&renewer));
-                async move {
-                    let id = grant_lease(&client, &format!("renewer/{number}"), TTL).await?;
-                    renewer.add_lease(id, None).map_err(text)
-                }
-            })
-            .await?;
-            let check_all_alive = async |when: &str| {
-                let count = root.count_leases("renewer").await.map_err(text)?;
-                ensure(count == LEASES, || format!("{when}: {count} leases remain"))
-            };
-            for round in 0..6 {
-                if round == 2 {
-                    let active = cluster.wait_active().await?;
-                    cluster.node_mut(active)?.kill();
-                    scenario.log("the active node is killed");
-                }
-                sleep(Duration::from_secs(5)).await;
-                check_all_alive(&format!("round {round}")).await?;
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let root = cluster.client()?;
+        let (token, accessor) = create_token(&root, short_token_request("renewer")).await?;
+        let client = cluster.client()?.with_token(token)?;
+        let renewer = std::sync::Arc::new(client.renewer().and_token(None));
+        in_parallel((0..LEASES).collect(), 8, |number| {
+            let (client, renewer) = (client.clone(), std::sync::Arc::clone(&renewer));
+            async move {
+                let id = grant_lease(&client, &format!("renewer/{number}"), TTL).await?;
+                TestResult::Ok(renewer.add_lease(id, None)?)
             }
-            root.lookup_accessor(&accessor).await.map_err(text)?;
-            // The events were not read, so the latest one for each item is waiting. None may be
-            // terminal.
-            for _ in 0..=LEASES {
-                let (item, event) = timeout(WAIT_TIMEOUT, renewer.next()).await.map_err(text)?;
-                let is_not_terminal = matches!(
-                    event,
-                    RenewalEvent::Renewed { .. } | RenewalEvent::Failing { .. }
-                );
-                ensure(is_not_terminal, || format!("{item:?}: {event:?}"))?;
+        })
+        .await?;
+        let check_all_alive = async |when: &str| {
+            let count = root.count_leases("renewer").await?;
+            ensure!(count == LEASES, "{when}: {count} leases remain");
+            Ok(())
+        };
+        for round in 0..6 {
+            if round == 2 {
+                let active = cluster.wait_active().await?;
+                cluster.node_mut(active)?.kill();
+                scenario.log("the active node is killed");
             }
-            let renewer =
-                std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
-            drop(renewer);
-            wait_until("all leases expire", WAIT_TIMEOUT, async || {
-                match root.count_leases("renewer").await {
-                    Ok(0) => Ok(()),
-                    other => Err(format!("{other:?}")),
-                }
-            })
-            .await?;
-            wait_until("the token expires", WAIT_TIMEOUT, async || {
-                match root.lookup_accessor(&accessor).await {
-                    Err(error) if error.reason() == Some("TOKEN_NOT_FOUND") => Ok(()),
-                    other => Err(format!("{:?}", other.map(|token| token.ttl))),
-                }
-            })
-            .await
-        },
-    );
+            sleep(Duration::from_secs(5)).await;
+            check_all_alive(&format!("round {round}")).await?;
+        }
+        root.lookup_accessor(&accessor).await?;
+        // The events were not read, so the latest one for each item is waiting. None may be
+        // terminal.
+        for _ in 0..=LEASES {
+            let (item, event) = timeout(WAIT_TIMEOUT, renewer.next()).await?;
+            let is_not_terminal = matches!(
+                event,
+                RenewalEvent::Renewed { .. } | RenewalEvent::Failing { .. }
+            );
+            ensure!(is_not_terminal, "{item:?}: {event:?}");
+        }
+        let renewer = std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
+        drop(renewer);
+        wait_until("all leases expire", WAIT_TIMEOUT, async || {
+            match root.count_leases("renewer").await {
+                Ok(0) => Ok(()),
+                other => Err(failure!("{other:?}")),
+            }
+        })
+        .await?;
+        Ok(wait_until("the token expires", WAIT_TIMEOUT, async || {
+            match root.lookup_accessor(&accessor).await {
+                Err(error) if error.reason() == Some("TOKEN_NOT_FOUND") => Ok(()),
+                other => Err(failure!("{:?}", other.map(|token| token.ttl))),
+            }
+        })
+        .await?)
+    });
 }
 
 /// The renewer reports a non-renewable token and a revoked lease. When a token is revoked, it
@@ -113,87 +110,84 @@ fn renews_across_failover_until_dropped() {
 /// token expires.
 #[test]
 fn renewer_reports_status_changes() {
-    run(
-        "streams::renewer::renewer_reports_status_changes",
-        async |scenario| {
-            let cluster = stable_cluster(scenario).await?;
-            let root = cluster.client()?;
-            let root_renewer = root.renewer().and_token(None);
-            wait_for_event(&root_renewer, "a root token", |valid, event| {
-                let found = (
-                    valid,
-                    matches!(event, RenewalEvent::NotRenewable { ends_at: None }),
-                );
-                (found == (&Renewable::Token, true)).then_some(())
+    run(async |scenario| {
+        let cluster = stable_cluster(scenario).await?;
+        let root = cluster.client()?;
+        let root_renewer = root.renewer().and_token(None);
+        wait_for_event(&root_renewer, "a root token", |valid, event| {
+            let found = (
+                valid,
+                matches!(event, RenewalEvent::NotRenewable { ends_at: None }),
+            );
+            (found == (&Renewable::Token, true)).then_some(())
+        })
+        .await?;
+
+        let (token, _) = create_token(&root, short_token_request("told")).await?;
+        let client = cluster.node(1)?.client_with_token(&token);
+        let renewer = client.renewer().and_token(None);
+        let (valid, revoked) = (
+            grant_lease(&client, "told/kept", TTL).await?,
+            grant_lease(&client, "told/revoked", TTL).await?,
+        );
+        for id in [&valid, &revoked] {
+            renewer.add_lease(id, None)?;
+            wait_for_event(&renewer, "the lease is renewed", |valid, event| {
+                let renewed = matches!(event, RenewalEvent::Renewed { .. });
+                (renewed && *valid == Renewable::Lease(id.clone())).then_some(())
             })
             .await?;
-
-            let (token, _) = create_token(&root, short_token_request("told")).await?;
-            let client = cluster.node(1)?.client_with_token(&token);
-            let renewer = client.renewer().and_token(None);
-            let (valid, revoked) = (
-                grant_lease(&client, "told/kept", TTL).await?,
-                grant_lease(&client, "told/revoked", TTL).await?,
+        }
+        root.revoke_lease(&revoked).await?;
+        let match_gone = |valid: &Renewable, event: &RenewalEvent| match event {
+            RenewalEvent::Gone { reason } => Some((valid.clone(), reason.clone())),
+            _ => None,
+        };
+        let (label, reason) =
+            wait_for_event(&renewer, "a revoked lease is gone", match_gone).await?;
+        ensure!(
+            label == Renewable::Lease(revoked) && reason == "LEASE_NOT_FOUND",
+            "{label:?}: {reason}"
+        );
+        root.revoke_token(&token).await?;
+        let mut all = Vec::new();
+        for _ in 0..2 {
+            all.push(
+                wait_for_event(&renewer, "the token and its lease are gone", match_gone).await?,
             );
-            for id in [&valid, &revoked] {
-                renewer.add_lease(id, None).map_err(text)?;
-                wait_for_event(&renewer, "the lease is renewed", |valid, event| {
-                    let renewed = matches!(event, RenewalEvent::Renewed { .. });
-                    (renewed && *valid == Renewable::Lease(id.clone())).then_some(())
-                })
-                .await?;
-            }
-            root.revoke_lease(&revoked).await.map_err(text)?;
-            let match_gone = |valid: &Renewable, event: &RenewalEvent| match event {
-                RenewalEvent::Gone { reason } => Some((valid.clone(), reason.clone())),
-                _ => None,
-            };
-            let (label, reason) =
-                wait_for_event(&renewer, "a revoked lease is gone", match_gone).await?;
-            ensure(
-                label == Renewable::Lease(revoked) && reason == "LEASE_NOT_FOUND",
-                || format!("{label:?}: {reason}"),
-            )?;
-            root.revoke_token(&token).await.map_err(text)?;
-            let mut all = Vec::new();
-            for _ in 0..2 {
-                all.push(
-                    wait_for_event(&renewer, "the token and its lease are gone", match_gone)
-                        .await?,
-                );
-            }
-            all.sort();
-            let reason = "INVALID_TOKEN".to_owned();
-            let expected = [
-                (Renewable::Token, reason.clone()),
-                (Renewable::Lease(valid), reason),
-            ];
-            ensure(all == expected, || format!("{all:?}"))?;
+        }
+        all.sort();
+        let reason = "INVALID_TOKEN".to_owned();
+        let expected = [
+            (Renewable::Token, reason.clone()),
+            (Renewable::Lease(valid), reason),
+        ];
+        ensure!(all == expected, "{all:?}");
 
-            let capped = CreateTokenRequest {
-                explicit_max_ttl: seconds(20),
-                ..short_token_request("capped")
-            };
-            let (token, _) = create_token(&root, capped).await?;
-            let renewer = cluster
-                .node(2)?
-                .client_with_token(&token)
-                .renewer()
-                .and_token(None);
-            let time_left =
-                wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
-                    RenewalEvent::ReachedMax { ends_at } => {
-                        Some(ends_at.saturating_duration_since(std::time::Instant::now()))
-                    }
-                    _ => None,
-                })
-                .await?;
-            ensure(time_left > Duration::from_secs(2), || {
-                format!("reported only {time_left:?} before expiry")
-            })?;
-            wait_for_event(&renewer, "the token's expiry", match_gone)
-                .await
-                .map(drop)
-        },
-    );
+        let capped = CreateTokenRequest {
+            explicit_max_ttl: seconds(20),
+            ..short_token_request("capped")
+        };
+        let (token, _) = create_token(&root, capped).await?;
+        let renewer = cluster
+            .node(2)?
+            .client_with_token(&token)
+            .renewer()
+            .and_token(None);
+        let time_left =
+            wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
+                RenewalEvent::ReachedMax { ends_at } => {
+                    Some(ends_at.saturating_duration_since(std::time::Instant::now()))
+                }
+                _ => None,
+            })
+            .await?;
+        ensure!(
+            time_left > Duration::from_secs(2),
+            "reported only {time_left:?} before expiry"
+        );
+        wait_for_event(&renewer, "the token's expiry", match_gone)
+            .await
+            .map(drop)
+    });
 }

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 
-use crate::ensure;
+use crate::TestResult;
 use crate::http_client::Http;
 
 /// Sends the requests in a page's ```` ```http ```` blocks, and returns the saved variables.
@@ -15,7 +15,7 @@ use crate::http_client::Http;
 pub async fn send_requests(
     cluster: &ServerCluster,
     page: &str,
-) -> Outcome<BTreeMap<String, String>> {
+) -> TestResult<BTreeMap<String, String>> {
     send_requests_with(cluster, page, &[]).await
 }
 
@@ -24,7 +24,7 @@ pub async fn send_requests_with(
     cluster: &ServerCluster,
     page: &str,
     predefined: &[(&str, &str)],
-) -> Outcome<BTreeMap<String, String>> {
+) -> TestResult<BTreeMap<String, String>> {
     let (root, predefined) = (cluster.root(), predefined.iter().copied());
     let mut variables: BTreeMap<_, _> = (predefined.chain([("root", root.expose())]))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -33,7 +33,7 @@ pub async fn send_requests_with(
     let requests: Vec<_> = requests
         .filter_map(|rest| rest.split("```").next())
         .collect();
-    ensure(requests.len() > 10, || "the page has no requests".into())?;
+    ensure!(requests.len() > 10, "the page has no requests");
     for (index, request) in requests.into_iter().enumerate() {
         let (request, directives) = request.split_once("\n# ").unwrap_or((request, ""));
         let request = variables
@@ -59,9 +59,10 @@ pub async fn send_requests_with(
                 variables.insert(name.to_owned(), value);
             }
         }
-        ensure(failed_as_expected || response.status < 300, || {
-            format!("{line}: {response:?}")
-        })?;
+        ensure!(
+            failed_as_expected || response.status < 300,
+            "{line}: {response:?}"
+        );
     }
     Ok(variables)
 }

@@ -9,12 +9,12 @@ use std::time::Duration;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use serde_json::Value;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 
-use crate::text;
+use crate::TestResult;
 
 /// Only a hung node takes longer than this to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,29 +50,28 @@ impl HttpResponse {
     }
 
     /// Returns the string at a JSON pointer in the body.
-    pub fn text(&self, pointer: &str) -> Outcome<String> {
+    #[track_caller]
+    pub fn text(&self, pointer: &str) -> TestResult<String> {
         let found = self.json();
         let found = found.pointer(pointer).and_then(Value::as_str);
-        found
-            .map(str::to_owned)
-            .ok_or_else(|| format!("no {pointer} in {self:?}"))
+        Ok(found
+            .ok_or_else(|| format!("no {pointer} in {self:?}"))?
+            .to_owned())
     }
 
     /// Fails unless the response has this status.
-    pub fn must_be(self, status: u16) -> Outcome<Self> {
-        if self.status == status {
-            Ok(self)
-        } else {
-            Err(format!("expected status {status}: {self:?}"))
-        }
+    #[track_caller]
+    pub fn must_be(self, status: u16) -> TestResult<Self> {
+        ensure!(self.status == status, "expected status {status}: {self:?}");
+        Ok(self)
     }
 }
 
 impl Http {
     /// Connects to a node over TLS.
-    pub async fn connect(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<Self> {
+    pub async fn connect(cluster: &ServerCluster, index: usize, token: &str) -> TestResult<Self> {
         let address = cluster.node(index)?.api;
-        let tcp = TcpStream::connect(address).await.map_err(text)?;
+        let tcp = TcpStream::connect(address).await?;
         Self::over_tls(cluster, tcp, token).await
     }
 
@@ -81,8 +80,8 @@ impl Http {
         cluster: &ServerCluster,
         address: SocketAddr,
         token: &str,
-    ) -> Outcome<Self> {
-        let tcp = TcpStream::connect(address).await.map_err(text)?;
+    ) -> TestResult<Self> {
+        let tcp = TcpStream::connect(address).await?;
         Self::over_tls(cluster, tcp, token).await
     }
 
@@ -92,34 +91,30 @@ impl Http {
         source: [u8; 4],
         index: usize,
         token: &str,
-    ) -> Outcome<Self> {
-        let socket = TcpSocket::new_v4().map_err(text)?;
-        socket.bind((source, 0).into()).map_err(text)?;
-        let tcp = socket
-            .connect(cluster.node(index)?.api)
-            .await
-            .map_err(text)?;
+    ) -> TestResult<Self> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind((source, 0).into())?;
+        let tcp = socket.connect(cluster.node(index)?.api).await?;
         Self::over_tls(cluster, tcp, token).await
     }
 
-    async fn over_tls(cluster: &ServerCluster, tcp: TcpStream, token: &str) -> Outcome<Self> {
-        let address = tcp.peer_addr().map_err(text)?;
+    async fn over_tls(cluster: &ServerCluster, tcp: TcpStream, token: &str) -> TestResult<Self> {
+        let address = tcp.peer_addr()?;
         let mut roots = rustls::RootCertStore::empty();
         let ca = CertificateDer::from_pem_slice(cluster.ca.pem().as_bytes());
-        roots.add(ca.map_err(text)?).map_err(text)?;
+        roots.add(ca?)?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(text)?
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let name = ServerName::IpAddress(address.ip().into());
         let connector = TlsConnector::from(Arc::new(config));
-        let tls = connector.connect(name, tcp).await.map_err(text)?;
+        let tls = connector.connect(name, tcp).await?;
         let protocol = tls.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
         if protocol.as_deref() != Some(b"http/1.1") {
-            return Err(format!("ALPN chose {protocol:?}"));
+            bail!("ALPN chose {protocol:?}");
         }
         Ok(Self {
             server: Some((address, Some(connector))),
@@ -128,8 +123,8 @@ impl Http {
     }
 
     /// Connects without TLS.
-    pub async fn plain(address: SocketAddr, token: &str) -> Outcome<Self> {
-        let tcp = TcpStream::connect(address).await.map_err(text)?;
+    pub async fn plain(address: SocketAddr, token: &str) -> TestResult<Self> {
+        let tcp = TcpStream::connect(address).await?;
         Ok(Self {
             server: Some((address, None)),
             ..Self::from_stream(tcp, token)
@@ -137,8 +132,8 @@ impl Http {
     }
 
     /// Connects to a Unix socket.
-    pub async fn unix(path: &Path, token: &str) -> Outcome<Self> {
-        let unix = UnixStream::connect(path).await.map_err(text)?;
+    pub async fn unix(path: &Path, token: &str) -> TestResult<Self> {
+        let unix = UnixStream::connect(path).await?;
         Ok(Self::from_stream(unix, token))
     }
 
@@ -154,13 +149,13 @@ impl Http {
 
     /// Opens a new connection. A node closes its client connections one second after it is sealed
     /// or loses its quorum.
-    pub async fn reconnect(&mut self) -> Outcome<()> {
+    pub async fn reconnect(&mut self) -> TestResult {
         let (address, connector) = self.server.clone().ok_or("the client cannot reconnect")?;
-        let tcp = TcpStream::connect(address).await.map_err(text)?;
+        let tcp = TcpStream::connect(address).await?;
         self.stream = match connector {
             Some(connector) => {
                 let name = ServerName::IpAddress(address.ip().into());
-                Box::new(connector.connect(name, tcp).await.map_err(text)?)
+                Box::new(connector.connect(name, tcp).await?)
             }
             None => Box::new(tcp),
         };
@@ -176,7 +171,12 @@ impl Http {
     }
 
     /// Sends a request for a path under `/v1/`.
-    pub async fn request(&mut self, method: &str, path: &str, body: &str) -> Outcome<HttpResponse> {
+    pub async fn request(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> TestResult<HttpResponse> {
         let token = match &self.token {
             Some(token) => format!("x-vault-token: {token}\r\n"),
             None => String::new(),
@@ -192,7 +192,7 @@ impl Http {
         target: &str,
         headers: &str,
         body: &str,
-    ) -> Outcome<HttpResponse> {
+    ) -> TestResult<HttpResponse> {
         if self.is_closing {
             self.reconnect().await?;
         }
@@ -206,10 +206,10 @@ impl Http {
     }
 
     /// Sends raw bytes and returns the response.
-    pub async fn send_raw(&mut self, bytes: &[u8], without_body: bool) -> Outcome<HttpResponse> {
+    pub async fn send_raw(&mut self, bytes: &[u8], without_body: bool) -> TestResult<HttpResponse> {
         let exchange = async {
-            self.stream.write_all(bytes).await.map_err(text)?;
-            self.stream.flush().await.map_err(text)?;
+            self.stream.write_all(bytes).await?;
+            self.stream.flush().await?;
             self.read_response(without_body).await
         };
         let result = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
@@ -217,28 +217,26 @@ impl Http {
     }
 
     /// Sends the head of a request, including the token. The caller sends the body.
-    pub async fn send_head(&mut self, method: &str, target: &str, headers: &str) -> Outcome<()> {
+    pub async fn send_head(&mut self, method: &str, target: &str, headers: &str) -> TestResult {
         let token = self.token.clone().unwrap_or_default();
         let head = format!(
             "{method} {target} HTTP/1.1\r\nhost: a\r\nx-vault-token: {token}\r\n{headers}\r\n"
         );
-        self.stream.write_all(head.as_bytes()).await.map_err(text)
+        Ok(self.stream.write_all(head.as_bytes()).await?)
     }
 
     /// Downloads a file of any size, and closes the connection.
-    pub async fn download(&mut self, target: &str) -> Outcome<Vec<u8>> {
+    pub async fn download(&mut self, target: &str) -> TestResult<Vec<u8>> {
         self.send_head("GET", target, "connection: close\r\n")
             .await?;
-        self.stream.flush().await.map_err(text)?;
+        self.stream.flush().await?;
         let mut received = Vec::new();
-        self.stream.read_to_end(&mut received).await.map_err(text)?;
+        self.stream.read_to_end(&mut received).await?;
         let end = received.windows(4).position(|window| window == b"\r\n\r\n");
         let body = received.split_off(end.ok_or("no head")? + 4);
         let head = String::from_utf8_lossy(&received).to_lowercase();
         let is_file = head.starts_with("http/1.1 200") && head.contains("application/octet-stream");
-        if !is_file {
-            return Err(head);
-        }
+        ensure!(is_file, "{head}");
         match head.contains("transfer-encoding: chunked") {
             true => decode_chunked(&body),
             false => Ok(body),
@@ -251,7 +249,7 @@ impl Http {
         method: &str,
         target: &str,
         file: &[u8],
-    ) -> Outcome<HttpResponse> {
+    ) -> TestResult<HttpResponse> {
         let length = format!("content-length: {}\r\n", file.len());
         self.send_head(method, target, &length).await?;
         // A node may reject the upload before it has read all of it.
@@ -261,7 +259,7 @@ impl Http {
         result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
-    async fn read_response(&mut self, without_body: bool) -> Outcome<HttpResponse> {
+    async fn read_response(&mut self, without_body: bool) -> TestResult<HttpResponse> {
         let head = loop {
             let end = self.buffered.windows(4).position(|w| w == b"\r\n\r\n");
             if let Some(end) = end {
@@ -269,7 +267,7 @@ impl Http {
             }
             self.fill_buffer().await?;
         };
-        let head = String::from_utf8(head).map_err(text)?.to_lowercase();
+        let head = String::from_utf8(head)?.to_lowercase();
         self.is_closing = head.contains("\r\nconnection: close\r\n");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         let status = status.ok_or_else(|| format!("no status: {head}"))?;
@@ -277,11 +275,7 @@ impl Http {
             .lines()
             .find_map(|line| line.strip_prefix("content-length: "));
         let length = length.map_or(Ok(0), |length| length.trim().parse::<usize>());
-        let length = if without_body {
-            0
-        } else {
-            length.map_err(text)?
-        };
+        let length = if without_body { 0 } else { length? };
         while self.buffered.len() < length {
             self.fill_buffer().await?;
         }
@@ -289,31 +283,31 @@ impl Http {
         Ok(HttpResponse {
             status,
             head,
-            body: String::from_utf8(body).map_err(text)?,
+            body: String::from_utf8(body)?,
         })
     }
 
-    async fn fill_buffer(&mut self) -> Outcome<()> {
+    async fn fill_buffer(&mut self) -> TestResult {
         let mut buffer = vec![0; 16 << 10];
-        let count = self.stream.read(&mut buffer).await.map_err(text)?;
+        let count = self.stream.read(&mut buffer).await?;
         if count == 0 {
-            return Err("the connection was closed".to_owned());
+            bail!("the connection was closed");
         }
         self.buffered.extend_from_slice(&buffer[..count]);
         if self.buffered.len() > RESPONSE_BYTES_MAX {
-            return Err("the response is too large".to_owned());
+            bail!("the response is too large");
         }
         Ok(())
     }
 }
 
 /// Decodes a body with chunked transfer encoding.
-fn decode_chunked(mut body: &[u8]) -> Outcome<Vec<u8>> {
+fn decode_chunked(mut body: &[u8]) -> TestResult<Vec<u8>> {
     let mut decoded = Vec::new();
     loop {
         let end = body.windows(2).position(|window| window == b"\r\n");
         let (length, rest) = body.split_at(end.ok_or("no chunk")?);
-        let length = usize::from_str_radix(&String::from_utf8_lossy(length), 16).map_err(text)?;
+        let length = usize::from_str_radix(&String::from_utf8_lossy(length), 16)?;
         if length == 0 {
             return Ok(decoded);
         }

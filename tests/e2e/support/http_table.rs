@@ -2,9 +2,9 @@
 //! one table tests every node.
 
 use serde_json::Value;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 
-use crate::ensure;
+use crate::TestResult;
 use crate::http_client::{Http, HttpResponse};
 
 /// The method, the path under `/v1/`, the body, the expected status and the expected JSON. The
@@ -20,7 +20,7 @@ pub struct RoundRobinHttp {
 
 impl RoundRobinHttp {
     /// Connects to every node.
-    pub async fn connect(cluster: &ServerCluster, token: &str) -> Outcome<Self> {
+    pub async fn connect(cluster: &ServerCluster, token: &str) -> TestResult<Self> {
         let mut nodes = Vec::new();
         for index in 0..cluster.nodes.len() {
             nodes.push(Http::connect(cluster, index, token).await?);
@@ -40,7 +40,7 @@ impl RoundRobinHttp {
     }
 
     /// Sends a request to the next node without checking the response.
-    pub async fn send(&mut self, method: &str, path: &str, body: &str) -> Outcome<HttpResponse> {
+    pub async fn send(&mut self, method: &str, path: &str, body: &str) -> TestResult<HttpResponse> {
         let content_type = match method {
             "PATCH" => "content-type: application/merge-patch+json\r\n",
             _ => "",
@@ -58,7 +58,7 @@ impl RoundRobinHttp {
     }
 
     /// Sends a request to the next node and checks the response.
-    pub async fn check(&mut self, case: RequestCase<'_>) -> Outcome<HttpResponse> {
+    pub async fn check(&mut self, case: RequestCase<'_>) -> TestResult<HttpResponse> {
         let (method, path, body, status, expected) = case;
         let response = self.send(method, path, body).await?;
         let node_index = self.next % self.nodes.len();
@@ -67,16 +67,16 @@ impl RoundRobinHttp {
                 "{method} {path} {body:.80} at node {node_index}: {response:?}, not {status} {expected}"
             )
         };
-        ensure(response.status == status, describe)?;
+        ensure!(response.status == status, "{}", describe());
         if !expected.is_empty() {
-            let expected: Value = serde_json::from_str(expected).map_err(crate::text)?;
-            ensure(is_subset(&expected, &response.json()), describe)?;
+            let expected: Value = serde_json::from_str(expected)?;
+            ensure!(is_subset(&expected, &response.json()), "{}", describe());
         }
         Ok(response)
     }
 
     /// Checks all cases in order.
-    pub async fn check_all(&mut self, cases: &[RequestCase<'_>]) -> Outcome<()> {
+    pub async fn check_all(&mut self, cases: &[RequestCase<'_>]) -> TestResult {
         for case in cases {
             self.check(*case).await?;
         }

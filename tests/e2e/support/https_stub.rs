@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
-use tenure_tests::server_cluster::{Outcome, TestCa};
+use tenure_tests::server_cluster::TestCa;
 use tokio::net::TcpListener;
 use tokio::sync::Barrier;
 use tokio_rustls::TlsAcceptor;
 
+use crate::TestResult;
 use crate::support::http_stub;
-use crate::text;
 
 /// A server that passes each request's head and body to a handler, which returns a status such as
 /// `200 OK` and a JSON body.
@@ -32,20 +32,18 @@ impl HttpsStub {
         ca: &TestCa,
         dir: &Path,
         handler: impl Fn(&str, &str) -> (&'static str, Value) + Send + Sync + 'static,
-    ) -> Outcome<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.map_err(text)?;
-        let address = listener.local_addr().map_err(text)?;
+    ) -> TestResult<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?;
         let (certificate, key) = ca.issue_server_certificate(dir, address.ip())?;
-        let chain = CertificateDer::pem_file_iter(certificate).map_err(text)?;
-        let chain = chain.collect::<Result<Vec<_>, _>>().map_err(text)?;
-        let key = PrivateKeyDer::from_pem_file(key).map_err(text)?;
+        let chain = CertificateDer::pem_file_iter(certificate)?;
+        let chain = chain.collect::<Result<Vec<_>, _>>()?;
+        let key = PrivateKeyDer::from_pem_file(key)?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(text)?
+            .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .map_err(text)?;
+            .with_single_cert(chain, key)?;
         let failures_left = Arc::new(AtomicUsize::default());
         let failures = Arc::clone(&failures_left);
         let handler = move |head: &str, body: &str| {
@@ -72,7 +70,7 @@ impl HttpsStub {
                         .unwrap_or_else(PoisonError::into_inner),
                 );
                 tokio::spawn(async move {
-                    let mut stream = tls.accept(stream).await.map_err(text)?;
+                    let mut stream = tls.accept(stream).await?;
                     batch_barrier.wait().await;
                     let handler = |head: &str, body: &str| {
                         let (status, body) = handler(head, body);

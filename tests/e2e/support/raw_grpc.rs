@@ -4,31 +4,31 @@ use std::time::{Duration, Instant};
 
 use prost::bytes::Bytes;
 use tenure_proto::BytesCodec;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Extensions, Request, Response, Status};
 use tonic_types::StatusExt;
 
-use crate::text;
+use crate::TestResult;
 
 /// Returns a TLS channel to one node.
-pub fn channel(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
+pub fn channel(cluster: &ServerCluster, index: usize) -> TestResult<Channel> {
     connect(cluster, index, ClientTlsConfig::new())
 }
 
 /// Like [`channel`], but presents that node's own certificate as a client certificate.
-pub fn channel_with_certificate(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
+pub fn channel_with_certificate(cluster: &ServerCluster, index: usize) -> TestResult<Channel> {
     let dir = &cluster.node(index)?.dir;
-    let read = |name| std::fs::read(dir.join(name)).map_err(text);
+    let read = |name| std::fs::read(dir.join(name));
     let identity = Identity::from_pem(read("server.crt")?, read("server.key")?);
     connect(cluster, index, ClientTlsConfig::new().identity(identity))
 }
 
-fn connect(cluster: &ServerCluster, index: usize, tls: ClientTlsConfig) -> Outcome<Channel> {
+fn connect(cluster: &ServerCluster, index: usize, tls: ClientTlsConfig) -> TestResult<Channel> {
     let ca = Certificate::from_pem(cluster.ca.pem());
-    let endpoint = Endpoint::from_shared(cluster.node(index)?.url()).map_err(text)?;
-    let endpoint = endpoint.tls_config(tls.ca_certificate(ca)).map_err(text)?;
+    let endpoint = Endpoint::from_shared(cluster.node(index)?.url())?;
+    let endpoint = endpoint.tls_config(tls.ca_certificate(ca))?;
     Ok(endpoint.connect_lazy())
 }
 
@@ -105,16 +105,13 @@ async fn call_once(
 
 /// Returns an error's reason and whether it may have been applied. Every Tenure error carries both
 /// in an `ErrorInfo`.
-pub fn details(status: &Status) -> Outcome<(String, String)> {
+pub fn details(status: &Status) -> TestResult<(String, String)> {
     let details = status.get_error_details();
     let info = details
         .error_info()
         .ok_or_else(|| format!("no ErrorInfo: {status:?}"))?;
     if info.domain != "tenure" {
-        return Err(format!(
-            "ErrorInfo of the domain {:?}: {status:?}",
-            info.domain
-        ));
+        bail!("ErrorInfo of the domain {:?}: {status:?}", info.domain);
     }
     let applied = info.metadata.get("applied").cloned().unwrap_or_default();
     Ok((info.reason.clone(), applied))

@@ -6,11 +6,11 @@ use tenure_client::proto::{
     TuneTokensRequest, WriteRequest, WriteTokenRoleRequest,
 };
 use tenure_client::{Client, Code, Error, Secret};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
 use crate::{
-    ALL_NODES, create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes,
+    ALL_NODES, TestResult, create_token, run, seconds, stable_cluster, start, three_nodes,
     token_request,
 };
 
@@ -22,15 +22,15 @@ fn batch_request(name: &str) -> CreateTokenRequest {
 }
 
 /// Checks that a call failed with this code and reason.
-fn ensure_error<T>(label: &str, code: Code, reason: &str, result: Result<T, Error>) -> Outcome<()> {
+fn ensure_error<T>(label: &str, code: Code, reason: &str, result: Result<T, Error>) -> TestResult {
     match result {
-        Ok(_) => Err(format!("{label}: unexpectedly succeeded")),
+        Ok(_) => Err(failure!("{label}: unexpectedly succeeded")),
         Err(error) if error.code() == code && error.reason() == Some(reason) => Ok(()),
-        Err(error) => Err(format!("{label}: {error:?}")),
+        Err(error) => Err(failure!("{label}: {error:?}")),
     }
 }
 
-async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool) -> Outcome<()> {
+async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool) -> TestResult {
     for node in &cluster.nodes {
         match valid {
             true => node.ensure_accepts(token).await?,
@@ -44,16 +44,14 @@ async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool
 /// its parent's revocation is acknowledged.
 #[test]
 fn batch_token_lifecycle_on_every_node() {
-    run("tokens::batch_token_lifecycle_on", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         for index in ALL_NODES {
             let root = cluster.root_at(index)?;
             let (parent, _) = create_token(&root, token_request("parent")).await?;
             let parent_client = cluster.node(index)?.client_with_token(&parent);
             let (child, accessor) = create_token(&parent_client, batch_request("child")).await?;
-            ensure(accessor.is_empty(), || {
-                "the batch token has an accessor".into()
-            })?;
+            ensure!(accessor.is_empty(), "the batch token has an accessor");
             let orphan = CreateTokenRequest {
                 orphan: true,
                 ..batch_request("orphan")
@@ -69,11 +67,11 @@ fn batch_token_lifecycle_on_every_node() {
                 request_id: "once".to_owned(),
                 ..GrantLeaseRequest::default()
             };
-            let lease = batch_client.grant_lease(grant()).await.map_err(text)?;
-            let again = batch_client.grant_lease(grant()).await.map_err(text)?;
-            ensure(again.lease_id == lease.lease_id, || "granted twice".into())?;
+            let lease = batch_client.grant_lease(grant()).await?;
+            let again = batch_client.grant_lease(grant()).await?;
+            ensure!(again.lease_id == lease.lease_id, "granted twice");
             let ttl = lease.lease_duration.map_or(0, |ttl| ttl.seconds);
-            ensure(ttl <= 3600, || format!("a lease of {ttl} s"))?;
+            ensure!(ttl <= 3600, "a lease of {ttl} s");
             let precondition = Code::FailedPrecondition;
             for (label, response) in [
                 ("renewal", batch_client.renew_self(None).await.map(drop)),
@@ -91,7 +89,7 @@ fn batch_token_lifecycle_on_every_node() {
             };
             let written = batch_client.write(write).await;
             ensure_error("cubbyhole", precondition, "BATCH_TOKEN", written)?;
-            root.revoke_token(&parent).await.map_err(text)?;
+            root.revoke_token(&parent).await?;
             check_on_all_nodes(&cluster, &child, false).await?;
             check_on_all_nodes(&cluster, &orphan, true).await?;
             for node in ALL_NODES {
@@ -118,7 +116,7 @@ fn batch_token_lifecycle_on_every_node() {
 /// Every invalid batch token gets the same error as an unknown token.
 #[test]
 fn forged_batch_token_is_rejected() {
-    run("tokens::forged_batch_token_is_rejected", async |scenario| {
+    run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
         let (token, _) = create_token(&cluster.client()?, batch_request("good")).await?;
@@ -151,14 +149,15 @@ fn forged_batch_token_is_rejected() {
         let unknown = http.request("GET", "auth/token/lookup-self", "").await?;
         error_bodies.push(unknown.must_be(403)?.body);
         error_bodies.dedup();
-        ensure(error_bodies.len() == 1, || format!("{error_bodies:?}"))?;
+        ensure!(error_bodies.len() == 1, "{error_bodies:?}");
         http.with_token(&good);
         let self_lookup = http.request("GET", "auth/token/lookup-self", "").await?;
         let data = self_lookup.must_be(200)?.json();
-        ensure(
+        ensure!(
             data["data"]["type"] == "batch" && data["data"]["accessor"] == "",
-            || data.to_string(),
-        )
+            "{data}"
+        );
+        Ok(())
     });
 }
 
@@ -166,7 +165,7 @@ fn forged_batch_token_is_rejected() {
 /// forwards the call.
 #[test]
 fn cidr_bound_token_works_only_from_its_network() {
-    run("tokens::cidr_bound_token_works_only", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let (inside, outside) = ([127, 0, 0, 77], [127, 0, 0, 1]);
         for kind in [TokenType::Service, TokenType::Batch] {
@@ -186,7 +185,7 @@ fn cidr_bound_token_works_only_from_its_network() {
                     granted.must_be(write)?;
                     if from == inside {
                         let bound = &lookup.json()["data"]["bound_cidrs"][0];
-                        ensure(bound == "127.0.0.64/26", || lookup.body.clone())?;
+                        ensure!(bound == "127.0.0.64/26", "{}", lookup.body);
                     }
                 }
             }
@@ -200,14 +199,14 @@ fn cidr_bound_token_works_only_from_its_network() {
 /// remain true after a restart.
 #[test]
 fn a_source_path_is_revoked_in_one_commit() {
-    run("tokens::a_source_path", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let client = cluster.client()?;
         let role = WriteTokenRoleRequest {
             name: "ci".to_owned(),
             ..WriteTokenRoleRequest::default()
         };
-        client.write_token_role(role).await.map_err(text)?;
+        client.write_token_role(role).await?;
         let role_request = |name: &str, kind: TokenType| CreateTokenRequest {
             role: "ci".to_owned(),
             r#type: kind.into(),
@@ -227,10 +226,7 @@ fn a_source_path_is_revoked_in_one_commit() {
         )?;
         let standby = cluster.standby().await?;
         let standby_client = cluster.root_at(standby)?;
-        standby_client
-            .revoke_prefix("auth/token/create/ci")
-            .await
-            .map_err(text)?;
+        standby_client.revoke_prefix("auth/token/create/ci").await?;
         let (later, _) = create_token(&client, role_request("later", TokenType::Batch)).await?;
         for round in 0..2 {
             check_on_all_nodes(&cluster, &stored, false).await?;
@@ -252,9 +248,9 @@ fn a_source_path_is_revoked_in_one_commit() {
 /// Roles, lists, tuning and token leases are written through one node and read through another.
 #[test]
 fn roles_lists_and_tuning_are_the_same_on_every_node() {
-    run("tokens::roles_lists_and_tuning", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        let root_at = |index: usize| -> Outcome<Client> { cluster.root_at(index % 3) };
+        let root_at = |index: usize| -> TestResult<Client> { Ok(cluster.root_at(index % 3)?) };
         let names = |names: &[&str]| {
             let values = names.iter().map(|name| (*name).to_owned()).collect();
             Some(Texts { values })
@@ -268,51 +264,38 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 orphan: Some(true),
                 ..WriteTokenRoleRequest::default()
             };
-            root_at(index)?.write_token_role(role).await.map_err(text)?;
-            let actual = root_at(index + 1)?
-                .read_token_role(&name)
-                .await
-                .map_err(text)?;
-            ensure(
+            root_at(index)?.write_token_role(role).await?;
+            let actual = root_at(index + 1)?.read_token_role(&name).await?;
+            ensure!(
                 actual.allowed_policies == ["service"] && actual.orphan,
-                || format!("{actual:?}"),
-            )?;
+                "{actual:?}"
+            );
             let request = CreateTokenRequest {
                 role: name.clone(),
                 ..token_request("of-role")
             };
-            let auth = root_at(index + 2)?
-                .create_token(request)
-                .await
-                .map_err(text)?;
+            let auth = root_at(index + 2)?.create_token(request).await?;
             let token = Secret::new(auth.client_token);
             let client = cluster.node(index)?.client_with_token(&token);
-            let self_lookup = client.lookup_self().await.map_err(text)?;
-            ensure(
+            let self_lookup = client.lookup_self().await?;
+            ensure!(
                 self_lookup.role == name && self_lookup.ttl.is_some_and(|ttl| ttl.seconds <= 600),
-                || format!("{self_lookup:?}"),
-            )?;
+                "{self_lookup:?}"
+            );
             let filter = ListAccessorsRequest {
                 role: name.clone(),
                 ..ListAccessorsRequest::default()
             };
-            let found = root_at(index)?
-                .list_tokens(filter)
-                .await
-                .map_err(text)?
-                .tokens;
-            ensure(
+            let found = root_at(index)?.list_tokens(filter).await?.tokens;
+            ensure!(
                 found.len() == 1 && found[0].accessor == auth.accessor,
-                || format!("{found:?}"),
-            )?;
+                "{found:?}"
+            );
             let prefix = format!("auth/token/create/{name}");
             let leases = root_at(index + 1)?.list_leases(&prefix, 0, "").await;
-            let leases = leases.map_err(text)?.leases;
-            ensure(leases.len() == 1, || format!("{leases:?}"))?;
-            root_at(index)?
-                .delete_token_role(&name)
-                .await
-                .map_err(text)?;
+            let leases = leases?.leases;
+            ensure!(leases.len() == 1, "{leases:?}");
+            root_at(index)?.delete_token_role(&name).await?;
             let renewed = client.renew_self(None).await;
             ensure_error(
                 "renewal after the role was deleted",
@@ -328,29 +311,21 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 "LEASE_OF_TOKEN",
                 renewed,
             )?;
-            root_at(index + 2)?
-                .revoke_lease(lease)
-                .await
-                .map_err(text)?;
+            root_at(index + 2)?.revoke_lease(lease).await?;
             check_on_all_nodes(&cluster, &token, false).await?;
         }
         let tuning = TuneTokensRequest {
             default_lease_ttl: seconds(60),
             max_lease_ttl: seconds(120),
         };
-        root_at(1)?.tune_tokens(tuning).await.map_err(text)?;
+        root_at(1)?.tune_tokens(tuning).await?;
         for index in ALL_NODES {
-            let current = root_at(index)?.token_tuning().await.map_err(text)?;
+            let current = root_at(index)?.token_tuning().await?;
             let max = current.max_lease_ttl.map(|max| max.seconds);
-            ensure(max == Some(120), || format!("{current:?}"))?;
-            let auth = root_at(index)?
-                .create_token(token_request("short"))
-                .await
-                .map_err(text)?;
+            ensure!(max == Some(120), "{current:?}");
+            let auth = root_at(index)?.create_token(token_request("short")).await?;
             let life = auth.lease_duration.map(|life| life.seconds);
-            ensure(life == Some(120) && auth.warnings.len() == 1, || {
-                format!("{auth:?}")
-            })?;
+            ensure!(life == Some(120) && auth.warnings.len() == 1, "{auth:?}");
             let (unprivileged, _) = create_token(&root_at(index)?, token_request("weak")).await?;
             let unprivileged = cluster.node(index)?.client_with_token(&unprivileged);
             let denied = "PERMISSION_DENIED";
@@ -360,8 +335,8 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 denied,
                 unprivileged.tidy_tokens().await,
             )?;
-            root_at(index)?.tidy_tokens().await.map_err(text)?;
-            root_at(index)?.tidy_leases().await.map_err(text)?;
+            root_at(index)?.tidy_tokens().await?;
+            root_at(index)?.tidy_leases().await?;
         }
         Ok(())
     });

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest, TokenType, WriteRequest};
 use tenure_client::{Client, Secret};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
+    ServerCluster, ServerOptions, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
 };
 
 use crate::cluster::readiness::metric_value;
-use crate::{create_token, ensure, run, seconds, start, text, token_request};
+use crate::{TestResult, create_token, run, seconds, start, token_request};
 
 /// More tokens than one cleanup transaction removes.
 const TOKENS: usize = 280;
@@ -32,14 +32,14 @@ fn long_path() -> String {
     segments.join("/")
 }
 
-async fn quota_count(root: &Client) -> Outcome<u64> {
-    let quota = root.read_lease_count("all").await.map_err(text)?;
+async fn quota_count(root: &Client) -> TestResult<u64> {
+    let quota = root.read_lease_count("all").await?;
     Ok(quota.count)
 }
 
 /// Creates tokens whose batch children hold leases, so that removing each token touches many long
 /// keys.
-async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> Outcome<()> {
+async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> TestResult {
     let (path, root) = (long_path(), cluster.root_at(0)?);
     in_parallel((0..TOKENS).collect(), WORKERS, |number| {
         let (path, root) = (path.clone(), root.clone());
@@ -49,22 +49,22 @@ async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> Outcome
                 ..token_request(&format!("parent-{number}"))
             };
             let (parent, _) = create_token(&root, request).await?;
-            let parent = root.with_token(parent).map_err(text)?;
+            let parent = root.with_token(parent)?;
             let request = CreateTokenRequest {
                 r#type: TokenType::Batch.into(),
                 ..token_request("child")
             };
             let (child, _) = create_token(&parent, request).await?;
-            let child = root.with_token(child).map_err(text)?;
+            let child = root.with_token(child)?;
             for _ in 0..LEASES {
                 let request = GrantLeaseRequest {
                     path: path.clone(),
                     ttl: seconds(3600),
                     ..GrantLeaseRequest::default()
                 };
-                child.grant_lease(request).await.map_err(text)?;
+                child.grant_lease(request).await?;
             }
-            Ok(())
+            TestResult::Ok(())
         }
     })
     .await
@@ -74,16 +74,13 @@ async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> Outcome
 /// not fit in one transaction.
 #[test]
 fn oversized_cleanup_is_split_into_batches() {
-    run("expiration::oversized_cleanup_is_split", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
         root.write_lease_count("all", "auth/token/create", 100_000)
-            .await
-            .map_err(text)?;
+            .await?;
         create_tokens_with_leases(&cluster, 3600).await?;
-        root.revoke_prefix("auth/token/create")
-            .await
-            .map_err(text)?;
+        root.revoke_prefix("auth/token/create").await?;
         wait_for_cleanup(&root).await?;
         scenario.log("revoked tokens were cleaned up");
 
@@ -100,16 +97,17 @@ fn oversized_cleanup_is_split_into_batches() {
     });
 }
 
-async fn wait_for_cleanup(root: &Client) -> Outcome<()> {
+async fn wait_for_cleanup(root: &Client) -> TestResult {
     wait_until(
         "all tokens and leases are cleaned up",
         WAIT_TIMEOUT,
         async || match quota_count(root).await? {
             0 => Ok(()),
-            count => Err(format!("{count} are left")),
+            count => Err(failure!("{count} are left")),
         },
     )
-    .await
+    .await?;
+    Ok(())
 }
 
 /// One team's many `revoke-prefix` calls do not prevent other callers from revoking by prefix. The
@@ -117,42 +115,41 @@ async fn wait_for_cleanup(root: &Client) -> Outcome<()> {
 /// not.
 #[test]
 fn path_revocations_are_unlimited() {
-    run(
-        "expiration::path_revocations_are_unlimited",
-        async |scenario| {
-            let cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let root = cluster.client()?;
-            let policy = r#"path "sys/leases/revoke-prefix/auth/team/*" { capabilities = ["update", "sudo"] }"#;
-            root.write_policy("team", policy).await.map_err(text)?;
-            let request = CreateTokenRequest {
-                policies: vec!["team".to_owned()],
-                ..token_request("team")
-            };
-            let (team, _) = create_token(&root, request).await?;
-            let team = cluster.node(0)?.client_with_token(&team);
-            in_parallel((0..1_100).collect(), WORKERS, |user| {
-                let team = team.clone();
-                async move {
-                    let path = format!("auth/team/login/u{user}");
-                    team.revoke_prefix(&path).await.map_err(text)
-                }
-            })
-            .await?;
-            let (child_root_token, _) = create_token(&root, root_token_request()).await?;
-            root.revoke_prefix("auth/other/login").await.map_err(text)?;
-            root.revoke_force("auth/token").await.map_err(text)?;
-            match cluster
-                .node(0)?
-                .client_with_token(&child_root_token)
-                .lookup_self()
-                .await
-            {
-                Err(error) if is_invalid_token(&error) => {}
-                other => return Err(format!("a child root token was not revoked: {other:?}")),
+    run(async |scenario| {
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let root = cluster.client()?;
+        let policy =
+            r#"path "sys/leases/revoke-prefix/auth/team/*" { capabilities = ["update", "sudo"] }"#;
+        root.write_policy("team", policy).await?;
+        let request = CreateTokenRequest {
+            policies: vec!["team".to_owned()],
+            ..token_request("team")
+        };
+        let (team, _) = create_token(&root, request).await?;
+        let team = cluster.node(0)?.client_with_token(&team);
+        in_parallel((0..1_100).collect(), WORKERS, |user| {
+            let team = team.clone();
+            async move {
+                let path = format!("auth/team/login/u{user}");
+                TestResult::Ok(team.revoke_prefix(&path).await?)
             }
-            root.lookup_self().await.map(drop).map_err(text)
-        },
-    );
+        })
+        .await?;
+        let (child_root_token, _) = create_token(&root, root_token_request()).await?;
+        root.revoke_prefix("auth/other/login").await?;
+        root.revoke_force("auth/token").await?;
+        match cluster
+            .node(0)?
+            .client_with_token(&child_root_token)
+            .lookup_self()
+            .await
+        {
+            Err(error) if is_invalid_token(&error) => {}
+            other => bail!("a child root token was not revoked: {other:?}"),
+        }
+        root.lookup_self().await?;
+        Ok(())
+    });
 }
 
 fn root_token_request() -> CreateTokenRequest {
@@ -165,56 +162,57 @@ fn root_token_request() -> CreateTokenRequest {
 /// A write replicates only the new secret, not the whole cubbyhole.
 #[test]
 fn a_small_write_to_a_full_cubbyhole_is_small() {
-    run(
-        "expiration::a_small_write_to_a_full_cubbyhole_is_small",
-        async |scenario| {
-            let cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let (token, _) = create_token(&cluster.client()?, token_request("owner")).await?;
-            let owner = cluster.node(0)?.client_with_token(&token);
-            let put = async |path: &str, size: usize| -> Outcome<()> {
-                let request = WriteRequest {
-                    path: format!("cubbyhole/{path}"),
-                    data: format!(r#"{{"x":"{}"}}"#, "a".repeat(size)).into_bytes(),
-                    ..WriteRequest::default()
-                };
-                owner.write(request).await.map(drop).map_err(text)
+    run(async |scenario| {
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let (token, _) = create_token(&cluster.client()?, token_request("owner")).await?;
+        let owner = cluster.node(0)?.client_with_token(&token);
+        let put = async |path: &str, size: usize| -> TestResult {
+            let request = WriteRequest {
+                path: format!("cubbyhole/{path}"),
+                data: format!(r#"{{"x":"{}"}}"#, "a".repeat(size)).into_bytes(),
+                ..WriteRequest::default()
             };
-            put("large", 1_000_000).await?;
-            let proposed_bytes = async || {
-                // The metrics update asynchronously.
-                tokio::time::sleep(Duration::from_millis(200)).await;
-                metric_value(cluster.node(0)?, "tenure_raft_proposed_bytes_total").await
-            };
-            let before = proposed_bytes().await?;
-            for number in 0..SMALL_SECRETS {
-                put(&format!("small/{number}"), 12).await?;
-            }
-            let bytes = proposed_bytes().await? - before;
-            scenario.log(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
-            ensure((1..50_000).contains(&bytes), || format!("{bytes} bytes"))?;
-            let read = owner.read("cubbyhole/large", b"").await.map_err(text)?;
-            ensure(read.data.len() > 1_000_000, || {
-                "the large secret was truncated".into()
-            })?;
-            check_cubbyhole_is_deleted(&cluster, &token).await
-        },
-    );
+            owner.write(request).await?;
+            Ok(())
+        };
+        put("large", 1_000_000).await?;
+        let proposed_bytes = async || {
+            // The metrics update asynchronously.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            metric_value(cluster.node(0)?, "tenure_raft_proposed_bytes_total").await
+        };
+        let before = proposed_bytes().await?;
+        for number in 0..SMALL_SECRETS {
+            put(&format!("small/{number}"), 12).await?;
+        }
+        let bytes = proposed_bytes().await? - before;
+        scenario.log(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
+        ensure!((1..50_000).contains(&bytes), "{bytes} bytes");
+        let read = owner.read("cubbyhole/large", b"").await?;
+        ensure!(
+            read.data.len() > 1_000_000,
+            "the large secret was truncated"
+        );
+        check_cubbyhole_is_deleted(&cluster, &token).await
+    });
 }
 
 /// Checks that revoking a token deletes its cubbyhole in the background.
-async fn check_cubbyhole_is_deleted(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
+async fn check_cubbyhole_is_deleted(cluster: &ServerCluster, token: &Secret) -> TestResult {
     let node = cluster.node(0)?;
     let operations = async || metric_value(node, "tenure_raft_proposed_operations_total").await;
     let before = operations().await?;
     let root = cluster.client()?;
-    root.revoke_token(token).await.map_err(text)?;
+    root.revoke_token(token).await?;
     wait_until(
         "the cubbyhole's secrets are deleted",
         WAIT_TIMEOUT,
         async || {
             let count = operations().await? - before;
-            ensure(count > SMALL_SECRETS, || format!("{count} operations"))
+            ensure!(count > SMALL_SECRETS, "{count} operations");
+            Ok(())
         },
     )
-    .await
+    .await?;
+    Ok(())
 }

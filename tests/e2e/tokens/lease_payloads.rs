@@ -6,7 +6,7 @@ use tenure_client::proto::{CreateTokenRequest, LeaseEventKind, WatchRequest};
 
 use crate::http_client::Http;
 use crate::streams::{grant_lease, open_watch, read_events};
-use crate::{create_token, ensure, run, stable_cluster, text, token_request};
+use crate::{create_token, run, stable_cluster, token_request};
 
 const READER: &str = r#"
 path "sys/leases/payload/db/*" { capabilities = ["read"] }
@@ -16,10 +16,10 @@ path "sys/leases/watch/db" { capabilities = ["read"] }
 
 #[test]
 fn authorized_reader_receives_lease_payloads() {
-    run("payloads::authorized_reader_receives", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
-        root.write_policy("reader", READER).await.map_err(text)?;
+        root.write_policy("reader", READER).await?;
         let (owner, _) = create_token(&root, token_request("giver")).await?;
         let request = CreateTokenRequest {
             policies: vec!["reader".to_owned()],
@@ -39,44 +39,37 @@ fn authorized_reader_receives_lease_payloads() {
             let hidden = grant_lease(&owner, &format!("web/{index}"), 3600).await?;
 
             let event = read_events(&mut watch, 1).await?.remove(0);
-            ensure(event.kind() == LeaseEventKind::Granted, || {
-                format!("{event:?}")
-            })?;
-            ensure(event.payload.as_deref() == Some(b"a payload"), || {
-                "the watch returned the wrong payload".into()
-            })?;
-            let read = client.read_lease_payload(&id).await.map_err(text)?;
-            ensure(read.payload.as_deref() == Some(b"a payload"), || {
-                "the read returned the wrong payload".into()
-            })?;
+            ensure!(event.kind() == LeaseEventKind::Granted, "{event:?}");
+            ensure!(
+                event.payload.as_deref() == Some(b"a payload"),
+                "the watch returned the wrong payload"
+            );
+            let read = client.read_lease_payload(&id).await?;
+            ensure!(
+                read.payload.as_deref() == Some(b"a payload"),
+                "the read returned the wrong payload"
+            );
             let rejection = client.read_lease_payload(&hidden).await.err();
             let reason = rejection.as_ref().and_then(|error| error.reason());
-            ensure(reason == Some("PERMISSION_DENIED"), || {
-                format!("{rejection:?}")
-            })?;
-            let listed = client
-                .list_readable_leases("db", 0, "")
-                .await
-                .map_err(text)?;
-            ensure(
+            ensure!(reason == Some("PERMISSION_DENIED"), "{rejection:?}");
+            let listed = client.list_readable_leases("db", 0, "").await?;
+            ensure!(
                 listed.leases.iter().any(|lease| lease.lease_id == id),
-                || format!("{listed:?}"),
-            )?;
+                "{listed:?}"
+            );
 
             let mut http = Http::connect(&cluster, index, reader.expose()).await?;
             let path = format!("sys/leases/payload/{id}");
             let response = http.request("GET", &path, "").await?.must_be(200)?;
             let payload = response.text("/data/payload")?;
-            ensure(payload == STANDARD.encode("a payload"), || payload)?;
+            ensure!(payload == STANDARD.encode("a payload"), "{payload}");
 
-            owner.revoke_lease(&id).await.map_err(text)?;
+            owner.revoke_lease(&id).await?;
             let event = read_events(&mut watch, 1).await?.remove(0);
-            ensure(event.kind() == LeaseEventKind::Revoked, || {
-                format!("{event:?}")
-            })?;
+            ensure!(event.kind() == LeaseEventKind::Revoked, "{event:?}");
             let gone = client.read_lease_payload(&id).await.err();
             let reason = gone.as_ref().and_then(|error| error.reason());
-            ensure(reason == Some("LEASE_NOT_FOUND"), || format!("{gone:?}"))?;
+            ensure!(reason == Some("LEASE_NOT_FOUND"), "{gone:?}");
         }
         Ok(())
     });

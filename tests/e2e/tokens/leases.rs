@@ -6,14 +6,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest, LeaseInfo};
 use tenure_client::{Client, Error, Secret};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tenure_tests::time_bound;
 use tokio::time::Instant;
 
 use crate::{
-    create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes, token_request,
+    TestResult, create_token, run, seconds, stable_cluster, start, three_nodes, token_request,
 };
 
 /// The TTL, in seconds, of leases that must still be valid after a failover. It exceeds the
@@ -33,21 +31,21 @@ fn lease_request(path: &str, ttl: i64) -> GrantLeaseRequest {
     }
 }
 
-async fn grant(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
+async fn grant(client: &Client, path: &str, ttl: i64) -> TestResult<String> {
     let granted = client.grant_lease(lease_request(path, ttl)).await;
-    granted.map(|granted| granted.lease_id).map_err(text)
+    Ok(granted.map(|granted| granted.lease_id)?)
 }
 
 /// Checks for `LEASE_NOT_FOUND`, the only error for an expired, revoked or inaccessible lease.
-fn ensure_not_found<T>(result: Result<T, Error>) -> Outcome<()> {
+fn ensure_not_found<T>(result: Result<T, Error>) -> TestResult {
     match result {
-        Ok(_) => Err("the lease is still returned".into()),
+        Ok(_) => Err(failure!("the lease is still returned")),
         Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.to_string().into()),
     }
 }
 
-async fn ensure_gone_on_all_nodes(cluster: &ServerCluster, ids: &[String]) -> Outcome<()> {
+async fn ensure_gone_on_all_nodes(cluster: &ServerCluster, ids: &[String]) -> TestResult {
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         for id in ids {
@@ -61,7 +59,7 @@ async fn ensure_gone_on_all_nodes(cluster: &ServerCluster, ids: &[String]) -> Ou
 /// Grants, looks up, renews, lists, counts and revokes leases through different nodes.
 #[test]
 fn leases_through_every_node() {
-    run("lease::leases_through_every_node", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         for first_node in 0..3 {
             let next = (first_node + 1) % 3;
@@ -73,7 +71,7 @@ fn leases_through_every_node() {
     });
 }
 
-async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize) -> Outcome<()> {
+async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize) -> TestResult {
     let root = cluster.root_at(first_node)?;
     let (owner, accessor) = create_token(&root, token_request("owner")).await?;
     let (other, _) = create_token(&root, token_request("other")).await?;
@@ -85,34 +83,30 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
     let id = grant(&owner_client, &path, 3600).await?;
     for index in 0..3 {
         let client = cluster.node(index)?.client_with_token(&owner);
-        let info = client.lookup_lease(&id).await.map_err(text)?;
-        ensure(
+        let info = client.lookup_lease(&id).await?;
+        ensure!(
             info.payload == Some(lease_request(&path, 0).payload)
                 && info.owner_accessor == accessor,
-            || format!("{info:?}"),
-        )?;
+            "{info:?}"
+        );
         let actual = cluster.root_at(index)?.lookup_lease(&id).await;
-        ensure(actual.map_err(text)?.payload.is_none(), || {
-            "the payload was returned to root".into()
-        })?;
+        ensure!(
+            actual?.payload.is_none(),
+            "the payload was returned to root"
+        );
     }
     ensure_not_found(non_owner.lookup_lease(&id).await)?;
     ensure_not_found(non_owner.renew_lease(&id, None).await)?;
     ensure_not_found(non_owner.revoke_lease(&id).await)?;
 
     let increment = Some(Duration::from_secs(7200));
-    let renewed = owner_on_next_node
-        .renew_lease(&id, increment)
-        .await
-        .map_err(text)?;
+    let renewed = owner_on_next_node.renew_lease(&id, increment).await?;
     let remaining = renewed
         .lease_duration
         .map_or(0, |remaining| remaining.seconds);
-    ensure(remaining == 7200, || format!("renewed to {remaining}"))?;
-    let info = owner_client.lookup_lease(&id).await.map_err(text)?;
-    ensure(info.ttl.is_some_and(|ttl| ttl.seconds > 7100), || {
-        format!("{info:?}")
-    })?;
+    ensure!(remaining == 7200, "renewed to {remaining}");
+    let info = owner_client.lookup_lease(&id).await?;
+    ensure!(info.ttl.is_some_and(|ttl| ttl.seconds > 7100), "{info:?}");
     let second = grant(&owner_on_next_node, &format!("{path}/deeper"), 60).await?;
     for (client, expected) in [
         (&owner_client, 2),
@@ -120,36 +114,33 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
         (&non_owner, 0),
         (&root, 2),
     ] {
-        let count = client.count_leases(&path).await.map_err(text)?;
-        ensure(count == expected, || format!("{count}, not {expected}"))?;
+        let count = client.count_leases(&path).await?;
+        ensure!(count == expected, "{count}, not {expected}");
     }
-    let listed = owner_on_next_node
-        .list_leases(&path, 1, "")
-        .await
-        .map_err(text)?;
+    let listed = owner_on_next_node.list_leases(&path, 1, "").await?;
     let second_page = owner_client
         .list_leases(&path, 1, &listed.next_page_token)
         .await;
     let mut ids: Vec<_> = listed
         .leases
         .into_iter()
-        .chain(second_page.map_err(text)?.leases)
+        .chain(second_page?.leases)
         .collect();
     ids.sort_by_key(|row| row.lease_id.len());
     let ids: Vec<_> = ids.into_iter().map(|row| row.lease_id).collect();
-    ensure(ids == [id.clone(), second.clone()], || format!("{ids:?}"))?;
+    ensure!(ids == [id.clone(), second.clone()], "{ids:?}");
 
-    owner_on_next_node.revoke_lease(&id).await.map_err(text)?;
+    owner_on_next_node.revoke_lease(&id).await?;
     ensure_gone_on_all_nodes(cluster, std::slice::from_ref(&id)).await?;
     // Revoking the owner revokes its leases.
-    root.revoke_token(&owner).await.map_err(text)?;
+    root.revoke_token(&owner).await?;
     ensure_gone_on_all_nodes(cluster, &[second]).await
 }
 
 /// One commit revokes all leases under a prefix, on every node. Later leases are unaffected.
 #[test]
 fn a_prefix_is_revoked_at_once() {
-    run("lease::a_prefix_is_revoked_at_once", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (mut ids, mut owners) = (Vec::new(), Vec::new());
@@ -163,11 +154,7 @@ fn a_prefix_is_revoked_at_once() {
         }
         let sibling = grant(&owners[0], "fleets", 3600).await?;
         let started = Instant::now();
-        cluster
-            .root_at(1)?
-            .revoke_prefix("fleet")
-            .await
-            .map_err(text)?;
+        cluster.root_at(1)?.revoke_prefix("fleet").await?;
         let took = started.elapsed();
         ensure_gone_on_all_nodes(&cluster, &ids).await?;
         let later = grant(&owners[1], "fleet/1/new", 3600).await?;
@@ -175,10 +162,10 @@ fn a_prefix_is_revoked_at_once() {
         for index in 0..3 {
             let root = cluster.root_at(index)?;
             for id in [&sibling, &later] {
-                root.lookup_lease(id).await.map_err(text)?;
+                root.lookup_lease(id).await?;
             }
-            let count = root.count_leases("").await.map_err(text)?;
-            ensure(count == 2, || format!("{count} leases are counted"))?;
+            let count = root.count_leases("").await?;
+            ensure!(count == 2, "{count} leases are counted");
         }
         Ok(())
     });
@@ -188,7 +175,7 @@ fn a_prefix_is_revoked_at_once() {
 /// cleaned up within a second.
 #[test]
 fn expiry_is_on_time() {
-    run("lease::expiry_is_on_time", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(3)?.with_debug_logs()).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(active)?;
@@ -200,9 +187,7 @@ fn expiry_is_on_time() {
         let long_lease = grant(&root, "long", 3600).await?;
         let shortened = grant(&root, "shortened", 3600).await?;
         let increment = Some(Duration::from_secs(2));
-        root.renew_lease(&shortened, increment)
-            .await
-            .map_err(text)?;
+        root.renew_lease(&shortened, increment).await?;
         ids.push(shortened);
         let grant_duration = started.elapsed();
         // No lease may expire before its TTL.
@@ -232,31 +217,36 @@ fn expiry_is_on_time() {
             late_ms
         ));
         let late = Duration::from_millis(late_ms);
-        ensure(late < time_bound(MAX_CLEANUP_DELAY), || {
-            format!("{late_ms} ms late")
-        })?;
-        root.lookup_lease(&long_lease).await.map(drop).map_err(text)
+        ensure!(late < time_bound(MAX_CLEANUP_DELAY), "{late_ms} ms late");
+        root.lookup_lease(&long_lease).await?;
+        Ok(())
     });
 }
 
 /// Waits until a node's log reports the cleanup of `leases` leases. Returns the longest delay in
 /// milliseconds.
-async fn wait_for_cleanup(cluster: &mut ServerCluster, node: usize, leases: u64) -> Outcome<u64> {
+async fn wait_for_cleanup(
+    cluster: &mut ServerCluster,
+    node: usize,
+    leases: u64,
+) -> TestResult<u64> {
     let log = cluster.node_mut(node)?.process()?.stderr().to_owned();
-    wait_until("the leases are cleaned up", WAIT_TIMEOUT, async || {
-        let text = std::fs::read_to_string(&log).map_err(text)?;
-        let (mut found, mut late) = (0, 0);
-        for line in text
-            .lines()
-            .filter(|line| line.contains("deleting expired records"))
-        {
-            found += log_field(line, "leases").unwrap_or(0);
-            late = late.max(log_field(line, "late_ms").unwrap_or(0));
-        }
-        ensure(found >= leases, || format!("{found} of {leases}"))?;
-        Ok::<_, String>(late)
-    })
-    .await
+    Ok(
+        wait_until("the leases are cleaned up", WAIT_TIMEOUT, async || {
+            let text = std::fs::read_to_string(&log)?;
+            let (mut found, mut late) = (0, 0);
+            for line in text
+                .lines()
+                .filter(|line| line.contains("deleting expired records"))
+            {
+                found += log_field(line, "leases").unwrap_or(0);
+                late = late.max(log_field(line, "late_ms").unwrap_or(0));
+            }
+            ensure!(found >= leases, "{found} of {leases}");
+            TestResult::Ok(late)
+        })
+        .await?,
+    )
 }
 
 /// Extracts a numeric field from a log line in any log format.
@@ -274,7 +264,7 @@ fn log_field(line: &str, name: &str) -> Option<u64> {
 /// expiry, and nothing else is lost.
 #[test]
 fn expiry_across_a_killed_leader() {
-    run("lease::expiry_across_a_killed_leader", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.client()?;
@@ -290,7 +280,7 @@ fn expiry_across_a_killed_leader() {
             short.push(grant(&root, &format!("short/{number}"), FAILOVER_TTL).await?);
             let id = grant(&root, &format!("renewed/{number}"), FAILOVER_TTL).await?;
             let increment = Some(Duration::from_secs(3600));
-            root.renew_lease(&id, increment).await.map_err(text)?;
+            root.renew_lease(&id, increment).await?;
             renewed.push(id);
         }
         let grant_duration = started.elapsed();
@@ -306,9 +296,10 @@ fn expiry_across_a_killed_leader() {
                 found.map_err(|error| format!("expired early, or checked too late: {error}"))?;
             }
         }
-        ensure(started.elapsed() < expires_after, || {
-            "the test ran too slowly to check the leases before their expiry".into()
-        })?;
+        ensure!(
+            started.elapsed() < expires_after,
+            "the test ran too slowly to check the leases before their expiry"
+        );
         let wait =
             (expires_after + grant_duration + MAX_CLEANUP_DELAY).saturating_sub(started.elapsed());
         tokio::time::sleep(wait).await;
@@ -318,13 +309,11 @@ fn expiry_across_a_killed_leader() {
                 ensure_not_found(root.lookup_lease(id).await)?;
             }
             for id in &renewed {
-                let info = root.lookup_lease(id).await.map_err(text)?;
-                ensure(info.ttl.is_some_and(|ttl| ttl.seconds > 3000), || {
-                    format!("{info:?}")
-                })?;
+                let info = root.lookup_lease(id).await?;
+                ensure!(info.ttl.is_some_and(|ttl| ttl.seconds > 3000), "{info:?}");
             }
-            let count = root.count_leases("").await.map_err(text)?;
-            ensure(count == 30, || format!("{count} leases are counted"))?;
+            let count = root.count_leases("").await?;
+            ensure!(count == 30, "{count} leases are counted");
         }
         Ok(())
     });
@@ -332,7 +321,7 @@ fn expiry_across_a_killed_leader() {
 
 /// Grants short leases, with a TTL that leaves the caller time to stop the node before they expire,
 /// even on a busy machine. Returns their IDs, and the time by which all have expired.
-async fn grant_short_leases(root: &Client) -> Outcome<(Vec<String>, Instant)> {
+async fn grant_short_leases(root: &Client) -> TestResult<(Vec<String>, Instant)> {
     const TTL: i64 = 6;
     let paths: Vec<_> = (0..20).map(|number| format!("short/{number}")).collect();
     let ids = try_join_all(paths.iter().map(|path| grant(root, path, TTL))).await?;
@@ -343,7 +332,7 @@ async fn grant_short_leases(root: &Client) -> Outcome<(Vec<String>, Instant)> {
 /// Leases expire while no node can be active. The next active node cleans them up promptly.
 #[test]
 fn leases_that_expired_without_a_leader_are_cleaned_up() {
-    run("lease::leases_that_expired_without", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions::new(3)?.with_elections().with_debug_logs();
         let mut cluster = start(scenario, options).await?;
         let active = cluster.wait_active().await?;
@@ -364,14 +353,13 @@ fn leases_that_expired_without_a_leader_are_cleaned_up() {
             "{} leases cleaned up {took:?} after activation, {late_ms} ms late",
             short.len()
         ));
-        ensure(took < MAX_DELAY_AFTER_FAILOVER, || {
-            format!("after {took:?}")
-        })?;
+        ensure!(took < MAX_DELAY_AFTER_FAILOVER, "after {took:?}");
         let root = cluster.root_at(next)?;
         for id in &short {
             ensure_not_found(root.lookup_lease(id).await)?;
         }
-        root.lookup_lease(&long_lease).await.map(drop).map_err(text)
+        root.lookup_lease(&long_lease).await?;
+        Ok(())
     });
 }
 
@@ -381,16 +369,16 @@ fn leases_that_expired_without_a_leader_are_cleaned_up() {
 /// Fails if the expiration manager ignores entries that were due before it started.
 #[test]
 fn leases_that_expired_during_downtime_are_cleaned_up() {
-    run("lease::leases_that_expired_during", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?.with_debug_logs()).await?;
         let root = cluster.root_at(0)?;
         let long_lease = grant(&root, "kept", 3600).await?;
         let renewed = grant(&root, "renewed", 3600).await?;
         let increment = Some(Duration::from_secs(7200));
-        root.renew_lease(&renewed, increment).await.map_err(text)?;
+        root.renew_lease(&renewed, increment).await?;
         let mut before = Vec::new();
         for id in [&long_lease, &renewed] {
-            before.push(root.lookup_lease(id).await.map_err(text)?);
+            before.push(root.lookup_lease(id).await?);
         }
         let (short, expired_by) = grant_short_leases(&root).await?;
         // A clean shutdown leaves no log entries to replay.
@@ -406,22 +394,20 @@ fn leases_that_expired_during_downtime_are_cleaned_up() {
         let started = Instant::now();
         wait_for_cleanup(&mut cluster, 0, short.len() as u64).await?;
         let took = started.elapsed();
-        ensure(took < MAX_DELAY_AFTER_FAILOVER, || {
-            format!("after {took:?}")
-        })?;
+        ensure!(took < MAX_DELAY_AFTER_FAILOVER, "after {took:?}");
         for before in before {
-            let after = root.lookup_lease(&before.lease_id).await.map_err(text)?;
+            let after = root.lookup_lease(&before.lease_id).await?;
             let remaining = |info: &LeaseInfo| info.ttl.map(|ttl| ttl.seconds);
             let same = after.expire_time == before.expire_time
                 && after.issue_time == before.issue_time
                 && after.owner_accessor == before.owner_accessor
                 && remaining(&after) < remaining(&before);
-            ensure(same, || format!("{before:?}, now {after:?}"))?;
+            ensure!(same, "{before:?}, now {after:?}");
         }
         ensure_gone_on_all_nodes(&cluster, &short).await
     });
 }
 
-fn with_token(client: &Client, token: &Secret) -> Outcome<Client> {
-    client.with_token(token.clone()).map_err(text)
+fn with_token(client: &Client, token: &Secret) -> TestResult<Client> {
+    Ok(client.with_token(token.clone())?)
 }

@@ -6,14 +6,12 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Secret};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, WAIT_TIMEOUT, is_invalid_token, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, is_invalid_token, wait_until};
 use tenure_tests::{is_slow_run, scale, time_bound};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, stable_cluster, three_nodes, token_request};
 
 const CLIENTS: usize = 16;
 const RENEWERS: usize = 256;
@@ -27,7 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Fails if conflicts between concurrent transactions go undetected.
 #[test]
 fn uses_are_counted_over_all_nodes() {
-    run("races::uses_are_counted_over_all_nodes", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         for uses in [1, 7, 40].repeat(scale()) {
             let request = CreateTokenRequest {
@@ -39,9 +37,7 @@ fn uses_are_counted_over_all_nodes() {
             scenario.log(format!(
                 "{uses} uses: {used} of {CLIENTS} clients' calls succeeded"
             ));
-            ensure(used == uses, || {
-                format!("a token of {uses} uses was used {used} times")
-            })?;
+            ensure!(used == uses, "a token of {uses} uses was used {used} times");
             for node in &cluster.nodes {
                 node.ensure_rejects(&token).await?;
             }
@@ -51,7 +47,7 @@ fn uses_are_counted_over_all_nodes() {
 }
 
 /// Each client uses the token until it is rejected. Returns the total number of successful calls.
-async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
+async fn race(cluster: &ServerCluster, token: &Secret) -> TestResult<u32> {
     let barrier = Arc::new(Barrier::new(CLIENTS));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
@@ -66,14 +62,14 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
                 match client.lookup_self().await {
                     Ok(_) => used += 1,
                     Err(error) if is_invalid_token(&error) => return Ok(used),
-                    Err(error) => return Err(format!("client {number}: {error}")),
+                    Err(error) => bail!("client {number}: {error}"),
                 }
             }
         });
     }
     let mut used = 0;
     while let Some(client) = clients.join_next().await {
-        used += client.map_err(text)??;
+        used += client??;
     }
     Ok(used)
 }
@@ -83,43 +79,40 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
 /// unknown outcome. Afterwards, all nodes reject the token.
 #[test]
 fn uses_are_counted_across_a_killed_leader() {
-    run(
-        "races::uses_are_counted_across_a_killed_leader",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            for round in 0..2 * scale() {
-                let request = CreateTokenRequest {
-                    num_uses: Some(FAILOVER_USES),
-                    ..token_request("limited")
-                };
-                let (token, _) = create_token(&cluster.client()?, request).await?;
-                let outcome = race_and_kill_leader(&mut cluster, &token).await?;
-                scenario.log(format!("round {round}: {outcome:?}"));
-                let FailoverRace {
-                    served_before_kill: before,
-                    served,
-                    unknown_outcomes,
-                    victim,
-                } = outcome;
-                ensure(served <= FAILOVER_USES, || {
-                    format!("a token of {FAILOVER_USES} uses was used {served} times")
-                })?;
-                ensure(served + unknown_outcomes >= FAILOVER_USES, || {
-                    format!("{served} served and {unknown_outcomes} unanswered calls took all uses")
-                })?;
-                ensure(before < served, || {
-                    "nothing was served after the kill".into()
-                })?;
-                cluster.restart(victim).await?;
-                cluster.unseal(victim).await?;
-                cluster.wait_converged().await?;
-                for node in &cluster.nodes {
-                    node.ensure_rejects(&token).await?;
-                }
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        for round in 0..2 * scale() {
+            let request = CreateTokenRequest {
+                num_uses: Some(FAILOVER_USES),
+                ..token_request("limited")
+            };
+            let (token, _) = create_token(&cluster.client()?, request).await?;
+            let outcome = race_and_kill_leader(&mut cluster, &token).await?;
+            scenario.log(format!("round {round}: {outcome:?}"));
+            let FailoverRace {
+                served_before_kill: before,
+                served,
+                unknown_outcomes,
+                victim,
+            } = outcome;
+            ensure!(
+                served <= FAILOVER_USES,
+                "a token of {FAILOVER_USES} uses was used {served} times"
+            );
+            ensure!(
+                served + unknown_outcomes >= FAILOVER_USES,
+                "{served} served and {unknown_outcomes} unanswered calls took all uses"
+            );
+            ensure!(before < served, "nothing was served after the kill");
+            cluster.restart(victim).await?;
+            cluster.unseal(victim).await?;
+            cluster.wait_converged().await?;
+            for node in &cluster.nodes {
+                node.ensure_rejects(&token).await?;
             }
-            Ok(())
-        },
-    );
+        }
+        Ok(())
+    });
 }
 
 /// The outcome of a race during which the active node was killed.
@@ -140,7 +133,7 @@ struct FailoverRace {
 async fn race_and_kill_leader(
     cluster: &mut ServerCluster,
     token: &Secret,
-) -> Outcome<FailoverRace> {
+) -> TestResult<FailoverRace> {
     let victim = cluster.wait_active().await?;
     let (served, unknown_outcomes) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
     let mut clients = JoinSet::new();
@@ -157,13 +150,14 @@ async fn race_and_kill_leader(
     }
     wait_until("a quarter of the uses is gone", WAIT_TIMEOUT, async || {
         let served = served.load(Ordering::SeqCst);
-        ensure(served >= FAILOVER_USES / 4, || format!("{served} served"))
+        ensure!(served >= FAILOVER_USES / 4, "{served} served");
+        Ok(())
     })
     .await?;
     cluster.node_mut(victim)?.kill();
     let before = served.load(Ordering::SeqCst);
     while let Some(client) = clients.join_next().await {
-        client.map_err(text)??;
+        client??;
     }
     Ok(FailoverRace {
         served_before_kill: before,
@@ -177,7 +171,7 @@ async fn race_and_kill_leader(
 async fn use_until_rejected(
     nodes: Vec<Client>,
     counters: (Arc<AtomicU32>, Arc<AtomicU32>),
-) -> Outcome<()> {
+) -> TestResult {
     let (served, unknown_outcomes) = counters;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     for client in nodes.iter().cycle() {
@@ -187,7 +181,7 @@ async fn use_until_rejected(
                 Ok(_) => return Ok(()),
                 Err(error) if is_invalid_token(&error) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
-                    return Err(format!("calls keep failing: {error}"));
+                    bail!("calls keep failing: {error}");
                 }
                 Err(_) => {
                     unknown_outcomes.fetch_add(1, Ordering::SeqCst);
@@ -197,7 +191,7 @@ async fn use_until_rejected(
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
-    Err("no nodes were given".to_owned())
+    Err(failure!("no nodes were given"))
 }
 
 /// Many clients renew one token through all nodes at once. Every write conflicts with every other,
@@ -206,39 +200,35 @@ async fn use_until_rejected(
 /// Fails if conflicts are retried all at once, which makes calls miss their deadline.
 #[test]
 fn renewals_of_one_token_all_succeed() {
-    run(
-        "races::renewals_of_one_token_all_succeed",
-        async |scenario| {
-            let cluster = match is_slow_run() {
-                true => three_nodes(scenario).await?,
-                false => stable_cluster(scenario).await?,
-            };
-            let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
-            let before = cluster.members().await?.term;
-            let barrier = Arc::new(Barrier::new(RENEWERS));
-            let mut clients = JoinSet::new();
-            for number in 0..RENEWERS {
-                let client = cluster
-                    .node(number % cluster.nodes.len())?
-                    .client_with_token(&token)
-                    .with_deadline(time_bound(Duration::from_secs(10)));
-                let barrier = Arc::clone(&barrier);
-                clients.spawn(async move {
-                    barrier.wait().await;
-                    client.renew_self(None).await.map_err(text)
-                });
-            }
-            let started = Instant::now();
-            while let Some(client) = clients.join_next().await {
-                client.map_err(text)??;
-            }
-            scenario.log(format!("{RENEWERS} renewals took {:?}", started.elapsed()));
-            let after = cluster.members().await?.term;
-            ensure(before == after, || {
-                format!("an election in term {before}: now {after}")
-            })
-        },
-    );
+    run(async |scenario| {
+        let cluster = match is_slow_run() {
+            true => three_nodes(scenario).await?,
+            false => stable_cluster(scenario).await?,
+        };
+        let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
+        let before = cluster.members().await?.term;
+        let barrier = Arc::new(Barrier::new(RENEWERS));
+        let mut clients = JoinSet::new();
+        for number in 0..RENEWERS {
+            let client = cluster
+                .node(number % cluster.nodes.len())?
+                .client_with_token(&token)
+                .with_deadline(time_bound(Duration::from_secs(10)));
+            let barrier = Arc::clone(&barrier);
+            clients.spawn(async move {
+                barrier.wait().await;
+                TestResult::Ok(client.renew_self(None).await?)
+            });
+        }
+        let started = Instant::now();
+        while let Some(client) = clients.join_next().await {
+            client??;
+        }
+        scenario.log(format!("{RENEWERS} renewals took {:?}", started.elapsed()));
+        let after = cluster.members().await?.term;
+        ensure!(before == after, "an election in term {before}: now {after}");
+        Ok(())
+    });
 }
 
 /// Children are created through all nodes while their parent is revoked. In either order, no child
@@ -247,7 +237,7 @@ fn renewals_of_one_token_all_succeed() {
 /// Fails if conflicts between concurrent transactions go undetected.
 #[test]
 fn no_child_survives_its_parent() {
-    run("races::no_child_survives_its_parent", async |scenario| {
+    run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         let mut created = 0;
         for round in 0..12 * scale() {
@@ -265,9 +255,11 @@ fn no_child_survives_its_parent() {
         scenario.log(format!(
             "{created} children were created before the revocation, and none survived"
         ));
-        ensure(created > 0, || {
-            "no child was created, so the race tested nothing".into()
-        })
+        ensure!(
+            created > 0,
+            "no child was created, so the race tested nothing"
+        );
+        Ok(())
     });
 }
 
@@ -275,7 +267,7 @@ async fn revoke_while_creating_children(
     cluster: &ServerCluster,
     parent: &Secret,
     round: usize,
-) -> Outcome<Vec<Secret>> {
+) -> TestResult<Vec<Secret>> {
     let barrier = Arc::new(Barrier::new(CLIENTS));
     let mut creators = JoinSet::new();
     for number in 0..CLIENTS - 1 {
@@ -288,33 +280,33 @@ async fn revoke_while_creating_children(
     barrier.wait().await;
     // Let some children be created first, more in later rounds.
     tokio::time::sleep(Duration::from_millis(3 * (round as u64 % 12))).await;
-    revoker.revoke_token(parent).await.map_err(text)?;
+    revoker.revoke_token(parent).await?;
     let mut children = Vec::new();
     while let Some(creator) = creators.join_next().await {
-        children.extend(creator.map_err(text)??);
+        children.extend(creator??);
     }
     Ok(children)
 }
 
 /// Creates children until the parent is rejected.
-async fn create_children(parent: Client, barrier: Arc<Barrier>) -> Outcome<Vec<Secret>> {
+async fn create_children(parent: Client, barrier: Arc<Barrier>) -> TestResult<Vec<Secret>> {
     barrier.wait().await;
     let mut children = Vec::new();
     for _ in 0..500 {
         match parent.create_token(token_request("child")).await {
             Ok(auth) => children.push(Secret::new(auth.client_token)),
             Err(error) if is_invalid_token(&error) => return Ok(children),
-            Err(error) => return Err(format!("create a child: {error}")),
+            Err(error) => bail!("create a child: {error}"),
         }
     }
-    Err("the parent was never rejected".to_owned())
+    Err(failure!("the parent was never rejected"))
 }
 
 /// Seals and unseals race on all nodes. At most one node is active at any time, and the cluster
 /// recovers.
 #[test]
 fn unseal_and_seal_raced() {
-    run("races::unseal_and_seal_raced", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let keys = cluster.keys()?.clone();
         let (token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
@@ -349,12 +341,7 @@ fn unseal_and_seal_raced() {
             }
             cluster.wait_active().await?;
             wait_until("the token is known", WAIT_TIMEOUT, async || {
-                cluster
-                    .client()?
-                    .lookup_token(&token)
-                    .await
-                    .map(drop)
-                    .map_err(text)
+                TestResult::Ok(cluster.client()?.lookup_token(&token).await?)
             })
             .await?;
             scenario.log(format!("round {round} is over"));
@@ -365,7 +352,7 @@ fn unseal_and_seal_raced() {
 
 /// Polls nodes that all reported being active, until at most one does. A leadership transfer
 /// between two status calls can make two nodes appear active once, but not repeatedly.
-async fn ensure_single_active(cluster: &ServerCluster, actives: &[usize]) -> Outcome<()> {
+async fn ensure_single_active(cluster: &ServerCluster, actives: &[usize]) -> TestResult {
     for _ in 0..20 {
         let mut still_active = 0;
         for index in actives {
@@ -377,5 +364,5 @@ async fn ensure_single_active(cluster: &ServerCluster, actives: &[usize]) -> Out
             return Ok(());
         }
     }
-    Err(format!("nodes {actives:?} are active at the same time"))
+    Err(failure!("nodes {actives:?} are active at the same time"))
 }

@@ -8,10 +8,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use tenure_client::{Health, Secret};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{Keys, ServerCluster, ServerOptions};
 
+use crate::TestResult;
 use crate::http_client::Http;
-use crate::{ensure, text};
 
 /// One directory under `tests/upgrade/fixtures`.
 pub struct Fixture {
@@ -61,7 +61,7 @@ impl Fixture {
 
     /// Starts an empty node with the fixture's seal type. Its clock is set to the time at which the
     /// fixture was written, so no TTL in the fixture ever runs out.
-    async fn spawn(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
+    async fn spawn(&self, scenario: &Scenario) -> TestResult<ServerCluster> {
         let mut options = ServerOptions::new(1)?;
         options.tls = false;
         options.adjustable_clocks = true;
@@ -74,31 +74,32 @@ impl Fixture {
     }
 
     /// Sets the clock of a node to the time at which the fixture was written.
-    pub fn set_clock(&self, cluster: &ServerCluster, index: usize) -> Outcome<()> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(text)?;
-        let now_ms = i64::try_from(now.as_millis()).map_err(text)?;
+    pub fn set_clock(&self, cluster: &ServerCluster, index: usize) -> TestResult {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+        let now_ms = i64::try_from(now.as_millis())?;
         let written_ms = self.manifest["written_at_ms"].as_i64().unwrap();
-        cluster.node(index)?.shift_clock(written_ms - now_ms)
+        cluster.node(index)?.shift_clock(written_ms - now_ms)?;
+        Ok(())
     }
 
     /// Starts a node on a copy of the fixture's data directory.
-    pub async fn open_data_directory(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
+    pub async fn open_data_directory(&self, scenario: &Scenario) -> TestResult<ServerCluster> {
         let mut cluster = self.spawn(scenario).await?;
         let node = cluster.node_mut(0)?;
         node.kill();
-        fs::remove_dir_all(&node.data).map_err(text)?;
-        fs::create_dir(&node.data).map_err(text)?;
+        fs::remove_dir_all(&node.data)?;
+        fs::create_dir(&node.data)?;
         let mut tar = tenure_tests::command("tar");
         tar.arg("-xmzf").arg(self.directory.join("data.tar.gz"));
-        let status = tar.arg("-C").arg(&node.data).status().map_err(text)?;
-        ensure(status.success(), || format!("tar: {status}"))?;
+        let status = tar.arg("-C").arg(&node.data).status()?;
+        ensure!(status.success(), "tar: {status}");
         cluster.restart(0).await?;
         self.unseal(&mut cluster).await?;
         Ok(cluster)
     }
 
     /// Restores the fixture's snapshot into a new cluster.
-    pub async fn restore_snapshot(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
+    pub async fn restore_snapshot(&self, scenario: &Scenario) -> TestResult<ServerCluster> {
         let mut cluster = self.spawn(scenario).await?;
         let mut http = Http::plain(cluster.node(0)?.api, "").await?;
         let root = if self.key("unseal_key").is_some() {
@@ -121,7 +122,7 @@ impl Fixture {
         Ok(cluster)
     }
 
-    async fn unseal(&self, cluster: &mut ServerCluster) -> Outcome<()> {
+    async fn unseal(&self, cluster: &mut ServerCluster) -> TestResult {
         cluster.keys = Some(Keys {
             shares: self.key("unseal_key").into_iter().collect(),
             threshold: 1,
@@ -129,16 +130,17 @@ impl Fixture {
         });
         cluster.unseal(0).await?;
         let node = cluster.node(0)?;
-        node.wait_health("tenure.active", Health::Serving).await
+        node.wait_health("tenure.active", Health::Serving).await?;
+        Ok(())
     }
 
     /// Sends the fixture's requests in order, and reports every unexpected response.
-    pub async fn run_checks(&self, cluster: &ServerCluster) -> Outcome<()> {
-        let checks = fs::read_to_string(self.directory.join("checks.jsonl")).map_err(text)?;
+    pub async fn run_checks(&self, cluster: &ServerCluster) -> TestResult {
+        let checks = fs::read_to_string(self.directory.join("checks.jsonl"))?;
         let mut http = Http::plain(cluster.node(0)?.api, "").await?;
         let mut failures = Vec::new();
         for line in checks.lines() {
-            let check: Value = serde_json::from_str(line).map_err(text)?;
+            let check: Value = serde_json::from_str(line)?;
             let token = check["token"].as_str().unwrap_or(self.root_token());
             let mut headers = format!("x-vault-token: {token}\r\n");
             for (name, value) in check["headers"].as_object().into_iter().flatten() {
@@ -157,8 +159,9 @@ impl Fixture {
                 failures.push(format!("{method} {target}: {difference}"));
             }
         }
-        ensure(!checks.is_empty(), || "there are no checks".to_owned())?;
-        ensure(failures.is_empty(), || failures.join("\n"))
+        ensure!(!checks.is_empty(), "there are no checks");
+        ensure!(failures.is_empty(), "{}", failures.join("\n"));
+        Ok(())
     }
 }
 

@@ -9,26 +9,28 @@ use std::path::Path;
 
 use tenure_edge::config::keys::{KeyTable, UnsupportedKey};
 use tenure_server::config::keys::{TABLES, VARIABLES};
-use tenure_tests::server_cluster::{Outcome, ServerOptions, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
 
-use crate::{ensure, run, start, text};
+use crate::{TestResult, run, start};
 
 /// Checks that `current` contains every line of the released list `name`.
-fn check_released(name: &str, current: &BTreeSet<String>) -> Outcome<()> {
+fn check_released(name: &str, current: &BTreeSet<String>) -> TestResult {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("upgrade/released/{name}.txt"));
-    let released = fs::read_to_string(&path).map_err(text)?;
+    let released = fs::read_to_string(&path)?;
     let missing: Vec<&str> = released
         .lines()
         .filter(|line| !current.contains(*line))
         .collect();
-    ensure(missing.is_empty(), || {
-        format!("the last release had these, so they must keep working: {missing:#?}")
-    })?;
+    ensure!(
+        missing.is_empty(),
+        "the last release had these, so they must keep working: {missing:#?}"
+    );
     if std::env::var_os("TENURE_RECORD_INTERFACES").is_some() {
         let lines: Vec<&str> = current.iter().map(String::as_str).collect();
-        return fs::write(&path, lines.join("\n") + "\n").map_err(text);
+        return Ok(fs::write(&path, lines.join("\n") + "\n")?);
     }
-    ensure(!released.is_empty(), || format!("{name}.txt is empty"))
+    ensure!(!released.is_empty(), "{name}.txt is empty");
+    Ok(())
 }
 
 #[test]
@@ -91,16 +93,16 @@ fn released_configuration_keys_exist() {
 /// An idle server must export its metrics with their types and labels.
 #[test]
 fn released_metrics_are_exported() {
-    let name = "upgrade::interfaces::released_metrics_are_exported";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let client = cluster.client()?;
         wait_until("every released metric", WAIT_TIMEOUT, async || {
-            let metrics = client.metrics().await.map_err(text)?;
+            let metrics = client.metrics().await?;
             let current = metrics.lines().flat_map(describe_metric_line).collect();
             check_released("metrics", &current)
         })
-        .await
+        .await?;
+        Ok(())
     });
 }
 

@@ -10,12 +10,12 @@ use tenure_proto::v1::{
     self,
     backup_service_server::{BackupService, BackupServiceServer},
 };
-use tenure_tests::server_cluster::{Outcome, tenure_binary};
+use tenure_tests::server_cluster::tenure_binary;
 use tonic::transport::{Server, server::TcpIncoming};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::fixture::Fixture;
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 
 /// Serves one snapshot file.
 struct MockCluster(Vec<u8>);
@@ -49,19 +49,19 @@ impl BackupService for MockCluster {
 }
 
 /// Returns a valid snapshot of the next cluster version. `backup.proto` describes the layout.
-fn newer_snapshot(dir: &Path) -> Outcome<Vec<u8>> {
+fn newer_snapshot(dir: &Path) -> TestResult<Vec<u8>> {
     const END_FRAME: u8 = 3;
     let mut file = Fixture::load("b3874eb5-static").snapshot();
     file[8..12].copy_from_slice(&(ClusterVersion::CURRENT.get() + 1).to_be_bytes());
     let mut at = 12;
     while file[at] != END_FRAME {
-        at += 9 + u32::from_be_bytes(file[at + 1..at + 5].try_into().map_err(text)?) as usize;
+        at += 9 + u32::from_be_bytes(file[at + 1..at + 5].try_into()?) as usize;
     }
-    let mut end = BackupEnd::decode(&file[at + 9..]).map_err(text)?;
-    fs::write(dir.join("frames"), &file[..at]).map_err(text)?;
+    let mut end = BackupEnd::decode(&file[at + 9..])?;
+    fs::write(dir.join("frames"), &file[..at])?;
     let mut sha256sum = tenure_tests::command("sha256sum");
     let printed = sha256sum.arg("frames").current_dir(dir).output();
-    let digest = hex::decode(&printed.map_err(text)?.stdout[..64]).map_err(text)?;
+    let digest = hex::decode(&printed?.stdout[..64])?;
     end.sha256 = digest.into();
     let (payload, mut crc) = (end.encode_to_vec(), flate2::Crc::new());
     crc.update(&file[at..at + 5]);
@@ -70,9 +70,9 @@ fn newer_snapshot(dir: &Path) -> Outcome<Vec<u8>> {
 }
 
 /// Runs `tenure operator raft snapshot ACTION saved.snap` against a cluster that serves `file`.
-async fn run_cli(dir: &Path, action: &str, file: &[u8]) -> Outcome<Output> {
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).map_err(text)?;
-    let address = incoming.local_addr().map_err(text)?;
+async fn run_cli(dir: &Path, action: &str, file: &[u8]) -> TestResult<Output> {
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into())?;
+    let address = incoming.local_addr()?;
     let service = BackupServiceServer::new(MockCluster(file.to_vec()));
     let router = Server::builder().add_service(service);
     let server = tokio::spawn(router.serve_with_incoming(incoming));
@@ -84,12 +84,12 @@ async fn run_cli(dir: &Path, action: &str, file: &[u8]) -> Outcome<Output> {
         .env("TENURE_TOKEN", "unused");
     let output = tokio::task::spawn_blocking(move || command.output()).await;
     server.abort();
-    output.map_err(text)?.map_err(text)
+    Ok(output??)
 }
 
 #[test]
 fn the_cli_saves_a_newer_snapshot_unchanged_if_its_checksums_match() {
-    run("upgrade::newer_snapshot", async |scenario| {
+    run(async |scenario| {
         let dir = scenario.dir();
         let (file, saved) = (newer_snapshot(dir)?, dir.join("saved.snap"));
         let mut corrupt = file.clone();
@@ -98,15 +98,14 @@ fn the_cli_saves_a_newer_snapshot_unchanged_if_its_checksums_match() {
             let output = run_cli(dir, "save", bad).await?;
             let is_reported = String::from_utf8_lossy(&output.stderr).contains(problem);
             let is_rejected = !output.status.success() && is_reported && !saved.exists();
-            ensure(is_rejected, || format!("{output:?}"))?;
+            ensure!(is_rejected, "{output:?}");
         }
         for action in ["save", "inspect"] {
             let output = run_cli(dir, action, &file).await?;
             let warns = String::from_utf8_lossy(&output.stderr).contains("Only its checksums");
-            ensure(output.status.success() && warns, || format!("{output:?}"))?;
+            ensure!(output.status.success() && warns, "{output:?}");
         }
-        ensure(fs::read(saved).map_err(text)? == file, || {
-            "the CLI changed the snapshot".to_owned()
-        })
+        ensure!(fs::read(saved)? == file, "the CLI changed the snapshot");
+        Ok(())
     });
 }

@@ -33,13 +33,18 @@ pub async fn wait_until<T, E: Display>(
 }
 
 /// Runs `work` on each item, at most `workers` at a time, and returns the first error.
-pub async fn in_parallel<T, F>(items: Vec<T>, workers: usize, work: impl Fn(T) -> F) -> Outcome<()>
+pub async fn in_parallel<T, E, F>(
+    items: Vec<T>,
+    workers: usize,
+    work: impl Fn(T) -> F,
+) -> Result<(), E>
 where
-    F: Future<Output = Outcome<()>> + Send + 'static,
+    E: From<String> + Send + 'static,
+    F: Future<Output = Result<(), E>> + Send + 'static,
 {
     let mut tasks = tokio::task::JoinSet::new();
-    let joined = |done: Result<Outcome<()>, tokio::task::JoinError>| {
-        done.unwrap_or_else(|error| Err(format!("a task failed: {error}")))
+    let joined = |done: Result<Result<(), E>, tokio::task::JoinError>| {
+        done.unwrap_or_else(|error| Err(format!("a task failed: {error}").into()))
     };
     for item in items {
         while tasks.len() >= workers.max(1) {

@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use super::*;
-use crate::{run, seconds, single_node};
+use crate::{TestResult, run, seconds, single_node};
 
 #[test]
 fn typed_calls_convert_requests_and_responses() {
-    run("typed::behaviour", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = Caller::root(&cluster, 0)?;
         for (path, kind) in [
@@ -26,7 +26,7 @@ fn typed_calls_convert_requests_and_responses() {
     });
 }
 
-async fn get(root: &Caller, mount: &str, path: &str) -> Outcome<v1::KvSecret> {
+async fn get(root: &Caller, mount: &str, path: &str) -> TestResult<v1::KvSecret> {
     let response = root
         .call(request!(GetSecretRequest {
             mount: mount,
@@ -36,7 +36,7 @@ async fn get(root: &Caller, mount: &str, path: &str) -> Outcome<v1::KvSecret> {
     Ok(response.secret.ok_or("no secret")?)
 }
 
-async fn secrets_are_exact(root: &Caller) -> Outcome<()> {
+async fn secrets_are_exact(root: &Caller) -> TestResult {
     let json = r#"{"id": 18446744073709551617, "ratio": 1.10, "list": [1, null], "text": "\"é\n"}"#;
     let data = [
         ("id", "18446744073709551617"),
@@ -74,7 +74,7 @@ async fn secrets_are_exact(root: &Caller) -> Outcome<()> {
     Ok(())
 }
 
-async fn versions_change(root: &Caller) -> Outcome<()> {
+async fn versions_change(root: &Caller) -> TestResult {
     let put = |cas: u64| {
         request!(PutSecretRequest {
             path: "app",
@@ -145,7 +145,7 @@ async fn versions_change(root: &Caller) -> Outcome<()> {
     Ok(())
 }
 
-async fn invalid_requests_change_nothing(root: &Caller) -> Outcome<()> {
+async fn invalid_requests_change_nothing(root: &Caller) -> TestResult {
     let (invalid, wrong_type) = ("INVALID_ARGUMENT", "WRONG_MOUNT_TYPE");
     let data = || strings([("a", "1")]);
     for (request, reason, phrase) in [
@@ -267,7 +267,7 @@ async fn invalid_requests_change_nothing(root: &Caller) -> Outcome<()> {
     other.expect_error(encrypt, "PERMISSION_DENIED", "").await
 }
 
-async fn batch_items_fail_separately(root: &Caller) -> Outcome<()> {
+async fn batch_items_fail_separately(root: &Caller) -> TestResult {
     let encrypted = root.call(request!(EncryptRequest { key: "k" })).await?;
     let items = [encrypted.ciphertext.as_str(), "vault:v1:AAAA", ""];
     let items = items.map(|ciphertext| {
@@ -295,7 +295,7 @@ async fn batch_items_fail_separately(root: &Caller) -> Outcome<()> {
     .await
 }
 
-async fn leases_report_their_tokens_expiry(root: &Caller) -> Outcome<()> {
+async fn leases_report_their_tokens_expiry(root: &Caller) -> TestResult {
     let token = |ttl| {
         request!(CreateTokenRequest {
             policies: ["service".to_owned()],

@@ -7,14 +7,14 @@ use tenure_proto::{Rpc, v1};
 use tenure_tests::Scenario;
 use tenure_tests::moto::Moto;
 use tenure_tests::postgres::Postgres;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 
 use super::{Caller, request, strings};
 use crate::auth::github::FakeGitHub;
 use crate::auth::jwt::IssuerKey;
 use crate::auth::kubernetes::{FakeKubernetes, pod_token};
 use crate::engines::aws::login::{STS_REQUEST_BODY, signed_headers};
-use crate::{seconds, text};
+use crate::{TestResult, seconds};
 
 /// The generic method of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ fn case<R: Rpc>(
 
 /// Stores `old/dir/app` in kv version 1, and `secret/dir/app` with a deleted version 1 and a
 /// readable version 2.
-pub async fn reset_secrets(root: &Caller) -> Outcome<()> {
+pub async fn reset_secrets(root: &Caller) -> TestResult {
     root.call(request!(DeleteRequest {
         path: "secret/metadata/dir/app"
     }))
@@ -77,7 +77,7 @@ pub async fn reset_secrets(root: &Caller) -> Outcome<()> {
 }
 
 #[rustfmt::skip]
-pub async fn kv(root: &Caller) -> Outcome<Vec<Case>> {
+pub async fn kv(root: &Caller) -> TestResult<Vec<Case>> {
     use Verb::*;
     root.write("sys/mounts/secret", json!({"type": "kv-v2"})).await?;
     root.write("sys/mounts/old", json!({"type": "kv"})).await?;
@@ -123,7 +123,7 @@ pub async fn kv(root: &Caller) -> Outcome<Vec<Case>> {
 }
 
 #[rustfmt::skip]
-pub async fn transit(root: &Caller) -> Outcome<Vec<Case>> {
+pub async fn transit(root: &Caller) -> TestResult<Vec<Case>> {
     use Verb::Write;
     /// Not valid UTF-8.
     const RAW: &[u8] = b"\xff\0raw";
@@ -135,7 +135,7 @@ pub async fn transit(root: &Caller) -> Outcome<Vec<Case>> {
     let signing = json!({"input": raw, "hash_algorithm": "sha2-384", "marshaling_algorithm": "jws"});
     let result = async |path, data: &Value, field: &str| {
         let data = root.write(path, data.clone()).await?;
-        data[field].as_str().map(str::to_owned).ok_or(format!("no {field}"))
+        data[field].as_str().map(str::to_owned).ok_or_else(|| failure!("no {field}"))
     };
     let ciphertext = result("transit/encrypt/aes", &plain, "ciphertext").await?;
     let signature = result("transit/sign/ec", &signing, "signature").await?;
@@ -211,7 +211,7 @@ pub struct ExternalSystems {
 }
 
 impl ExternalSystems {
-    pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> Outcome<Self> {
+    pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> TestResult<Self> {
         Ok(Self {
             database: Postgres::start(&scenario.logs())?,
             aws: Moto::start(&scenario.logs())?,
@@ -231,7 +231,7 @@ impl ExternalSystems {
 }
 
 #[rustfmt::skip]
-pub async fn credentials(root: &Caller, systems: &ExternalSystems) -> Outcome<Vec<Case>> {
+pub async fn credentials(root: &Caller, systems: &ExternalSystems) -> TestResult<Vec<Case>> {
     use Verb::{Read, Write};
     /// The callers' tokens expire before the leases do.
     fn is_leased(lease: Option<v1::CredentialLease>) -> bool {
@@ -277,7 +277,7 @@ pub async fn credentials(root: &Caller, systems: &ExternalSystems) -> Outcome<Ve
 }
 
 #[rustfmt::skip]
-pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSystems) -> Outcome<Vec<Case>> {
+pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSystems) -> TestResult<Vec<Case>> {
     use Verb::Login;
     fn is_token(auth: Option<v1::Auth>) -> bool {
         auth.is_some_and(|auth| !auth.client_token.is_empty())
@@ -295,7 +295,7 @@ pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSy
         ("sys/auth/cert", json!({"type": "cert"})),
         ("auth/cert/certs/nodes", json!({"certificate": cluster.ca.pem()})),
         ("auth/userpass/users/ann", json!({"password": "ann-password"})),
-        ("auth/github/config", systems.github.config(&cluster.ca).parse().map_err(text)?),
+        ("auth/github/config", systems.github.config(&cluster.ca).parse()?),
         ("auth/kubernetes/config", json!({
             "kubernetes_host": systems.kubernetes.url(), "kubernetes_ca_cert": cluster.ca.pem(),
             "token_reviewer_jwt": "reviewer-1", "disable_local_ca_jwt": true,
@@ -310,8 +310,8 @@ pub async fn logins(root: &Caller, cluster: &ServerCluster, systems: &ExternalSy
     }
     let (jwt, url) = (pod_token("shop", "orders"), "https://sts.amazonaws.com/");
     let encoded_headers = signed_headers(&systems.aws.admin, "")?;
-    let headers = STANDARD.decode(&encoded_headers).map_err(text)?;
-    let headers: std::collections::BTreeMap<String, String> = serde_json::from_slice(&headers).map_err(text)?;
+    let headers = STANDARD.decode(&encoded_headers)?;
+    let headers: std::collections::BTreeMap<String, String> = serde_json::from_slice(&headers)?;
     Ok(vec![
         case(request!(LoginAppRoleRequest { role_id: "app-id", secret_id: "app-secret" }),
             (Login, "auth/approle/login", json!({"role_id": "app-id", "secret_id": "app-secret"})),

@@ -11,7 +11,7 @@ use tonic::metadata::MetadataMap;
 use super::cases::{self, Case, ExternalSystems, Verb, reset_secrets};
 use super::*;
 use crate::operations::audit::{audit_log_path, options_with_file_device};
-use crate::{run, seconds, start, text};
+use crate::{TestResult, run, seconds, start};
 
 /// A method and its encoded request.
 type EncodedCall = (&'static str, Vec<u8>);
@@ -19,7 +19,7 @@ type EncodedCall = (&'static str, Vec<u8>);
 /// All calls go to the standby, so that writes are forwarded.
 #[test]
 fn typed_calls_match_generic_calls() {
-    run("typed::equivalence", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(2)?).await?;
         let standby = cluster.standby().await?;
         let root = Caller::root(&cluster, standby)?;
@@ -130,7 +130,7 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
-    async fn check(&self, case: &Case) -> Outcome<()> {
+    async fn check(&self, case: &Case) -> TestResult {
         if case.verb != Verb::Login {
             self.check_policies(case).await?;
         }
@@ -160,17 +160,18 @@ impl Checker<'_> {
         })
     }
 
-    async fn expect_reason(&self, call: EncodedCall, reason: &str) -> Outcome<()> {
+    async fn expect_reason(&self, call: EncodedCall, reason: &str) -> TestResult {
         let error = self.send(call, MetadataMap::new()).await.err();
-        ensure(
+        ensure!(
             error
                 .as_ref()
                 .is_some_and(|error| error.starts_with(reason)),
-            || format!("expected {reason}, got {error:?}"),
-        )
+            "expected {reason}, got {error:?}"
+        );
+        Ok(())
     }
 
-    async fn reset(&self, case: &Case) -> Outcome<()> {
+    async fn reset(&self, case: &Case) -> TestResult {
         match case.method.contains("KvService") {
             true => reset_secrets(&self.root).await,
             false => Ok(()),
@@ -179,7 +180,7 @@ impl Checker<'_> {
 
     /// Checks that the same policies deny the typed and the generic call. Then writes a policy that
     /// allows only the case's path, capability and parameters, which the later checks run under.
-    async fn check_policies(&self, case: &Case) -> Outcome<()> {
+    async fn check_policies(&self, case: &Case) -> TestResult {
         let write_policy = async |rule: Value| {
             let policy = json!({"path": {case.path: rule}}).to_string();
             self.root
@@ -217,28 +218,35 @@ impl Checker<'_> {
     }
 
     /// The same node must record the same operation, path and hashed data for both calls.
-    async fn check_response_and_audit(&self, case: &Case) -> Outcome<()> {
+    async fn check_response_and_audit(&self, case: &Case) -> TestResult {
         let (response, typed) = self.audited(case, case.typed()).await?;
-        ensure((case.is_expected)(&response), || {
-            format!("unexpected response {response:?}")
-        })?;
+        ensure!(
+            (case.is_expected)(&response),
+            "unexpected response {response:?}"
+        );
         let (_, generic) = self.audited(case, case.generic()).await?;
-        ensure(typed.len() == 2 && typed == generic, || {
-            format!("{typed:#?} is not {generic:#?}")
-        })
+        ensure!(
+            typed.len() == 2 && typed == generic,
+            "{typed:#?} is not {generic:#?}"
+        );
+        Ok(())
     }
 
     /// Sends a call, and returns its response and its audit records.
-    async fn audited(&self, case: &Case, call: EncodedCall) -> Outcome<(Bytes, Vec<Value>)> {
-        let read_log =
-            |node| std::fs::read_to_string(audit_log_path(self.cluster, node)?).map_err(text);
+    async fn audited(&self, case: &Case, call: EncodedCall) -> TestResult<(Bytes, Vec<Value>)> {
+        let read_log = |node| {
+            TestResult::Ok(std::fs::read_to_string(audit_log_path(
+                self.cluster,
+                node,
+            )?)?)
+        };
         self.reset(case).await?;
         let starts = [read_log(0)?.len(), read_log(1)?.len()];
         let response = self.send(call, MetadataMap::new()).await?.into_inner();
         let mut records = Vec::new();
         for (node, start) in starts.into_iter().enumerate() {
             for line in read_log(node)?[start..].lines() {
-                let mut record: Value = line.parse().map_err(text)?;
+                let mut record: Value = line.parse()?;
                 record["request"]["id"].take();
                 record["request"]["remote_port"].take();
                 records.push(json!([
@@ -252,7 +260,7 @@ impl Checker<'_> {
         Ok((response, records))
     }
 
-    async fn check_wrapping(&self, case: &Case) -> Outcome<()> {
+    async fn check_wrapping(&self, case: &Case) -> TestResult {
         let mut paths = Vec::new();
         for call in [case.typed(), case.generic()] {
             let mut metadata = MetadataMap::new();
@@ -261,15 +269,17 @@ impl Checker<'_> {
             let info = response.metadata().get_bin("tenure-wrap-info-bin");
             let info = info.map(|info| v1::WrapInfo::decode(info.to_bytes().unwrap()).unwrap());
             // A response is either wrapped or has no content.
-            ensure(response.get_ref().is_empty(), || {
-                "the response was not wrapped".into()
-            })?;
+            ensure!(
+                response.get_ref().is_empty(),
+                "the response was not wrapped"
+            );
             paths.push(info.map(|info| info.creation_path));
         }
-        ensure(paths[0] == paths[1], || format!("wrapped as {paths:?}"))
+        ensure!(paths[0] == paths[1], "wrapped as {paths:?}");
+        Ok(())
     }
 
-    async fn check_request_id(&self, case: &Case) -> Outcome<()> {
+    async fn check_request_id(&self, case: &Case) -> TestResult {
         let id = format!("{:?}/{}", case.verb, case.path);
         let Some(call) = case.with_request_id(&id) else {
             return Ok(());
@@ -280,9 +290,7 @@ impl Checker<'_> {
             .await?
             .into_inner();
         let second = self.send(call, MetadataMap::new()).await?.into_inner();
-        ensure(first == second, || {
-            "a retry returned another response".into()
-        })?;
+        ensure!(first == second, "a retry returned another response");
         let other = request!(ReadRequest {
             path: "other",
             request_id: id
@@ -292,7 +300,7 @@ impl Checker<'_> {
 
     /// Checks that both calls count toward the same rate limit: after the generic call has used it
     /// up, the typed call is rejected.
-    async fn check_rate_limit(&self, case: &Case) -> Outcome<()> {
+    async fn check_rate_limit(&self, case: &Case) -> TestResult {
         // Each limit has its own name, so that it starts with a full allowance.
         let method = case.method.rsplit('/').next().unwrap_or_default();
         let quota = format!(

@@ -10,11 +10,10 @@ mod service_config;
 use prost::Message;
 use serde_json::Value;
 use tenure_proto::{Rpc, v1};
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::ensure;
 use crate::support::raw_grpc;
 
 /// Calls one node with one token.
@@ -25,7 +24,7 @@ struct Caller {
 }
 
 impl Caller {
-    fn root(cluster: &ServerCluster, index: usize) -> Outcome<Self> {
+    fn root(cluster: &ServerCluster, index: usize) -> TestResult<Self> {
         Ok(Self {
             channel: raw_grpc::channel_with_certificate(cluster, index)?,
             token: cluster.root().expose().to_owned(),
@@ -38,27 +37,27 @@ impl Caller {
         Ok(R::Answer::decode(response).unwrap())
     }
 
-    async fn call<R: Rpc>(&self, request: R) -> Outcome<R::Answer> {
+    async fn call<R: Rpc>(&self, request: R) -> TestResult<R::Answer> {
         let response = self.try_call(request).await;
-        response.map_err(|status| format!("{}: {status}", R::METHOD))
+        response.map_err(|status| failure!("{}: {status}", R::METHOD))
     }
 
     /// Checks that a call fails with this reason, and with a message that contains `phrase`.
-    async fn expect_error<R: Rpc>(&self, request: R, reason: &str, phrase: &str) -> Outcome<()> {
+    async fn expect_error<R: Rpc>(&self, request: R, reason: &str, phrase: &str) -> TestResult {
         let Err(status) = self.try_call(request).await else {
-            return Err(format!(
-                "{}: succeeded instead of {reason}: {phrase}",
-                R::METHOD
-            ));
+            bail!("{}: succeeded instead of {reason}: {phrase}", R::METHOD);
         };
         let matches = raw_grpc::details(&status)?.0 == reason && status.message().contains(phrase);
-        ensure(matches, || {
-            format!("{}: expected {reason}: {phrase}; got {status}", R::METHOD)
-        })
+        ensure!(
+            matches,
+            "{}: expected {reason}: {phrase}; got {status}",
+            R::METHOD
+        );
+        Ok(())
     }
 
     /// Writes a path through the generic service, and returns the response's data.
-    async fn write(&self, path: &str, data: Value) -> Outcome<Value> {
+    async fn write(&self, path: &str, data: Value) -> TestResult<Value> {
         let request = v1::WriteRequest {
             path: path.to_owned(),
             data: data.to_string().into_bytes(),
@@ -72,7 +71,7 @@ impl Caller {
     }
 
     /// Creates a child token, and returns a caller that uses it.
-    async fn child(&self, request: v1::CreateTokenRequest) -> Outcome<Self> {
+    async fn child(&self, request: v1::CreateTokenRequest) -> TestResult<Self> {
         let auth = self.call(request).await?.auth.ok_or("no token")?;
         Ok(Self {
             channel: self.channel.clone(),
@@ -90,6 +89,8 @@ macro_rules! request {
     }};
 }
 use request;
+
+use crate::TestResult;
 
 fn strings<const N: usize>(pairs: [(&str, &str); N]) -> std::collections::BTreeMap<String, String> {
     pairs

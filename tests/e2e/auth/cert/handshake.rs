@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::{run, start};
+use crate::{TestResult, run, start};
 
 /// Issues `card`, with extensions that some parsers reject, and `weak`, with a small RSA key.
 /// curl loads that key only with the OpenSSL settings in `weak.cnf`.
@@ -34,39 +34,35 @@ async fn log_in_with_key(
     address: SocketAddr,
     version: &'static SupportedProtocolVersion,
     key_file: &str,
-) -> Outcome<String> {
+) -> TestResult<String> {
     let file = |name: &str| certificates.dir.path().join(name);
     let mut roots = RootCertStore::empty();
-    let ca = CertificateDer::from_pem_file(file("cluster.crt")).map_err(text)?;
-    roots.add(ca).map_err(text)?;
+    let ca = CertificateDer::from_pem_file(file("cluster.crt"))?;
+    roots.add(ca)?;
     let provider = Arc::new(default_provider());
-    let key = PrivateKeyDer::from_pem_file(file(key_file)).map_err(text)?;
+    let key = PrivateKeyDer::from_pem_file(file(key_file))?;
     let identity = CertifiedKey::new(
-        vec![CertificateDer::from_pem_file(file("orders.crt")).map_err(text)?],
-        provider.key_provider.load_private_key(key).map_err(text)?,
+        vec![CertificateDer::from_pem_file(file("orders.crt"))?],
+        provider.key_provider.load_private_key(key)?,
     );
     let config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[version])
-        .map_err(text)?
+        .with_protocol_versions(&[version])?
         .with_root_certificates(roots)
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-    let tcp = TcpStream::connect(address).await.map_err(text)?;
+    let tcp = TcpStream::connect(address).await?;
     let connector = TlsConnector::from(Arc::new(config));
-    let mut stream = connector
-        .connect(address.ip().into(), tcp)
-        .await
-        .map_err(text)?;
+    let mut stream = connector.connect(address.ip().into(), tcp).await?;
     let request = "POST /v1/auth/cert/login HTTP/1.1\r\nhost: tenure\r\ncontent-length: 0\r\n\r\n";
-    stream.write_all(request.as_bytes()).await.map_err(text)?;
+    stream.write_all(request.as_bytes()).await?;
     let mut status = [0; "HTTP/1.1 200".len()];
-    stream.read_exact(&mut status).await.map_err(text)?;
+    stream.read_exact(&mut status).await?;
     Ok(String::from_utf8_lossy(&status).into_owned())
 }
 
 /// All calls go to the standby, so that the chain is forwarded.
 #[test]
 fn logins_and_renewals_need_the_certificate_and_its_key() {
-    run("cert::handshake", async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let certificates = Certificates::trusted_by(&cluster).await?;
         let standby = cluster.standby().await?;
@@ -75,15 +71,15 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
         let request = proto::LoginCertRequest::default;
 
         let orders = certificates.present(&anonymous, "orders")?;
-        let login = orders.login_cert(request()).await.map_err(text)?;
+        let login = orders.login_cert(request()).await?;
         assert_eq!(login.auth.meta["common_name"], "orders");
-        login.client.renew_self(None).await.map_err(text)?;
+        login.client.renew_self(None).await?;
         for other in [
             anonymous.clone(),
             certificates.present(&anonymous, "search")?,
         ] {
             let other = other.with_token(Secret::new(login.auth.client_token.as_str()));
-            let error = other.map_err(text)?.renew_self(None).await.unwrap_err();
+            let error = other?.renew_self(None).await.unwrap_err();
             assert_eq!(error.reason(), Some("NOT_RENEWABLE"), "{error}");
         }
         let error = anonymous.login_cert(request()).await.unwrap_err();
@@ -127,7 +123,7 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
 
 #[test]
 fn a_listener_can_decline_client_certificates() {
-    run("cert::disabled", async |scenario| {
+    run(async |scenario| {
         let mut options = ServerOptions::new(1)?;
         options
             .listener
@@ -135,11 +131,12 @@ fn a_listener_can_decline_client_certificates() {
         let cluster = start(scenario, options).await?;
         let certificates = Certificates::trusted_by(&cluster).await?;
         let response = certificates.curl_login(&cluster.node(0)?.url(), "orders", "")?;
-        ensure(
+        ensure!(
             response["errors"]
                 .to_string()
                 .contains("tls_disable_client_certs"),
-            || response.to_string(),
-        )
+            "{response}"
+        );
+        Ok(())
     });
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_client::{Client, Secret, proto};
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 
-use crate::{ensure, text};
+use crate::TestResult;
 
 /// The deadline of the tests' own calls, which a busy machine must not exceed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,18 +52,20 @@ done
 ";
 
 /// Runs a script in `dir`, and returns its standard output.
-fn shell(dir: &Path, script: &str) -> Outcome<Vec<u8>> {
+fn shell(dir: &Path, script: &str) -> TestResult<Vec<u8>> {
     let mut command = tenure_tests::command("bash");
     command.args(["-euc", script]).current_dir(dir);
-    let output = command.output().map_err(text)?;
-    ensure(output.status.success(), || {
-        format!("{script}: {}", String::from_utf8_lossy(&output.stderr))
-    })?;
+    let output = command.output()?;
+    ensure!(
+        output.status.success(),
+        "{script}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(output.stdout)
 }
 
 /// Writes a path as root, and returns the response's data.
-async fn write(cluster: &ServerCluster, path: &str, data: Value) -> Outcome<Value> {
+async fn write(cluster: &ServerCluster, path: &str, data: Value) -> TestResult<Value> {
     let root = cluster.client()?.with_deadline(CALL_TIMEOUT);
     let request = proto::WriteRequest {
         path: path.to_owned(),
@@ -83,9 +85,9 @@ struct Certificates {
 
 impl Certificates {
     /// Creates the certificates, and enables the auth method with the role `app` for their CA.
-    async fn trusted_by(cluster: &ServerCluster) -> Outcome<Self> {
-        let dir = tempfile::tempdir().map_err(text)?;
-        std::fs::write(dir.path().join("cluster.crt"), cluster.ca.pem()).map_err(text)?;
+    async fn trusted_by(cluster: &ServerCluster) -> TestResult<Self> {
+        let dir = tempfile::tempdir()?;
+        std::fs::write(dir.path().join("cluster.crt"), cluster.ca.pem())?;
         let certificates = Self { dir };
         certificates.run(CREATE_CERTIFICATES)?;
         write(cluster, "sys/auth/cert", json!({"type": "cert"})).await?;
@@ -94,28 +96,28 @@ impl Certificates {
         Ok(certificates)
     }
 
-    fn run(&self, script: &str) -> Outcome<Vec<u8>> {
+    fn run(&self, script: &str) -> TestResult<Vec<u8>> {
         shell(self.dir.path(), script)
     }
 
-    fn read(&self, file: &str) -> Outcome<String> {
-        std::fs::read_to_string(self.dir.path().join(file)).map_err(text)
+    fn read(&self, file: &str) -> TestResult<String> {
+        Ok(std::fs::read_to_string(self.dir.path().join(file))?)
     }
 
     /// Returns a copy of `client` that presents the certificate `name`.
-    fn present(&self, client: &Client, name: &str) -> Outcome<Client> {
+    fn present(&self, client: &Client, name: &str) -> TestResult<Client> {
         let key = Secret::new(self.read(&format!("{name}.key"))?);
         let builder = client.to_builder().deadline(CALL_TIMEOUT);
         let builder = builder.client_certificate(self.read(&format!("{name}.crt"))?, key);
-        builder.build().map_err(text)
+        Ok(builder.build()?)
     }
 
     /// Logs in over HTTP with curl, and returns the response.
-    fn curl_login(&self, url: &str, name: &str, flags: &str) -> Outcome<Value> {
+    fn curl_login(&self, url: &str, name: &str, flags: &str) -> TestResult<Value> {
         let response = self.run(&format!(
             "curl -sS {flags} --cacert cluster.crt --cert {name}.crt --key {name}.key -X POST \
              {url}/v1/auth/cert/login"
         ))?;
-        serde_json::from_slice(&response).map_err(text)
+        Ok(serde_json::from_slice(&response)?)
     }
 }

@@ -21,7 +21,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use super::*;
 use crate::agent::{Agent, wait_for_new_content};
-use crate::{run, single_node};
+use crate::{TestResult, run, single_node};
 
 /// A service that reads its files for each new connection, in either direction.
 #[derive(Clone)]
@@ -77,8 +77,8 @@ EOT
         TlsAcceptor::from(Arc::new(config))
     }
 
-    async fn serve(&self) -> Outcome<()> {
-        let listener = TcpListener::bind(self.address).await.map_err(text)?;
+    async fn serve(&self) -> TestResult {
+        let listener = TcpListener::bind(self.address).await?;
         let service = self.clone();
         let connections = TcpListenerStream::new(listener).then(move |tcp| {
             let service = service.clone();
@@ -98,33 +98,28 @@ EOT
         Ok(())
     }
 
-    async fn connect(&self, to: &Self) -> Outcome<Channel> {
-        let pem = std::fs::read(self.file(".pem")).map_err(text)?;
-        let ca = std::fs::read(self.file("-ca.pem")).map_err(text)?;
+    async fn connect(&self, to: &Self) -> TestResult<Channel> {
+        let pem = std::fs::read(self.file(".pem"))?;
+        let ca = std::fs::read(self.file("-ca.pem"))?;
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(ca))
             .identity(Identity::from_pem(&pem, &pem))
             .domain_name(format!("{}.svc.test", to.name));
-        let endpoint = Endpoint::from_shared(format!("https://{}", to.address)).map_err(text)?;
-        endpoint
-            .tls_config(tls)
-            .map_err(text)?
-            .connect()
-            .await
-            .map_err(text)
+        let endpoint = Endpoint::from_shared(format!("https://{}", to.address))?;
+        Ok(endpoint.tls_config(tls)?.connect().await?)
     }
 }
 
-async fn call(channel: Channel) -> Outcome<()> {
-    let checked = HealthClient::new(channel)
+async fn call(channel: Channel) -> TestResult {
+    HealthClient::new(channel)
         .check(HealthCheckRequest::default())
-        .await;
-    checked.map(drop).map_err(text)
+        .await?;
+    Ok(())
 }
 
 #[test]
 fn two_services_keep_talking_across_renewals() {
-    run("cert::mutual_tls", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         write(&cluster, "sys/mounts/pki", json!({"type": "pki"})).await?;
         let root = json!({"common_name": "Services CA", "key_type": "ec", "ttl": "24h"});
@@ -132,7 +127,7 @@ fn two_services_keep_talking_across_renewals() {
         let role =
             json!({"allowed_domains": "svc.test", "allow_subdomains": true, "key_type": "ec"});
         write(&cluster, "pki/roles/services", role).await?;
-        std::fs::write(scenario.dir().join("token"), cluster.root().expose()).map_err(text)?;
+        std::fs::write(scenario.dir().join("token"), cluster.root().expose())?;
 
         let services = ["orders", "stock"].map(|name| Service {
             name,
@@ -172,12 +167,14 @@ fn two_services_keep_talking_across_renewals() {
         agents.into_iter().try_for_each(Agent::stop)?;
 
         // With the default threshold, the certificate on disk is not due.
-        let before = std::fs::read(orders.file(".pem")).map_err(text)?;
+        let before = std::fs::read(orders.file(".pem"))?;
         let config = orders.agent_config("exit_after_auth = true");
         let exit = Agent::start(scenario, &cluster, "restarted", &config)?.wait_exit()?;
-        let after = std::fs::read(orders.file(".pem")).map_err(text)?;
-        ensure(exit.success() && before == after, || {
-            format!("the restarted agent replaced the certificate, or failed: {exit}")
-        })
+        let after = std::fs::read(orders.file(".pem"))?;
+        ensure!(
+            exit.success() && before == after,
+            "the restarted agent replaced the certificate, or failed: {exit}"
+        );
+        Ok(())
     });
 }

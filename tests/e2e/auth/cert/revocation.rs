@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::{run, single_node};
+use crate::{TestResult, run, single_node};
 
 const CRL: &str = "openssl ca -config ca.cnf -gencrl | openssl crl -outform DER";
 const OCSP: &str = "openssl ocsp -index index.txt -CA ca.crt -rsigner ca.crt -rkey ca.key \
@@ -16,34 +16,34 @@ const OCSP: &str = "openssl ocsp -index index.txt -CA ca.crt -rsigner ca.crt -rk
 
 /// Responds to a GET request with the CA's current CRL, and to a POST request as its responder,
 /// which signs with SHA-1. The file `padding`, if it exists, is appended.
-async fn respond(stream: TcpStream, dir: PathBuf) -> Outcome<()> {
+async fn respond(stream: TcpStream, dir: PathBuf) -> TestResult {
     let (mut stream, mut body) = (BufReader::new(stream), Vec::new());
     loop {
         let mut line = String::new();
-        stream.read_line(&mut line).await.map_err(text)?;
+        stream.read_line(&mut line).await?;
         match line.trim().strip_prefix("content-length: ") {
-            Some(length) => body.resize(length.parse().map_err(text)?, 0),
+            Some(length) => body.resize(length.parse()?, 0),
             None if line.trim().is_empty() => break,
             None => {}
         }
     }
-    stream.read_exact(&mut body).await.map_err(text)?;
-    std::fs::write(dir.join("request.der"), &body).map_err(text)?;
+    stream.read_exact(&mut body).await?;
+    std::fs::write(dir.join("request.der"), &body)?;
     let mut document = shell(&dir, if body.is_empty() { CRL } else { OCSP })?;
     document.extend(std::fs::read(dir.join("padding")).unwrap_or_default());
     let length = document.len();
     let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
     let response = [head.into_bytes(), document].concat();
-    stream.write_all(&response).await.map_err(text)
+    Ok(stream.write_all(&response).await?)
 }
 
 #[test]
 fn a_revoked_certificate_can_neither_log_in_nor_renew() {
-    run("cert::revocation", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let certificates = Certificates::trusted_by(&cluster).await?;
-        let listener = TcpListener::bind(free_address()).await.map_err(text)?;
-        let url = format!("http://{}/ca", listener.local_addr().map_err(text)?);
+        let listener = TcpListener::bind(free_address()).await?;
+        let url = format!("http://{}/ca", listener.local_addr()?);
         let dir = certificates.dir.path().to_owned();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -64,9 +64,10 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
                     token.renew_self(None).await.err(),
                 ] {
                     let message = error.ok_or("accepted")?.to_string();
-                    ensure(message.contains("is revoked"), || message)?;
+                    ensure!(message.contains("is revoked"), "{message}");
                 }
-                log_in(&search).await.map(drop).map_err(text)
+                log_in(&search).await?;
+                Ok(())
             })
             .await
         };
@@ -91,14 +92,15 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
         certificates.run("head -c 70000 /dev/zero > padding")?;
         wait_until("the response is too large", CALL_TIMEOUT, async || {
             let message = log_in(&orders).await.err().ok_or("accepted")?.to_string();
-            ensure(message.contains("too large"), || message)
+            ensure!(message.contains("too large"), "{message}");
+            Ok(())
         })
         .await?;
         certificates.run("rm padding")?;
         let closed = format!("http://{}", free_address());
         let outage = json!({"ocsp_servers_override": closed, "ocsp_max_retries": 0});
         write(&cluster, "auth/cert/certs/app", outage).await?;
-        log_in(&orders).await.map_err(text)?;
+        log_in(&orders).await?;
         cluster
             .node(0)?
             .wait_for_log("ocsp_fail_open accepted a certificate")
@@ -110,8 +112,9 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
             json!({"ocsp_enabled": false}),
         )
         .await?;
-        token.renew_self(None).await.map_err(text)?;
+        token.renew_self(None).await?;
         write(&cluster, "auth/cert/crls/ca", json!({"url": url})).await?;
-        expect_revoked(&token).await
+        expect_revoked(&token).await?;
+        Ok(())
     });
 }

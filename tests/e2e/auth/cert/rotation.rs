@@ -8,11 +8,11 @@ use tenure_tests::server_cluster::wait_until;
 
 use super::*;
 use crate::agent::{Agent, wait_for_new_content};
-use crate::{run, single_node};
+use crate::{TestResult, run, single_node};
 
 /// Enables the jwt auth method with the role `app`, and writes `orders.jwt` and `search.jwt`.
-async fn enable_jwt(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
-    let key = KeyPair::generate_for(&PKCS_ED25519).map_err(text)?;
+async fn enable_jwt(cluster: &ServerCluster, dir: &Path) -> TestResult {
+    let key = KeyPair::generate_for(&PKCS_ED25519)?;
     write(cluster, "sys/auth/jwt", json!({"type": "jwt"})).await?;
     let config =
         json!({"jwt_validation_pubkeys": [key.public_key_pem()], "jwt_supported_algs": "EdDSA"});
@@ -22,39 +22,41 @@ async fn enable_jwt(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
         "claim_mappings": {"sub": "common_name"},
     });
     write(cluster, "auth/jwt/role/app", role).await?;
-    let now = std::time::UNIX_EPOCH.elapsed().map_err(text)?.as_secs();
+    let now = std::time::UNIX_EPOCH.elapsed()?.as_secs();
     for name in ["orders", "search"] {
         let claims = json!({"sub": name, "aud": "tenure", "iat": now, "exp": now + 3_600});
         let parts = [json!({"alg": "EdDSA"}), claims];
         let signed = parts
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
             .join(".");
-        let signature = URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes()).map_err(text)?);
+        let signature = URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())?);
         let jwt = format!("{signed}.{signature}\n");
-        std::fs::write(dir.join(format!("{name}.jwt")), jwt).map_err(text)?;
+        std::fs::write(dir.join(format!("{name}.jwt")), jwt)?;
     }
     Ok(())
 }
 
 /// Replaces the files `current.*` with those of `name`, one after the other.
-fn install(certificates: &Certificates, name: &str) -> Outcome<()> {
+fn install(certificates: &Certificates, name: &str) -> TestResult {
     let script = format!("for e in crt key jwt; do cp {name}.$e new; mv new current.$e; done");
     certificates.run(&script).map(drop)
 }
 
-async fn expect_name(client: &Client, name: &str) -> Outcome<()> {
+async fn expect_name(client: &Client, name: &str) -> TestResult {
     wait_until(
         &format!("the token belongs to {name}"),
         CALL_TIMEOUT,
         async || {
-            let meta = client.lookup_self().await.map_err(text)?.meta;
-            ensure(meta["common_name"] == name, || format!("{meta:?}"))
+            let meta = client.lookup_self().await?.meta;
+            ensure!(meta["common_name"] == name, "{meta:?}");
+            Ok(())
         },
     )
-    .await
+    .await?;
+    Ok(())
 }
 
-async fn check_sessions(cluster: &ServerCluster, certificates: &Certificates) -> Outcome<()> {
+async fn check_sessions(cluster: &ServerCluster, certificates: &Certificates) -> TestResult {
     let file = |name: &str| certificates.dir.path().join(name);
     for method in [
         AuthMethod::cert_with_files("app", file("current.crt"), file("current.key")),
@@ -62,20 +64,20 @@ async fn check_sessions(cluster: &ServerCluster, certificates: &Certificates) ->
     ] {
         install(certificates, "orders")?;
         let client = cluster.client()?.with_deadline(CALL_TIMEOUT);
-        let client = client.session(method).await.map_err(text)?.client();
+        let client = client.session(method).await?.client();
         install(certificates, "search")?;
-        client.renew_self(None).await.map_err(text)?;
+        client.renew_self(None).await?;
         expect_name(&client, "orders").await?;
-        client.revoke_self().await.map_err(text)?;
+        client.revoke_self().await?;
         expect_name(&client, "search").await?;
-        client.renew_self(None).await.map_err(text)?;
+        client.renew_self(None).await?;
     }
     Ok(())
 }
 
 #[test]
 fn sessions_and_agents_log_in_with_rotated_files() {
-    run("cert::rotation", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let certificates = Certificates::trusted_by(&cluster).await?;
         let dir = certificates.dir.path();
@@ -107,7 +109,7 @@ fn sessions_and_agents_log_in_with_rotated_files() {
                 }
                 token = wait_for_new_content(&sink, &token).await?;
                 let client = cluster.client()?.with_token(Secret::new(token.as_str()));
-                expect_name(&client.map_err(text)?, name).await?;
+                expect_name(&client?, name).await?;
                 agent.wait_for_log("renewed auth token", count).await?;
                 let is_kept = dir.join("current.jwt").exists();
                 assert_eq!(

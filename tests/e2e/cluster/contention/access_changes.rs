@@ -1,19 +1,17 @@
 //! A revocation, a policy change or a mount change commits in the middle of conflicting writes.
 
 use serde_json::{Value, json};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tokio::task::JoinSet;
 
 use super::{SYNC_DELAY, call, mount_kv};
 use crate::http_client::Http;
-use crate::{ensure, run, start};
+use crate::{TestResult, run, start};
 
 const WRITERS: u64 = 8;
 
 /// Writes one secret until a request fails with the status `rejected`. Returns the number of writes.
-async fn write_until_rejected(mut http: Http, path: String, rejected: u16) -> Outcome<u64> {
+async fn write_until_rejected(mut http: Http, path: String, rejected: u16) -> TestResult<u64> {
     let mut writes = 0;
     loop {
         match http.request("POST", &path, r#"{"data":{"a":1}}"#).await? {
@@ -23,7 +21,7 @@ async fn write_until_rejected(mut http: Http, path: String, rejected: u16) -> Ou
     }
 }
 
-async fn current_version(root: &mut Http, mount: &str) -> Outcome<u64> {
+async fn current_version(root: &mut Http, mount: &str) -> TestResult<u64> {
     let secret = call(root, "GET", &format!("{mount}/data/key"), Value::Null).await?;
     let version = secret["data"]["metadata"]["version"].as_u64();
     Ok(version.ok_or("no version")?)
@@ -36,7 +34,7 @@ async fn start_writers(
     root: &mut Http,
     name: &str,
     rejected: u16,
-) -> Outcome<(JoinSet<Outcome<u64>>, String)> {
+) -> TestResult<(JoinSet<TestResult<u64>>, String)> {
     mount_kv(root, name).await?;
     let rules = format!(r#"path "{name}/*" {{ capabilities = ["create", "update"] }}"#);
     let policy = format!("sys/policies/acl/{name}");
@@ -56,7 +54,8 @@ async fn start_writers(
     }
     wait_until("the writers contend", WAIT_TIMEOUT, async || {
         let version = current_version(root, name).await?;
-        ensure(version > 2 * WRITERS, || format!("version {version}"))
+        ensure!(version > 2 * WRITERS, "version {version}");
+        Ok(())
     })
     .await?;
     Ok((writers, token.to_owned()))
@@ -66,20 +65,26 @@ async fn start_writers(
 async fn no_write_follows(
     root: &mut Http,
     mount: &str,
-    writers: JoinSet<Outcome<u64>>,
-) -> Outcome<()> {
+    writers: JoinSet<TestResult<u64>>,
+) -> TestResult {
     let at_change = current_version(root, mount).await?;
-    let acknowledged: u64 = writers.join_all().await.into_iter().sum::<Outcome<_>>()?;
+    let acknowledged: u64 = writers
+        .join_all()
+        .await
+        .into_iter()
+        .sum::<TestResult<_>>()?;
     let last = current_version(root, mount).await?;
-    ensure(last == at_change && last == acknowledged, || {
-        format!("{mount}: version {at_change}, then {last}; {acknowledged} writes succeeded")
-    })
+    ensure!(
+        last == at_change && last == acknowledged,
+        "{mount}: version {at_change}, then {last}; {acknowledged} writes succeeded"
+    );
+    Ok(())
 }
 
 /// Fails if a write that is planned while the change is uncommitted commits after it.
 #[test]
 fn no_queued_write_commits_after_its_access_is_removed() {
-    run("contention::access_changes", async |scenario| {
+    run(async |scenario| {
         let mut options = ServerOptions::new(1)?.with_stable_leader();
         options.slow_hardware = true;
         let cluster = start(scenario, options).await?;

@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tenure_tests::linear::{Action, Operation, linearizable};
 use tenure_tests::scale;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::{call, enable_approle, mount_kv};
 use crate::http_client::Http;
-use crate::{ensure, other_nodes_of, run, three_nodes};
+use crate::{TestResult, other_nodes_of, run, three_nodes};
 
 const WRITERS: usize = 8;
 const LOGIN_CLIENTS: usize = 4;
@@ -49,7 +49,7 @@ struct Connections {
 
 impl Connections {
     /// Three of four clients start at the active node, so that they reach it during a fault.
-    async fn new(cluster: &ServerCluster, active: usize, number: usize) -> Outcome<Self> {
+    async fn new(cluster: &ServerCluster, active: usize, number: usize) -> TestResult<Self> {
         let mut nodes = Vec::new();
         for index in 0..3 {
             nodes.push(Http::connect(cluster, index, cluster.root().expose()).await?);
@@ -147,19 +147,24 @@ impl Workload {
         }
     }
 
-    async fn wait_for_writes(&self) -> Outcome<()> {
+    async fn wait_for_writes(&self) -> TestResult {
         let goal = self.history().writes + WRITES_PER_PHASE;
         wait_until("more writes succeed", 2 * WAIT_TIMEOUT, async || {
             let writes = self.history().writes;
-            ensure(writes >= goal, || format!("{writes} of {goal}"))
+            ensure!(writes >= goal, "{writes} of {goal}");
+            Ok(())
         })
-        .await
+        .await?;
+        Ok(())
     }
 }
 
 /// Pauses the followers, so that the active node's next entry cannot commit and later requests are
 /// planned on it. Then kills that node, and returns its index.
-async fn kill_during_a_batch(cluster: &mut ServerCluster, workload: &Workload) -> Outcome<usize> {
+async fn kill_during_a_batch(
+    cluster: &mut ServerCluster,
+    workload: &Workload,
+) -> TestResult<usize> {
     workload.wait_for_writes().await?;
     let active = cluster.wait_active().await?;
     for follower in other_nodes_of(active) {
@@ -178,7 +183,7 @@ async fn kill_during_a_batch(cluster: &mut ServerCluster, workload: &Workload) -
 /// history must be linearizable, and each token must have cost one use and one slot of the quota.
 #[test]
 fn contended_writes_are_linearizable_when_the_leader_dies() {
-    run("contention::failover", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let mut attempts = 0;
         for round in 0..scale() {
@@ -222,12 +227,16 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
                 unknown.count(),
                 history.unknown_logins
             ));
-            ensure(history.violations.is_empty(), || {
+            ensure!(
+                history.violations.is_empty(),
+                "{}",
                 history.violations.join("\n")
-            })?;
-            ensure(linearizable(&history.operations), || {
-                format!("not linearizable: {:#?}", history.operations)
-            })?;
+            );
+            ensure!(
+                linearizable(&history.operations),
+                "not linearizable: {:#?}",
+                history.operations
+            );
             wait_until("the login counts agree", WAIT_TIMEOUT, async || {
                 let index = other_nodes_of(killed)[0];
                 let root = Http::connect(&cluster, index, cluster.root().expose()).await?;
@@ -245,7 +254,7 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
 }
 
 /// Enables kv and AppRole under one name, with a quota. Returns the name and the body of a login.
-async fn set_up(cluster: &ServerCluster, mount: String) -> Outcome<(String, Value)> {
+async fn set_up(cluster: &ServerCluster, mount: String) -> TestResult<(String, Value)> {
     let root = &mut Http::connect(cluster, 0, cluster.root().expose()).await?;
     mount_kv(root, &mount).await?;
     let login = enable_approle(root, &mount, SECRET_ID_USES).await?;
@@ -255,12 +264,7 @@ async fn set_up(cluster: &ServerCluster, mount: String) -> Outcome<(String, Valu
     Ok((mount, login))
 }
 
-async fn check_logins(
-    mut root: Http,
-    mount: &str,
-    login: &Value,
-    history: &History,
-) -> Outcome<()> {
+async fn check_logins(mut root: Http, mount: &str, login: &Value, history: &History) -> TestResult {
     let lookup = format!("auth/{mount}/role/app/secret-id/lookup");
     let secret_id = json!({"secret_id": login["secret_id"]});
     let secret_id = call(&mut root, "POST", &lookup, secret_id).await?;
@@ -273,12 +277,9 @@ async fn check_logins(
     let tokens = leases["data"]["keys"].as_array().map_or(0, Vec::len) as u64;
     let possible = history.logins..=history.logins + history.unknown_logins;
     let counted = &quota["data"]["counter"];
-    ensure(
+    ensure!(
         possible.contains(&used) && tokens == used && *counted == used,
-        || {
-            format!(
-                "{possible:?} logins spent {used} uses, for {tokens} tokens counted as {counted}"
-            )
-        },
-    )
+        "{possible:?} logins spent {used} uses, for {tokens} tokens counted as {counted}"
+    );
+    Ok(())
 }

@@ -7,11 +7,11 @@ mod failover;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, run, start};
+use crate::{TestResult, run, start};
 
 const CLIENTS: u64 = 32;
 /// The number of requests that a use limit or a quota admits.
@@ -20,17 +20,17 @@ const LIMIT: u64 = 27;
 const SYNC_DELAY: Duration = Duration::from_millis(50);
 
 /// Sends a request that must succeed, and returns the response's body.
-async fn call(http: &mut Http, method: &str, path: &str, body: Value) -> Outcome<Value> {
+async fn call(http: &mut Http, method: &str, path: &str, body: Value) -> TestResult<Value> {
     let body = match body {
         Value::Null => String::new(),
         body => body.to_string(),
     };
     let response = http.request(method, path, &body).await?;
-    ensure(response.status < 300, || format!("{path}: {response:?}"))?;
+    ensure!(response.status < 300, "{path}: {response:?}");
     Ok(response.json())
 }
 
-async fn mount_kv(root: &mut Http, name: &str) -> Outcome<()> {
+async fn mount_kv(root: &mut Http, name: &str) -> TestResult {
     let mount = json!({"type": "kv", "options": {"version": "2"}});
     call(root, "POST", &format!("sys/mounts/{name}"), mount)
         .await
@@ -38,7 +38,7 @@ async fn mount_kv(root: &mut Http, name: &str) -> Outcome<()> {
 }
 
 /// Enables AppRole at `mount` with one role, and returns the body of a login.
-async fn enable_approle(root: &mut Http, mount: &str, uses: u64) -> Outcome<Value> {
+async fn enable_approle(root: &mut Http, mount: &str, uses: u64) -> TestResult<Value> {
     let method = json!({"type": "approle"});
     call(root, "POST", &format!("sys/auth/{mount}"), method).await?;
     let role = format!("auth/{mount}/role/app");
@@ -49,7 +49,7 @@ async fn enable_approle(root: &mut Http, mount: &str, uses: u64) -> Outcome<Valu
     Ok(json!({"role_id": role_id["data"]["role_id"], "secret_id": secret_id["data"]["secret_id"]}))
 }
 
-async fn create_token(root: &mut Http, uses: u64) -> Outcome<String> {
+async fn create_token(root: &mut Http, uses: u64) -> TestResult<String> {
     let request = json!({"policies": ["default"], "ttl": "1h", "num_uses": uses});
     let created = call(root, "POST", "auth/token/create", request).await?;
     let token = created["auth"]["client_token"].as_str();
@@ -61,7 +61,7 @@ async fn start_requests(
     cluster: &ServerCluster,
     clients: u64,
     (token, path, body): (&str, &str, &Value),
-) -> Outcome<JoinSet<Outcome<HttpResponse>>> {
+) -> TestResult<JoinSet<TestResult<HttpResponse>>> {
     let mut connections = Vec::new();
     for _ in 0..clients {
         connections.push(Http::connect(cluster, 0, token).await?);
@@ -75,7 +75,10 @@ async fn start_requests(
 }
 
 /// Returns the bodies of the successful responses. All others must have the status `rejected`.
-async fn successes(requests: JoinSet<Outcome<HttpResponse>>, rejected: u16) -> Outcome<Vec<Value>> {
+async fn successes(
+    requests: JoinSet<TestResult<HttpResponse>>,
+    rejected: u16,
+) -> TestResult<Vec<Value>> {
     let mut bodies = Vec::new();
     for response in requests.join_all().await {
         match response? {
@@ -98,16 +101,17 @@ async fn race(
     cluster: &ServerCluster,
     request: (&str, &str, &Value),
     (expected, rejected): (u64, u16),
-) -> Outcome<Vec<Value>> {
+) -> TestResult<Vec<Value>> {
     let before = cluster.members().await?.committed_index;
     let requests = start_requests(cluster, CLIENTS, request).await?;
     let bodies = successes(requests, rejected).await?;
     let entries = cluster.members().await?.committed_index - before;
     let (path, count) = (request.1, bodies.len() as u64);
-    ensure(count == expected, || format!("{path}: {count} succeeded"))?;
-    ensure(entries < expected, || {
-        format!("{path}: {count} requests took {entries} entries")
-    })?;
+    ensure!(count == expected, "{path}: {count} succeeded");
+    ensure!(
+        entries < expected,
+        "{path}: {count} requests took {entries} entries"
+    );
     Ok(bodies)
 }
 
@@ -115,7 +119,7 @@ async fn race(
 /// sent before the writes that it is based on have committed.
 #[test]
 fn conflicting_requests_share_commits_and_stay_exact() {
-    run("contention::share_commits", async |scenario| {
+    run(async |scenario| {
         let mut options = ServerOptions::new(1)?.with_stable_leader();
         options.slow_hardware = true;
         let cluster = start(scenario, options).await?;
@@ -136,9 +140,10 @@ fn conflicting_requests_share_commits_and_stay_exact() {
         let write = (root_token.as_str(), "hot/data/key", &secret);
         let written = race(&cluster, write, (CLIENTS, 200)).await?;
         let versions = sorted_numbers(&written, "/data/version");
-        ensure(versions.iter().copied().eq(1..=CLIENTS), || {
-            format!("versions {versions:?}")
-        })?;
+        ensure!(
+            versions.iter().copied().eq(1..=CLIENTS),
+            "versions {versions:?}"
+        );
         let renew = (renewed.as_str(), "auth/token/renew-self", &empty);
         race(&cluster, renew, (CLIENTS, 200)).await?;
         race(&cluster, ("", "auth/counted/login", &counted), (LIMIT, 400)).await?;
@@ -153,7 +158,7 @@ fn conflicting_requests_share_commits_and_stay_exact() {
 
 /// While the disk is held, neither the winner of a check-and-set nor its losers get a response.
 /// Writers that disconnect meanwhile do not affect those that were planned on their writes.
-async fn nothing_is_answered_before_the_commit(cluster: &ServerCluster, root: &str) -> Outcome<()> {
+async fn nothing_is_answered_before_the_commit(cluster: &ServerCluster, root: &str) -> TestResult {
     let (secret, path) = (json!({"data": {"a": "b"}}), "hot/data/held");
     let create = json!({"data": {"a": "b"}, "options": {"cas": 0}});
     cluster
@@ -165,15 +170,13 @@ async fn nothing_is_answered_before_the_commit(cluster: &ServerCluster, root: &s
     let early = tokio::time::timeout(Duration::from_millis(300), creators.join_next()).await;
     cancelled.shutdown().await;
     cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
-    ensure(early.is_err(), || format!("an early response: {early:?}"))?;
+    ensure!(early.is_err(), "an early response: {early:?}");
 
     let created = successes(creators, 400).await?.len();
-    ensure(created == 1, || {
-        format!("{created} clients created the key")
-    })?;
+    ensure!(created == 1, "{created} clients created the key");
     let mut versions = sorted_numbers(&successes(patient, 200).await?, "/data/version");
     versions.dedup();
-    ensure(versions.len() == 4, || format!("versions {versions:?}"))?;
+    ensure!(versions.len() == 4, "versions {versions:?}");
     // At most eight versions were written, and the last ten are retained.
     let mut http = Http::connect(cluster, 0, root).await?;
     for version in 1..=*versions.last().ok_or("no version")? {

@@ -10,14 +10,12 @@ use std::time::{Duration, Instant};
 
 use tenure_client::{Applied, Client, Health, Secret};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, Traffic, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
+    ServerCluster, Traffic, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
 };
 use tenure_tests::{scale, time_bound};
 use tokio::task::JoinSet;
 
-use crate::{
-    ALL_NODES, create_token, ensure, other_nodes_of, run, text, three_nodes, token_request,
-};
+use crate::{ALL_NODES, TestResult, create_token, other_nodes_of, run, three_nodes, token_request};
 
 /// Far longer than the maximum election timeout of 0.5 s.
 const PAUSE_DURATION: Duration = Duration::from_secs(2);
@@ -27,7 +25,7 @@ const PAUSE_DURATION: Duration = Duration::from_secs(2);
 /// Fails if standbys read local state without ReadIndex, and so return revoked tokens.
 #[test]
 fn any_node_killed_under_load() {
-    run("failover::any_node_killed_under_load", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &ALL_NODES, 8)?;
         traffic.wait_acked(100).await?;
@@ -49,9 +47,7 @@ fn any_node_killed_under_load() {
                 gap.as_millis(),
                 traffic.acked()
             ));
-            ensure(gap < Duration::from_secs(10), || {
-                format!("a gap of {gap:?}")
-            })?;
+            ensure!(gap < Duration::from_secs(10), "a gap of {gap:?}");
             cluster.restart(victim).await?;
             cluster.unseal(victim).await?;
             cluster.wait_converged().await?;
@@ -63,14 +59,14 @@ fn any_node_killed_under_load() {
             ledger.live.len(),
             ledger.revoked.len()
         ));
-        ledger.verify(&cluster, &ALL_NODES).await
+        Ok(ledger.verify(&cluster, &ALL_NODES).await?)
     });
 }
 
 /// All nodes are killed at once. After restarting and unsealing, no acknowledged write is lost.
 #[test]
 fn all_nodes_killed_at_once() {
-    run("failover::all_nodes_killed_at_once", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &ALL_NODES, 8)?;
         traffic.wait_acked(200).await?;
@@ -92,7 +88,8 @@ fn all_nodes_killed_at_once() {
             ledger.live.len(),
             ledger.revoked.len()
         ));
-        ledger.verify(&cluster, &ALL_NODES).await
+        ledger.verify(&cluster, &ALL_NODES).await?;
+        Ok(())
     });
 }
 
@@ -102,22 +99,19 @@ fn all_nodes_killed_at_once() {
 /// Fails if the leader reads local state without checking its leader lease.
 #[test]
 fn paused_leader_serves_no_stale_reads() {
-    run(
-        "failover::paused_leader_serves_no_stale",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            for round in 0..2 * scale() {
-                paused_round(&mut cluster)
-                    .await
-                    .map_err(|reason| format!("round {round}: {reason}"))?;
-                scenario.log(format!("round {round} is over"));
-            }
-            Ok(())
-        },
-    );
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        for round in 0..2 * scale() {
+            paused_round(&mut cluster)
+                .await
+                .map_err(|reason| format!("round {round}: {reason}"))?;
+            scenario.log(format!("round {round} is over"));
+        }
+        Ok(())
+    });
 }
 
-async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
+async fn paused_round(cluster: &mut ServerCluster) -> TestResult {
     let paused = cluster.wait_active().await?;
     let (revoked, _) = create_token(&cluster.client()?, token_request("gone")).await?;
     let (valid, _) = create_token(&cluster.client()?, token_request("kept")).await?;
@@ -127,8 +121,8 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
         .node(paused)?
         .client_with_token(&revoked)
         .with_deadline(WAIT_TIMEOUT);
-    root.lookup_token(&revoked).await.map_err(text)?;
-    revoked_client.lookup_self().await.map_err(text)?;
+    root.lookup_token(&revoked).await?;
+    revoked_client.lookup_self().await?;
 
     cluster.node_mut(paused)?.process()?.pause();
     // Queue writes and reads while the node is paused.
@@ -137,7 +131,7 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     let paused_at = Instant::now();
     let active = cluster.wait_active_except(&[paused]).await?;
     let other_nodes = cluster.client_for_nodes(&other_nodes_of(paused))?;
-    other_nodes.revoke_token(&revoked).await.map_err(text)?;
+    other_nodes.revoke_token(&revoked).await?;
     for number in 0..20 {
         let (root, revoked_client, revoked) =
             (root.clone(), revoked_client.clone(), revoked.clone());
@@ -157,7 +151,7 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     cluster.node_mut(paused)?.process()?.resume();
 
     while let Some(read) = reads.join_next().await {
-        read.map_err(text)??;
+        read??;
     }
     // For a while after resuming, every response must reject the revoked token.
     let check_until = Instant::now() + Duration::from_secs(1);
@@ -166,14 +160,15 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
             .with_retry_window(Duration::ZERO)
             .lookup_token(&revoked)
             .await;
-        ensure(result.is_err(), || {
-            "the resumed leader returned a revoked token".into()
-        })?;
+        ensure!(
+            result.is_err(),
+            "the resumed leader returned a revoked token"
+        );
     }
     cluster.node(paused)?.ensure_rejects(&revoked).await?;
     let mut outcomes = Vec::new();
     while let Some(write) = writes.join_next().await {
-        outcomes.push(write.map_err(text)?);
+        outcomes.push(write?);
     }
     cluster.wait_active().await?;
     cluster.wait_converged().await?;
@@ -189,17 +184,20 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
         node.ensure_accepts(&valid).await?;
         node.ensure_rejects(&revoked).await?;
     }
-    ensure(active != paused, || "the paused node stayed active".into())
+    ensure!(active != paused, "the paused node stayed active");
+    Ok(())
 }
 
-async fn queued_read(client: Client, revoked: Secret, number: usize) -> Outcome<()> {
+async fn queued_read(client: Client, revoked: Secret, number: usize) -> TestResult {
     let accepted = match number % 2 {
         0 => client.lookup_token(&revoked).await.is_ok(),
         _ => client.lookup_self().await.is_ok(),
     };
-    ensure(!accepted, || {
-        format!("queued read {number}: the resumed leader returned a revoked token")
-    })
+    ensure!(
+        !accepted,
+        "queued read {number}: the resumed leader returned a revoked token"
+    );
+    Ok(())
 }
 
 /// Creates a token with a chosen ID, so that the write's effect can be checked later.
@@ -217,16 +215,16 @@ async fn check_queued_write(
     clients: Vec<Client>,
     id: String,
     outcome: Result<(), Applied>,
-) -> Outcome<()> {
+) -> TestResult {
     for client in clients {
         let found = match client.lookup_token(&Secret::new(id.clone())).await {
             Ok(_) => true,
             Err(error) if is_invalid_token(&error) => false,
-            Err(error) => return Err(format!("failed to look up a queued write: {error}")),
+            Err(error) => bail!("failed to look up a queued write: {error}"),
         };
         match outcome {
-            Ok(()) => ensure(found, || "an acknowledged queued write is lost".into())?,
-            Err(Applied::No) => ensure(!found, || "a rejected queued write took effect".into())?,
+            Ok(()) => ensure!(found, "an acknowledged queued write is lost"),
+            Err(Applied::No) => ensure!(!found, "a rejected queued write took effect"),
             Err(Applied::Maybe) => {}
         }
     }
@@ -237,81 +235,81 @@ async fn check_queued_write(
 /// remaining nodes are sealed, unsealing one restores service.
 #[test]
 fn sealed_nodes_follow_and_unsealed_ones_lead() {
-    run(
-        "failover::sealed_nodes_follow_and_unsealed_ones_lead",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let active = cluster.wait_active().await?;
-            let standbys = other_nodes_of(active);
-            let (unsealed_node, sealed_node) = (standbys[0], standbys[1]);
-            let (early, _) = create_token(&cluster.client()?, token_request("early")).await?;
-            cluster.root_at(sealed_node)?.seal().await.map_err(text)?;
-            cluster
-                .node(sealed_node)?
-                .wait_health("tenure.ready", Health::NotServing)
-                .await?;
-            // This write is also replicated to the sealed node, which is later part of the quorum.
-            let (late, _) = create_token(
-                &cluster.client_for_nodes(&[active, unsealed_node])?,
-                token_request("late"),
-            )
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let active = cluster.wait_active().await?;
+        let standbys = other_nodes_of(active);
+        let (unsealed_node, sealed_node) = (standbys[0], standbys[1]);
+        let (early, _) = create_token(&cluster.client()?, token_request("early")).await?;
+        cluster.root_at(sealed_node)?.seal().await?;
+        cluster
+            .node(sealed_node)?
+            .wait_health("tenure.ready", Health::NotServing)
             .await?;
-            cluster.node_mut(active)?.kill();
-            let next = cluster.wait_active().await?;
-            ensure(next == unsealed_node, || {
-                format!("node {next} took over, not the unsealed {unsealed_node}")
-            })?;
-            for token in [&early, &late] {
-                cluster.node(unsealed_node)?.ensure_accepts(token).await?;
-            }
-            let (last, _) =
-                create_token(&cluster.root_at(unsealed_node)?, token_request("last")).await?;
-            scenario.log("the unsealed node took over");
+        // This write is also replicated to the sealed node, which is later part of the quorum.
+        let (late, _) = create_token(
+            &cluster.client_for_nodes(&[active, unsealed_node])?,
+            token_request("late"),
+        )
+        .await?;
+        cluster.node_mut(active)?.kill();
+        let next = cluster.wait_active().await?;
+        ensure!(
+            next == unsealed_node,
+            "node {next} took over, not the unsealed {unsealed_node}"
+        );
+        for token in [&early, &late] {
+            cluster.node(unsealed_node)?.ensure_accepts(token).await?;
+        }
+        let (last, _) =
+            create_token(&cluster.root_at(unsealed_node)?, token_request("last")).await?;
+        scenario.log("the unsealed node took over");
 
-            // Leave no unsealed node: the killed node restarts sealed, and the active node dies.
-            cluster.restart(active).await?;
-            cluster.node_mut(unsealed_node)?.kill();
-            let sealed = [active, sealed_node];
-            for index in sealed {
-                let rejected = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
-                let rejected = rejected.lookup_token(&last).await;
-                let reason = rejected
-                    .err()
-                    .and_then(|error| error.reason().map(str::to_owned));
-                ensure(reason.as_deref() == Some("SEALED"), || {
-                    format!("sealed node: {reason:?}")
-                })?;
-            }
-            // Unseal the node with the complete log. The other one was down during the last write.
-            cluster.unseal(sealed_node).await?;
-            let next = cluster.wait_active().await?;
-            ensure(next == sealed_node, || {
-                format!("node {next} is active, not {sealed_node}")
-            })?;
+        // Leave no unsealed node: the killed node restarts sealed, and the active node dies.
+        cluster.restart(active).await?;
+        cluster.node_mut(unsealed_node)?.kill();
+        let sealed = [active, sealed_node];
+        for index in sealed {
+            let rejected = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
+            let rejected = rejected.lookup_token(&last).await;
+            let reason = rejected
+                .err()
+                .and_then(|error| error.reason().map(str::to_owned));
+            ensure!(
+                reason.as_deref() == Some("SEALED"),
+                "sealed node: {reason:?}"
+            );
+        }
+        // Unseal the node with the complete log. The other one was down during the last write.
+        cluster.unseal(sealed_node).await?;
+        let next = cluster.wait_active().await?;
+        ensure!(
+            next == sealed_node,
+            "node {next} is active, not {sealed_node}"
+        );
+        for token in [&early, &late, &last] {
+            cluster.node(sealed_node)?.ensure_accepts(token).await?;
+        }
+        cluster.wait_writable(WAIT_TIMEOUT).await?;
+        scenario.log("unsealing one node restored service");
+        cluster.unseal(active).await?;
+        cluster.restart(unsealed_node).await?;
+        cluster.unseal(unsealed_node).await?;
+        cluster.wait_converged().await?;
+        for index in ALL_NODES {
             for token in [&early, &late, &last] {
-                cluster.node(sealed_node)?.ensure_accepts(token).await?;
+                cluster.node(index)?.ensure_accepts(token).await?;
             }
-            cluster.wait_writable(WAIT_TIMEOUT).await?;
-            scenario.log("unsealing one node restored service");
-            cluster.unseal(active).await?;
-            cluster.restart(unsealed_node).await?;
-            cluster.unseal(unsealed_node).await?;
-            cluster.wait_converged().await?;
-            for index in ALL_NODES {
-                for token in [&early, &late, &last] {
-                    cluster.node(index)?.ensure_accepts(token).await?;
-                }
-            }
-            Ok(())
-        },
-    );
+        }
+        Ok(())
+    });
 }
 
 /// On SIGTERM under load, the active node transfers leadership, finishes its calls and exits with
 /// 0.
 #[test]
 fn sigterm_transfers_leadership() {
-    run("failover::sigterm_transfers_leadership", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let traffic = Traffic::start(&cluster, &other_nodes_of(active), 4)?;
@@ -332,12 +330,13 @@ fn sigterm_transfers_leadership() {
             "to node {next}; gap {} ms; {exit}",
             gap.as_millis()
         ));
-        ensure(exit.success(), || format!("exited with {exit}"))?;
+        ensure!(exit.success(), "exited with {exit}");
         // A transfer does not wait for an election timeout, so it is faster than failover after a
         // crash.
-        ensure(gap < time_bound(Duration::from_millis(1500)), || {
-            format!("a gap of {gap:?}")
-        })?;
+        ensure!(
+            gap < time_bound(Duration::from_millis(1500)),
+            "a gap of {gap:?}"
+        );
         let ledger = traffic.finish().await?;
         ledger.verify(&cluster, &other_nodes_of(active)).await?;
         // Terminating a standby does not change the active node.
@@ -352,17 +351,19 @@ fn sigterm_transfers_leadership() {
                 .ok_or_else(|| "still running".to_owned())
         })
         .await?;
-        ensure(exit.success(), || format!("the standby exited with {exit}"))?;
-        ensure(cluster.wait_active().await? == next, || {
-            "the active node changed".into()
-        })
+        ensure!(exit.success(), "the standby exited with {exit}");
+        ensure!(
+            cluster.wait_active().await? == next,
+            "the active node changed"
+        );
+        Ok(())
     });
 }
 
 /// A step-down requested through a standby under load activates another node and loses nothing.
 #[test]
 fn step_down_under_load() {
-    run("failover::step_down_under_load", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &ALL_NODES, 6)?;
         for round in 0..3 * scale() {
@@ -379,14 +380,14 @@ fn step_down_under_load() {
                 WAIT_TIMEOUT,
                 async || match cluster.wait_active().await? {
                     next if next != active => Ok(next),
-                    _ => Err("the same node is still active".to_owned()),
+                    _ => Err(failure!("the same node is still active")),
                 },
             )
             .await?;
             traffic.wait_acked(60).await?;
             let gap = traffic.longest_gap(started);
             scenario.log(format!("round {round}: longest gap {} ms", gap.as_millis()));
-            ensure(gap < Duration::from_secs(5), || format!("a gap of {gap:?}"))?;
+            ensure!(gap < Duration::from_secs(5), "a gap of {gap:?}");
         }
         let ledger = traffic.finish().await?;
         scenario.log(format!(
@@ -394,6 +395,6 @@ fn step_down_under_load() {
             ledger.live.len(),
             ledger.revoked.len()
         ));
-        ledger.verify(&cluster, &ALL_NODES).await
+        Ok(ledger.verify(&cluster, &ALL_NODES).await?)
     });
 }

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use tenure_client::Client;
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::text;
+use crate::TestResult;
 
 pub struct Service {
     pub address: SocketAddr,
@@ -26,9 +26,9 @@ struct State {
 
 impl Service {
     /// Starts a service for these nodes. It ends with the runtime.
-    pub async fn start(cluster: &ServerCluster, nodes: &[usize]) -> Outcome<Self> {
+    pub async fn start(cluster: &ServerCluster, nodes: &[usize]) -> TestResult<Self> {
         let address = free_address();
-        let listener = TcpListener::bind(address).await.map_err(text)?;
+        let listener = TcpListener::bind(address).await?;
         let state = Arc::<State>::default();
         tokio::spawn(accept(listener, Arc::clone(&state)));
         let service = Self { address, state };
@@ -47,10 +47,10 @@ impl Service {
     }
 
     /// Returns a new client with the root token, which knows only this service's address.
-    pub fn client(&self, cluster: &ServerCluster) -> Outcome<Client> {
+    pub fn client(&self, cluster: &ServerCluster) -> TestResult<Client> {
         let builder = Client::builder().ca_pem(cluster.ca.pem());
         let builder = builder.address(self.url()).token(cluster.root());
-        builder.build().map_err(text)
+        Ok(builder.build()?)
     }
 
     /// Returns how many connections were accepted, and how many of them have closed.

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto::{WatchRequest, WriteRequest};
 use tenure_client::{Applied, Client, ErrorKind};
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
 use tokio::task::JoinSet;
 
 use super::service::Service;
 use crate::agent::{Agent, wait_for_new_content};
 use crate::{
-    ALL_NODES, ensure, other_nodes_of, run, stable_cluster, text, three_nodes, token_request,
+    ALL_NODES, TestResult, other_nodes_of, run, stable_cluster, three_nodes, token_request,
 };
 
 /// A client's progress, and the signal to stop it.
@@ -25,7 +25,7 @@ struct Writer {
 impl Writer {
     /// Writes without request IDs, so that the SDK cannot retry a call with an unknown outcome.
     /// Returns the longest call.
-    async fn run(self: Arc<Self>, client: Client) -> Outcome<Duration> {
+    async fn run(self: Arc<Self>, client: Client) -> TestResult<Duration> {
         let mut longest = Duration::ZERO;
         while !self.stop.load(Ordering::SeqCst) {
             let started = Instant::now();
@@ -37,7 +37,7 @@ impl Writer {
                 {
                     eprintln!("a write is in doubt: {error}");
                 }
-                Err(error) => return Err(format!("a write failed: {error}")),
+                Err(error) => bail!("a write failed: {error}"),
             }
             longest = longest.max(started.elapsed());
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -50,7 +50,7 @@ impl Writer {
 /// the node has exited.
 #[test]
 fn rolling_restart_fails_no_request() {
-    run("failover::rolling_restart_fails_no", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let service = Service::start(&cluster, &ALL_NODES).await?;
         let writer = Arc::<Writer>::default();
@@ -64,7 +64,8 @@ fn rolling_restart_fails_no_request() {
             let goal = writer.written.load(Ordering::SeqCst) + 20;
             wait_until("the clients write", WAIT_TIMEOUT, async || {
                 let written = writer.written.load(Ordering::SeqCst);
-                ensure(written >= goal, || format!("{:?}", clients.try_join_next()))
+                ensure!(written >= goal, "{:?}", clients.try_join_next());
+                Ok(())
             })
             .await?;
             let process = cluster.node_mut(index)?.process()?;
@@ -76,11 +77,13 @@ fn rolling_restart_fails_no_request() {
             service.route_to(&cluster, &ALL_NODES);
         }
         writer.stop.store(true, Ordering::SeqCst);
-        let longest: Outcome<Vec<_>> = clients.join_all().await.into_iter().collect();
+        let longest: TestResult<Vec<_>> = clients.join_all().await.into_iter().collect();
         scenario.log(format!("each client's longest write: {:?}", longest?));
-        ensure(service.connections().0 > ALL_NODES.len(), || {
-            "no client had to reconnect".into()
-        })
+        ensure!(
+            service.connections().0 > ALL_NODES.len(),
+            "no client had to reconnect"
+        );
+        Ok(())
     });
 }
 
@@ -101,7 +104,7 @@ template {
 /// cannot close its connections.
 #[test]
 fn clients_leave_a_node_that_cannot_serve() {
-    run("failover::clients_leave_a_node", async |scenario| {
+    run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
         let [sealed, frozen] = other_nodes_of(active);
@@ -114,28 +117,29 @@ fn clients_leave_a_node_that_cannot_serve() {
                 data: data.into(),
                 ..WriteRequest::default()
             });
-            written.await.map(drop).map_err(text)
+            written.await.map(drop)
         };
         set_password("one").await?;
         let mut watch = client.watch(WatchRequest::default());
-        watch.next().await.map_err(text)?;
+        watch.next().await?;
         let dir = scenario.dir();
-        std::fs::write(dir.join("root-token"), cluster.root().expose()).map_err(text)?;
+        std::fs::write(dir.join("root-token"), cluster.root().expose())?;
         let agent = Agent::start_with(scenario, &cluster, "agent", AGENT, |command| {
             command.arg(format!("-address={}", service.url()));
         })?;
         wait_for_new_content(&dir.join("password"), "").await?;
-        ensure(service.connections().0 >= 2, || {
-            "the agent does not use the service".into()
-        })?;
+        ensure!(
+            service.connections().0 >= 2,
+            "the agent does not use the service"
+        );
 
         service.route_to(&cluster, &[frozen]);
-        cluster.root_at(sealed)?.seal().await.map_err(text)?;
+        cluster.root_at(sealed)?.seal().await?;
         set_password("two").await?;
         wait_for_new_content(&dir.join("password"), "one").await?;
         agent.stop()?;
         let lease = crate::streams::grant_lease(&client, "after", 60).await?;
-        while !format!("{:?}", watch.next().await.map_err(text)?).contains(&lease) {}
+        while !format!("{:?}", watch.next().await?).contains(&lease) {}
 
         cluster.unseal(sealed).await?;
         service.route_to(&cluster, &[sealed]);
@@ -147,9 +151,11 @@ fn clients_leave_a_node_that_cannot_serve() {
         for _ in 0..4 {
             let _ = impatient.lookup_self().await;
         }
-        ensure(service.connections().0 > before, || {
-            "the client stays on a connection that times out".into()
-        })?;
-        client.lookup_self().await.map(drop).map_err(text)
+        ensure!(
+            service.connections().0 > before,
+            "the client stays on a connection that times out"
+        );
+        client.lookup_self().await?;
+        Ok(())
     });
 }

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest};
 use tenure_client::{Client, Health, Secret};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, tenure_binary, wait_until,
+    ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 use tenure_tests::{Process, Scenario, time_bound};
 
-use crate::{ALL_NODES, create_token, ensure, seconds, start, text, token_request};
+use crate::{ALL_NODES, TestResult, create_token, seconds, start, token_request};
 
 /// How long a healthy majority may take to serve. The guarantee is five seconds, which a separate
 /// test checks on an idle machine. The extra time allows for other tests that share the cores.
@@ -36,7 +36,7 @@ pub struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    pub async fn start(scenario: &'a Scenario) -> Outcome<Self> {
+    pub async fn start(scenario: &'a Scenario) -> TestResult<Self> {
         let options = ServerOptions {
             slow_hardware: true,
             ..ServerOptions::new(3)?.with_elections()
@@ -48,18 +48,18 @@ impl<'a> Checker<'a> {
             r#type: "kv".to_owned(),
             ..MountRequest::default()
         };
-        root.mount(mount).await.map_err(text)?;
+        root.mount(mount).await?;
         let periodic = CreateTokenRequest {
             ttl: None,
             period: seconds(TTL_SECONDS),
             ..token_request("renewer")
         };
         let (token, _) = create_token(&root, periodic).await?;
-        let client = root.with_token(token.clone()).map_err(text)?;
+        let client = root.with_token(token.clone())?;
         let lease = crate::streams::grant_lease(&client, "job", TTL_SECONDS).await?;
 
         let ca = scenario.dir().join("ca.pem");
-        std::fs::write(&ca, cluster.ca.pem()).map_err(text)?;
+        std::fs::write(&ca, cluster.ca.pem())?;
         let addresses: Vec<String> = cluster.nodes.iter().map(|node| node.url()).collect();
         let mut command = tenure_tests::command(tenure_binary()?);
         command
@@ -68,7 +68,7 @@ impl<'a> Checker<'a> {
             .env("TENURE_CACERT", ca)
             .env("TENURE_TOKEN", token.expose());
         Ok(Self {
-            _renewer: Process::spawn(command, &scenario.logs(), "renewer").map_err(text)?,
+            _renewer: Process::spawn(command, &scenario.logs(), "renewer")?,
             traffic: Traffic::paced(&cluster, &ALL_NODES, 2, Duration::from_millis(50))?,
             first_served: Instant::now(),
             scenario,
@@ -79,7 +79,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks that each of `nodes` is ready, and writes and reads back a secret of `bytes` there.
-    pub async fn check_serves(&mut self, nodes: &[usize], bytes: usize) -> Outcome<()> {
+    pub async fn check_serves(&mut self, nodes: &[usize], bytes: usize) -> TestResult {
         let began = Instant::now();
         for index in nodes {
             let client = self
@@ -108,7 +108,7 @@ impl<'a> Checker<'a> {
 
     /// Checks that every node serves reads while nothing is written. Only responses to heartbeats
     /// confirm the leader then.
-    pub async fn check_serves_while_idle(&self) -> Outcome<()> {
+    pub async fn check_serves_while_idle(&self) -> TestResult {
         self.traffic.set_suspended(true);
         let began = Instant::now();
         while began.elapsed() < IDLE_PERIOD {
@@ -129,22 +129,18 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks that nothing acknowledged was lost and that the renewed lease survived.
-    pub async fn finish(self) -> Outcome<()> {
+    pub async fn finish(self) -> TestResult {
         let ledger = self.traffic.finish().await?;
         ledger.verify(&self.cluster, &ALL_NODES).await?;
-        let client = self
-            .cluster
-            .client()?
-            .with_token(self.token)
-            .map_err(text)?;
+        let client = self.cluster.client()?.with_token(self.token)?;
         let lease = client.lookup_lease(&self.lease).await;
         lease
             .map(drop)
-            .map_err(|error| format!("the renewed lease: {error}"))
+            .map_err(|error| failure!("the renewed lease: {error}"))
     }
 }
 
-async fn write_and_read_back(client: &Client, bytes: usize) -> Outcome<()> {
+async fn write_and_read_back(client: &Client, bytes: usize) -> TestResult {
     let path = "kv/probe".to_owned();
     let marker = format!("{:?}", Instant::now());
     let data = serde_json::json!({"marker": marker, "padding": "x".repeat(bytes)});
@@ -153,23 +149,27 @@ async fn write_and_read_back(client: &Client, bytes: usize) -> Outcome<()> {
         data: data.to_string().into(),
         ..WriteRequest::default()
     };
-    client.write(write).await.map_err(text)?;
-    let read = client.read(&path, b"").await.map_err(text)?;
-    ensure(
+    client.write(write).await?;
+    let read = client.read(&path, b"").await?;
+    ensure!(
         String::from_utf8_lossy(&read.data).contains(&marker),
-        || "a stale read".into(),
-    )
+        "a stale read"
+    );
+    Ok(())
 }
 
 /// Waits until a node is not ready and names `kind` as the cause.
-pub async fn wait_for_problem(cluster: &ServerCluster, index: usize, kind: &str) -> Outcome<()> {
+pub async fn wait_for_problem(cluster: &ServerCluster, index: usize, kind: &str) -> TestResult {
     let node = cluster.node(index)?;
     wait_until(kind, WAIT_TIMEOUT, async || {
-        let problems = node.status().await.map_err(text)?.problems;
-        ensure(problems.iter().any(|problem| problem.kind == kind), || {
-            format!("{problems:?}")
-        })
+        let problems = node.status().await?.problems;
+        ensure!(
+            problems.iter().any(|problem| problem.kind == kind),
+            "{problems:?}"
+        );
+        Ok(())
     })
     .await?;
-    node.wait_health("tenure.ready", Health::NotServing).await
+    node.wait_health("tenure.ready", Health::NotServing).await?;
+    Ok(())
 }

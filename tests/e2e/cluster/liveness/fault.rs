@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use tenure_tests::is_slow_run;
-use tenure_tests::server_cluster::{Link, Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{Link, WAIT_TIMEOUT, wait_until};
 
 use super::check::{Checker, wait_for_problem};
-use crate::{ALL_NODES, ensure, other_nodes_of, text};
+use crate::{ALL_NODES, TestResult, other_nodes_of};
 
 /// The fsync delay of a disk that hangs.
 pub const HANG: Duration = Duration::MAX;
@@ -68,7 +68,7 @@ impl Fault {
         self,
         checker: &mut Checker<'_>,
         target: Target,
-    ) -> Outcome<Duration> {
+    ) -> TestResult<Duration> {
         let leader = checker.cluster.wait_active().await?;
         let victims = match target {
             Target::Leader => vec![leader],
@@ -108,10 +108,10 @@ impl Fault {
                     .process()?
                     .stderr()
                     .to_owned();
-                let log = std::fs::read_to_string(leader_log).map_err(text)?;
+                let log = std::fs::read_to_string(leader_log)?;
                 let reelected = (term + 1..term + 9)
                     .any(|term| log.contains(&format!("this node is active term={term}\n")));
-                ensure(!reelected, || "the broken leader was elected again".into())?;
+                ensure!(!reelected, "the broken leader was elected again");
             }
             Self::Pause => {
                 cluster.node_mut(victim)?.process()?.pause();
@@ -171,13 +171,14 @@ async fn serve_elect_and_catch_up(
     checker: &mut Checker<'_>,
     leader: usize,
     bytes: usize,
-) -> Outcome<()> {
+) -> TestResult {
     checker.check_serves(&ALL_NODES, bytes).await?;
     let active = checker.cluster.wait_active().await?;
     // A busy machine adds delays of its own, which can exceed the election timeout.
-    ensure(active == leader || !is_slow_run(), || {
-        format!("node {active} replaced a healthy leader")
-    })?;
+    ensure!(
+        active == leader || !is_slow_run(),
+        "node {active} replaced a healthy leader"
+    );
     checker.cluster.node_mut(active)?.kill();
     checker.check_serves(&other_nodes_of(active), bytes).await?;
     checker.cluster.restart(active).await?;
@@ -187,7 +188,7 @@ async fn serve_elect_and_catch_up(
 
 /// Kills the target of a leadership transfer during the transfer, and checks that the leader serves
 /// again. Returns the time of the kill.
-async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<Instant> {
+async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> TestResult<Instant> {
     let ([dead, sealed], cluster) = (other_nodes_of(leader), &mut checker.cluster);
     cluster.restart(sealed).await?;
     let name = cluster.node(sealed)?.name.clone();
@@ -196,9 +197,11 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
         WAIT_TIMEOUT,
         async || {
             let state = cluster.member(sealed).await?.state;
-            ensure(state.is_some_and(|state| state.sealed), || {
-                format!("{name} is not sealed")
-            })
+            ensure!(
+                state.is_some_and(|state| state.sealed),
+                "{name} is not sealed"
+            );
+            Ok(())
         },
     )
     .await?;
@@ -216,9 +219,8 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
     let before = transfers();
     let step_down = tokio::spawn(async move { client.step_down().await });
     wait_until("the transfer begins", WAIT_TIMEOUT, async || {
-        ensure(transfers() > before || step_down.is_finished(), || {
-            "not yet".into()
-        })
+        ensure!(transfers() > before || step_down.is_finished(), "not yet");
+        Ok(())
     })
     .await?;
     cluster.node_mut(dead)?.kill();

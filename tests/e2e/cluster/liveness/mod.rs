@@ -5,15 +5,15 @@ mod fault;
 
 use std::time::Duration;
 
-use tenure_tests::server_cluster::{Link, Outcome, ServerOptions, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{Link, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tenure_tests::{Random, Scenario};
 
 use self::check::{Checker, wait_for_problem};
 use self::fault::{Fault, HANG, Target};
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{TestResult, create_token, run, start, token_request};
 
 /// Applies each fault in turn to one cluster, and checks liveness during it and safety at the end.
-async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> Outcome<()> {
+async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> TestResult {
     let mut checker = Checker::start(scenario).await?;
     for (fault, target) in rounds {
         scenario.log(format!("{fault:?} on {target:?}"));
@@ -24,7 +24,7 @@ async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> Outcome<()>
 
 #[test]
 fn a_slow_link_serves_and_elects() {
-    run("liveness::a_slow_link", async |scenario| {
+    run(async |scenario| {
         let rounds = [
             (Fault::Latency, Target::Leader),
             (Fault::Latency, Target::All),
@@ -35,43 +35,33 @@ fn a_slow_link_serves_and_elects() {
 
 #[test]
 fn slow_disks_serve_and_elect() {
-    run("liveness::slow_disks", async |scenario| {
-        survive(scenario, &[(Fault::SlowDisk, Target::All)]).await
-    });
+    run(async |scenario| survive(scenario, &[(Fault::SlowDisk, Target::All)]).await);
 }
 
 #[test]
 fn a_narrow_link_carries_large_writes() {
-    run("liveness::a_narrow_link", async |scenario| {
-        survive(scenario, &[(Fault::Bandwidth, Target::All)]).await
-    });
+    run(async |scenario| survive(scenario, &[(Fault::Bandwidth, Target::All)]).await);
 }
 
 #[test]
 fn a_leader_with_a_hung_disk_is_replaced() {
-    run("liveness::a_leader_with_a_hung_disk", async |scenario| {
-        survive(scenario, &[(Fault::HungDisk, Target::Leader)]).await
-    });
+    run(async |scenario| survive(scenario, &[(Fault::HungDisk, Target::Leader)]).await);
 }
 
 #[test]
 fn a_leader_that_moves_no_data_is_replaced() {
-    run("liveness::a_leader_that_moves_no_data", async |scenario| {
-        survive(scenario, &[(Fault::LargePacketLoss, Target::Leader)]).await
-    });
+    run(async |scenario| survive(scenario, &[(Fault::LargePacketLoss, Target::Leader)]).await);
 }
 
 #[test]
 fn a_leader_recovers_from_a_failed_transfer() {
-    run("liveness::a_leader_recovers", async |scenario| {
-        survive(scenario, &[(Fault::FailedTransfer, Target::Leader)]).await
-    });
+    run(async |scenario| survive(scenario, &[(Fault::FailedTransfer, Target::Leader)]).await);
 }
 
 #[test]
-#[ignore = "make test-liveness"]
+#[ignore = "make suite S=liveness"]
 fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
-    run("liveness::a_failed_leader", async |scenario| {
+    run(async |scenario| {
         let mut checker = Checker::start(scenario).await?;
         for fault in [
             Fault::FailedTransfer,
@@ -81,7 +71,7 @@ fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
             let outage = fault.apply_and_check(&mut checker, Target::Leader).await?;
             let report = format!("{fault:?}: an outage of {} ms", outage.as_millis());
             scenario.log(report.clone());
-            ensure(outage <= Duration::from_secs(5), || report)?;
+            ensure!(outage <= Duration::from_secs(5), "{report}");
         }
         checker.finish().await
     });
@@ -89,7 +79,7 @@ fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
 
 #[test]
 fn a_single_node_reports_its_hung_disk() {
-    run("liveness::a_single_node", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             slow_hardware: true,
             ..ServerOptions::new(1)?
@@ -103,10 +93,10 @@ fn a_single_node_reports_its_hung_disk() {
         let error = client.create_token(token_request("hung")).await.err();
         let error = error.ok_or("a write succeeded without an fsync")?;
         let is_prompt = error.code() == tonic::Code::Unavailable;
-        ensure(
+        ensure!(
             is_prompt && error.applied() == tenure_client::Applied::Maybe,
-            || text(&error),
-        )?;
+            "{error}"
+        );
         wait_for_problem(&cluster, 0, "disk_stalled").await?;
         // The node recovers, and it also becomes active again after a restart on a slow disk.
         cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
@@ -116,14 +106,14 @@ fn a_single_node_reports_its_hung_disk() {
             .hardware(0)?
             .set_sync_delay(Duration::from_millis(250));
         cluster.unseal(0).await?;
-        cluster.wait_writable(WAIT_TIMEOUT).await
+        Ok(cluster.wait_writable(WAIT_TIMEOUT).await?)
     });
 }
 
 /// The old leader keeps its connections open, so only the change of leader can end the wait.
 #[test]
 fn a_forwarded_write_fails_when_its_leader_is_replaced() {
-    run("liveness::a_forwarded_write", async |scenario| {
+    run(async |scenario| {
         let mut checker = Checker::start(scenario).await?;
         let cluster = &mut checker.cluster;
         let (leader, standby) = (cluster.wait_active().await?, cluster.standby().await?);
@@ -138,14 +128,9 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
             Duration::from_secs(12),
             client.create_token(token_request("lost")),
         );
-        let error = write
-            .await
-            .map_err(text)?
-            .err()
-            .ok_or("a paused leader responded")?;
-        ensure(error.applied() == tenure_client::Applied::Maybe, || {
-            text(&error)
-        })
+        let error = write.await?.err().ok_or("a paused leader responded")?;
+        ensure!(error.applied() == tenure_client::Applied::Maybe, "{error}");
+        Ok(())
     });
 }
 
@@ -153,7 +138,7 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
 /// read's round trip to the leader.
 #[test]
 fn a_distant_standby_reads_beside_revocations() {
-    run("liveness::a_distant_standby", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             slow_hardware: true,
             ..ServerOptions::new(3)?
@@ -169,12 +154,8 @@ fn a_distant_standby_reads_beside_revocations() {
         let revoke = async {
             loop {
                 let (parent, _) = create_token(&writer, token_request("parent")).await?;
-                create_token(
-                    &writer.with_token(parent.clone()).map_err(text)?,
-                    token_request("child"),
-                )
-                .await?;
-                writer.revoke_token(&parent).await.map_err(text)?;
+                create_token(&writer.with_token(parent.clone())?, token_request("child")).await?;
+                writer.revoke_token(&parent).await?;
             }
         };
         let read = async {
@@ -202,9 +183,9 @@ fn random_rounds(random: &mut Random) -> Vec<(Fault, Target)> {
 macro_rules! seeded {
     ($($name:ident)*) => {$(
         #[test]
-        #[ignore = "make test-liveness"]
+        #[ignore = "make suite S=liveness"]
         fn $name() {
-            run(concat!("liveness::", stringify!($name)), async |scenario| {
+            run(async |scenario| {
                 survive(scenario, &random_rounds(&mut scenario.random())).await
             });
         }

@@ -6,12 +6,12 @@ use zeroize::Zeroizing;
 
 use super::*;
 use crate::cli::generic_commands::Shell;
-use crate::{run, run_with_input};
+use crate::{TestResult, run, run_with_input};
 
 pub const STS_REQUEST_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
 /// Returns the encoded headers of an STS `GetCallerIdentity` request, signed with `key`.
-pub fn signed_headers(key: &AwsKey, server_id: &str) -> Outcome<String> {
+pub fn signed_headers(key: &AwsKey, server_id: &str) -> TestResult<String> {
     let keys = AwsKeys::new(
         &key.id,
         &key.secret,
@@ -39,7 +39,7 @@ pub fn signed_headers(key: &AwsKey, server_id: &str) -> Outcome<String> {
     Ok(STANDARD.encode(json!(headers).to_string()))
 }
 
-async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<HttpResponse> {
+async fn log_in(http: &mut Http, role: &str, headers: &str) -> TestResult<HttpResponse> {
     let credentials = json!({
         "role": role,
         "iam_http_request_method": "POST",
@@ -54,7 +54,7 @@ async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<HttpRespo
 
 #[test]
 fn iam_users_and_roles_log_in() {
-    run("aws::login::iam_users_and_roles_log_in", async |scenario| {
+    run(async |scenario| {
         let (cluster, moto, mut http) = start_with_aws_engine(scenario).await?;
         let client = json!({
             "access_key": moto.admin.id,
@@ -98,16 +98,14 @@ fn iam_users_and_roles_log_in() {
             (&session, "admin", server, 403),
         ] {
             let response = log_in(&mut anonymous, role, &signed_headers(key, id)?).await?;
-            ensure(response.status == status, || {
-                format!("{role} {id}: {response:?}")
-            })?;
+            ensure!(response.status == status, "{role} {id}: {response:?}");
         }
         let forged = AwsKey {
             secret: "guessed".to_owned(),
             ..moto.admin.clone()
         };
         let rejected = log_in(&mut anonymous, "admin", &signed_headers(&forged, server)?).await?;
-        ensure(rejected.status == 403, || format!("{rejected:?}"))?;
+        ensure!(rejected.status == 403, "{rejected:?}");
 
         // A role of another account is looked up through the role in `config/sts`.
         let other = "arn:aws:iam::210987654321:role";
@@ -145,18 +143,18 @@ fn iam_users_and_roles_log_in() {
         command.env("AWS_SECRET_ACCESS_KEY", &moto.admin.secret);
         let output = run_with_input(&mut command, "")?;
         let token = String::from_utf8_lossy(&output.stdout).into_owned();
-        ensure(token.starts_with("hvs."), || format!("{output:?}"))?;
+        ensure!(token.starts_with("hvs."), "{output:?}");
         let lookup = anonymous
             .with_token(token.trim())
             .request("GET", "auth/token/lookup-self", "")
             .await?;
         let lookup = lookup.must_be(200)?;
         let json = lookup.json();
-        ensure(
+        ensure!(
             json["data"]["meta"]["canonical_arn"] == "arn:aws:iam::123456789012:user/admin"
                 && json["data"]["path"] == "auth/aws/login",
-            || format!("{lookup:?}"),
-        )?;
+            "{lookup:?}"
+        );
         anonymous
             .request("POST", "auth/token/renew-self", "{}")
             .await?

@@ -11,16 +11,16 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::moto::{AwsKey, Moto};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, wait_until};
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, start};
+use crate::{TestResult, start};
 
 /// The timeout for operations that involve moto.
 const AWS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Extracts the credentials and the lease ID from a response.
-fn parse_credentials(response: &HttpResponse) -> Outcome<(AwsKey, String)> {
+fn parse_credentials(response: &HttpResponse) -> TestResult<(AwsKey, String)> {
     let token = response.text("/data/security_token");
     let key = AwsKey {
         id: response.text("/data/access_key")?,
@@ -32,14 +32,14 @@ fn parse_credentials(response: &HttpResponse) -> Outcome<(AwsKey, String)> {
 
 /// Starts three nodes with the AWS engine configured for moto. The role `reader` creates IAM users
 /// that can list buckets, and `session` assumes an IAM role.
-async fn start_with_aws_engine(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
+async fn start_with_aws_engine(scenario: &Scenario) -> TestResult<(ServerCluster, Moto, Http)> {
     start_with_aws_engine_on(scenario, ServerOptions::new(3)?).await
 }
 
 async fn start_with_aws_engine_on(
     scenario: &Scenario,
     options: ServerOptions,
-) -> Outcome<(ServerCluster, Moto, Http)> {
+) -> TestResult<(ServerCluster, Moto, Http)> {
     let moto = Moto::start(&scenario.logs())?;
     scenario.log("moto is up");
     let mut cluster = start(scenario, options).await?;
@@ -82,10 +82,12 @@ async fn start_with_aws_engine_on(
     Ok((cluster, moto, http))
 }
 
-async fn wait_for_no_users(moto: &Moto) -> Outcome<()> {
+async fn wait_for_no_users(moto: &Moto) -> TestResult {
     wait_until("no user is left", AWS_TIMEOUT, async || {
         let users = moto.users()?;
-        ensure(users.is_empty(), || format!("{users:?}"))
+        ensure!(users.is_empty(), "{users:?}");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }

@@ -7,12 +7,12 @@ use super::*;
 use crate::operations::backup::seals::static_seal;
 use crate::seal::auto_unseal;
 use crate::seal::migration::{approve, disabled, migrate, restart_with};
-use crate::{run, text};
+use crate::{TestResult, run};
 
 const PAGE: &str = include_str!("../../../../docs/secrets/aws.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
-fn kms_options(moto: &Moto, nodes: usize) -> Outcome<ServerOptions> {
+fn kms_options(moto: &Moto, nodes: usize) -> TestResult<ServerOptions> {
     let mut options = ServerOptions::new(nodes)?.with_elections();
     let stanza = PAGE
         .split("```hcl\n")
@@ -33,7 +33,7 @@ fn kms_options(moto: &Moto, nodes: usize) -> Outcome<ServerOptions> {
 
 #[test]
 fn nodes_auto_unseal_with_kms() {
-    run("aws::seal::nodes_auto_unseal_with_kms", async |scenario| {
+    run(async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
         let options = kms_options(&moto, 3)?;
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
@@ -58,7 +58,7 @@ fn nodes_auto_unseal_with_kms() {
 
 #[test]
 fn a_cluster_migrates_from_and_to_kms() {
-    run("aws::seal::migrates_from_and_to_kms", async |scenario| {
+    run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
         let options = kms_options(&moto, 1)?;
         let (kms, key_file) = (options.extra_config.clone(), static_seal(1, None));
@@ -72,7 +72,7 @@ fn a_cluster_migrates_from_and_to_kms() {
 /// KMS lets either stanza decrypt with the other's key.
 #[test]
 fn a_migration_between_two_kms_keys_needs_key_holders_and_is_not_undone() {
-    run("aws::seal::migrates_between_keys", async |scenario| {
+    run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
         let create = "print(client('kms').create_key()['KeyMetadata']['KeyId'])";
         let new_key = moto.run(&moto.admin, create)?;
@@ -84,7 +84,8 @@ fn a_migration_between_two_kms_keys_needs_key_holders_and_is_not_undone() {
         let wait_log = async |cluster: &mut ServerCluster, index: usize, line: &str| {
             wait_until(line, WAIT_TIMEOUT, async || {
                 let log = cluster.node_mut(index)?.process()?.log_tail(usize::MAX);
-                ensure(log.contains(line), || "it is not logged".to_owned())
+                ensure!(log.contains(line), "it is not logged");
+                Ok(())
             })
             .await
         };
@@ -98,13 +99,14 @@ fn a_migration_between_two_kms_keys_needs_key_holders_and_is_not_undone() {
             if cluster.wait_active().await? != former {
                 return Ok(());
             }
-            cluster.root_at(former)?.step_down().await.map_err(text)?;
-            Err("the former node was still active".to_owned())
+            cluster.root_at(former)?.step_down().await?;
+            Err(failure!("the former node was still active"))
         })
         .await?;
         let active = cluster.wait_active().await?;
         wait_log(&mut cluster, active, "seal migration complete").await?;
         // The node with only the old stanza can decrypt the new root key, but must not rewrap it.
-        wait_log(&mut cluster, former, "seal_mismatch").await
+        wait_log(&mut cluster, former, "seal_mismatch").await?;
+        Ok(())
     });
 }

@@ -12,7 +12,7 @@ const AGE: &str = "tenure_revocation_backlog_age_seconds";
 
 #[test]
 fn overdue_revocation_is_reported_until_the_database_returns() {
-    crate::run("database::overdue_revocation", async |scenario| {
+    crate::run(async |scenario| {
         let mut database = Postgres::start(&scenario.logs())?;
         database.sql(CREATE_ADMIN_SQL)?;
         let options = ServerOptions {
@@ -38,7 +38,7 @@ fn overdue_revocation_is_reported_until_the_database_returns() {
         let node = cluster.node(0)?;
         wait_ready_with_problem(node, "revocation_backlog", "overdue").await?;
         let age = metric(node, AGE).await?;
-        ensure(age >= Some(300), || format!("{AGE} is {age:?}"))?;
+        ensure!(age >= Some(300), "{AGE} is {age:?}");
 
         database.resume()?;
         wait_for_no_users(&database).await?;

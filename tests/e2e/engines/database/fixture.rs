@@ -7,6 +7,7 @@ use tenure_tests::Process;
 use tenure_tests::server_cluster::ServerOptions;
 
 use super::*;
+use crate::TestResult;
 
 /// Revocation statements that keep the user.
 pub(super) const DISABLE_LOGIN_SQL: &str = r#"ALTER ROLE "{{name}}" NOLOGIN"#;
@@ -20,7 +21,7 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    pub async fn start(scenario: &Scenario) -> Outcome<Self> {
+    pub async fn start(scenario: &Scenario) -> TestResult<Self> {
         let database = Postgres::start(&scenario.logs())?;
         database.sql(CREATE_ADMIN_SQL)?;
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
@@ -39,7 +40,7 @@ impl Fixture {
 
     /// Writes a role that runs the `extra` SQL after creating each user, and `revocation` to revoke
     /// it.
-    pub async fn write_role(&mut self, name: &str, extra: &str, revocation: &str) -> Outcome<()> {
+    pub async fn write_role(&mut self, name: &str, extra: &str, revocation: &str) -> TestResult {
         let statements = json!({
             "creation_statements": [CREATION, extra],
             "revocation_statements": revocation,
@@ -48,41 +49,42 @@ impl Fixture {
     }
 
     /// Updates the connection `pg`.
-    pub async fn configure(&mut self, fields: Value) -> Outcome<HttpResponse> {
+    pub async fn configure(&mut self, fields: Value) -> TestResult<HttpResponse> {
         let fields = fields.to_string();
         self.http.request("POST", "db/config/pg", &fields).await
     }
 
-    pub async fn issue(&mut self, role: &str) -> Outcome<User> {
+    pub async fn issue(&mut self, role: &str) -> TestResult<User> {
         let path = format!("db/creds/{role}");
         User::from_response(&self.http.request("GET", &path, "").await?.must_be(200)?)
     }
 
-    pub async fn revoke(&mut self, user: &User) -> Outcome<HttpResponse> {
+    pub async fn revoke(&mut self, user: &User) -> TestResult<HttpResponse> {
         let lease = json!({"lease_id": user.lease}).to_string();
         self.http.request("POST", "sys/leases/revoke", &lease).await
     }
 
     /// Revokes a user, and checks that the user can no longer log in and has no open database
     /// session when the call returns.
-    pub async fn revoke_fully(&mut self, user: &User) -> Outcome<()> {
+    pub async fn revoke_fully(&mut self, user: &User) -> TestResult {
         self.revoke(user).await?.must_be(204)?;
-        ensure(
+        ensure!(
             !self.database.can_log_in(&user.name, &user.password),
-            || format!("{} can still log in", user.name),
-        )?;
+            "{} can still log in",
+            user.name
+        );
         self.expect_query(&count_sessions_sql(user), "0")
     }
 
     /// Opens a session that runs `statements` and then stays open, in the same transaction.
-    pub async fn open_session(&self, user: &User, statements: &str) -> Outcome<Process> {
+    pub async fn open_session(&self, user: &User, statements: &str) -> TestResult<Process> {
         let statements = format!("{statements}; SELECT pg_sleep(600)");
         let mut client = self
             .database
             .as_user(&user.name, &user.password, &statements);
         // The application name still identifies the session after its user is dropped.
         client.env("PGAPPNAME", &user.name);
-        let session = Process::spawn(client, &self.logs, &user.name).map_err(text)?;
+        let session = Process::spawn(client, &self.logs, &user.name)?;
         let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions_sql(user));
         wait_until("the session is open", DB_TIMEOUT, async || {
             self.expect_query(&sleeping, "1")
@@ -92,21 +94,23 @@ impl Fixture {
     }
 
     /// Runs statements as a user, and returns their output or error.
-    pub fn run_as(&self, (name, password): (&str, &str), statements: &str) -> Outcome<String> {
+    pub fn run_as(&self, (name, password): (&str, &str), statements: &str) -> TestResult<String> {
         let mut client = self.database.as_user(name, password, statements);
-        let output = client.output().map_err(text)?;
+        let output = client.output()?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into()),
         }
     }
 
     /// Checks the result of a query that the superuser runs.
-    pub fn expect_query(&self, query: &str, expected: &str) -> Outcome<()> {
+    pub fn expect_query(&self, query: &str, expected: &str) -> TestResult {
         let found = self.database.sql(query)?;
-        ensure(found == expected, || {
-            format!("{query}: got {found:?}, expected {expected:?}")
-        })
+        ensure!(
+            found == expected,
+            "{query}: got {found:?}, expected {expected:?}"
+        );
+        Ok(())
     }
 }
 
@@ -122,9 +126,12 @@ pub(super) fn count_sessions_sql(user: &User) -> String {
 }
 
 /// Checks that a request was rejected with a message that contains `expected`.
-pub(super) fn expect_error(response: HttpResponse, expected: &str) -> Outcome<()> {
+pub(super) fn expect_error(response: HttpResponse, expected: &str) -> TestResult {
     let response = response.must_be(400)?;
-    ensure(response.body.contains(expected), || {
-        format!("no {expected:?} in {}", response.body)
-    })
+    ensure!(
+        response.body.contains(expected),
+        "no {expected:?} in {}",
+        response.body
+    );
+    Ok(())
 }

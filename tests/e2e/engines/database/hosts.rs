@@ -19,7 +19,7 @@ fn connection_fields(hosts: &[SocketAddr], parameters: &str) -> serde_json::Valu
 
 #[test]
 fn users_are_revoked_on_the_new_primary_after_a_switchover() {
-    run("database::hosts::users_are_revoked", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         let standby = db
             .database
@@ -42,7 +42,8 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
             users.push(db.issue("app").await?);
         }
         wait_until("the standby has the users", DB_TIMEOUT, async || {
-            ensure(standby.users()?.len() == users.len(), || "not yet".into())
+            ensure!(standby.users()?.len() == users.len(), "not yet");
+            Ok(())
         })
         .await?;
 
@@ -61,19 +62,21 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
             revoked.await?.must_be(204)
         })
         .await?;
-        ensure(standby.users()?.is_empty(), || {
-            "the new primary still has users".into()
-        })
+        ensure!(
+            standby.users()?.is_empty(),
+            "the new primary still has users"
+        );
+        Ok(())
     });
 }
 
 #[test]
 fn a_silent_host_does_not_hide_the_next_one() {
-    run("database::hosts::a_silent_host", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         // The kernel accepts connections, but nothing responds.
-        let silent = TcpListener::bind((ports::loopback(), 0)).map_err(text)?;
-        let hosts = [silent.local_addr().map_err(text)?, db.database.address];
+        let silent = TcpListener::bind((ports::loopback(), 0))?;
+        let hosts = [silent.local_addr()?, db.database.address];
         db.configure(connection_fields(
             &hosts,
             "sslmode=disable&connect_timeout=2",
@@ -84,87 +87,85 @@ fn a_silent_host_does_not_hide_the_next_one() {
         db.revoke_fully(&user).await?;
         // Exactly two connections tried the unresponsive host: the one that verified the
         // configuration, and the pool's first connection.
-        silent.set_nonblocking(true).map_err(text)?;
+        silent.set_nonblocking(true)?;
         let attempts = silent.incoming().map_while(Result::ok).count();
-        ensure(attempts == 2, || format!("{attempts} attempts"))
+        ensure!(attempts == 2, "{attempts} attempts");
+        Ok(())
     });
 }
 
 #[test]
 fn certificates_are_verified_as_sslmode_says() {
-    run(
-        "database::hosts::certificates_are_verified",
-        async |scenario| {
-            let mut db = Fixture::start(scenario).await?;
-            let host = [db.database.address];
-            let with_ca = |mode: &str, ca: &str| {
-                let mut fields = connection_fields(&host, &format!("sslmode={mode}"));
-                fields["tls_ca"] = json!(ca);
-                fields
-            };
-            let (ca, other_ca) = (TestCa::new()?, TestCa::new()?);
-            let other_name = [192, 0, 2, 1].into();
-            let (certificate, key) =
-                ca.issue_server_certificate(&scenario.dir().join("tls"), other_name)?;
-            let read = |path| std::fs::read_to_string(path).map_err(text);
-            db.database.enable_tls(&read(certificate)?, &read(key)?)?;
-            db.configure(with_ca("verify-ca", ca.pem()))
-                .await?
-                .must_be(204)?;
-            db.issue("app").await?;
-            for (mode, ca) in [
-                ("verify-full", ca.pem()),
-                ("require", ca.pem()),
-                ("verify-ca", other_ca.pem()),
-            ] {
-                expect_error(
-                    db.configure(with_ca(mode, ca)).await?,
-                    "invalid peer certificate",
-                )?;
-            }
+    run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        let host = [db.database.address];
+        let with_ca = |mode: &str, ca: &str| {
+            let mut fields = connection_fields(&host, &format!("sslmode={mode}"));
+            fields["tls_ca"] = json!(ca);
+            fields
+        };
+        let (ca, other_ca) = (TestCa::new()?, TestCa::new()?);
+        let other_name = [192, 0, 2, 1].into();
+        let (certificate, key) =
+            ca.issue_server_certificate(&scenario.dir().join("tls"), other_name)?;
+        let read = |path| std::fs::read_to_string(path);
+        db.database.enable_tls(&read(certificate)?, &read(key)?)?;
+        db.configure(with_ca("verify-ca", ca.pem()))
+            .await?
+            .must_be(204)?;
+        db.issue("app").await?;
+        for (mode, ca) in [
+            ("verify-full", ca.pem()),
+            ("require", ca.pem()),
+            ("verify-ca", other_ca.pem()),
+        ] {
+            expect_error(
+                db.configure(with_ca(mode, ca)).await?,
+                "invalid peer certificate",
+            )?;
+        }
 
-            let ca_file = scenario.dir().join("ca.pem");
-            let from_file = with_ca(&format!("verify-ca&sslrootcert={}", ca_file.display()), "");
-            expect_error(db.configure(from_file.clone()).await?, "sslrootcert")?;
-            std::fs::write(&ca_file, ca.pem()).map_err(text)?;
-            db.configure(from_file).await?.must_be(204)?;
+        let ca_file = scenario.dir().join("ca.pem");
+        let from_file = with_ca(&format!("verify-ca&sslrootcert={}", ca_file.display()), "");
+        expect_error(db.configure(from_file.clone()).await?, "sslrootcert")?;
+        std::fs::write(&ca_file, ca.pem())?;
+        db.configure(from_file).await?.must_be(204)?;
 
-            // `openssl req -x509` marks a self-signed certificate as a CA.
-            let self_signed = |name: String| {
-                let mut parameters = CertificateParams::new([name])?;
-                parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-                let key = KeyPair::generate()?;
-                Ok::<_, rcgen::Error>((parameters.self_signed(&key)?.pem(), key.serialize_pem()))
-            };
-            let (certificate, key) = self_signed(host[0].ip().to_string()).map_err(text)?;
-            db.database.enable_tls(&certificate, &key)?;
-            db.configure(with_ca("verify-full", &certificate))
-                .await?
-                .must_be(204)?;
-            let (misnamed, key) = self_signed("db.invalid".to_owned()).map_err(text)?;
-            db.database.enable_tls(&misnamed, &key)?;
-            for (mode, ca) in [("verify-full", &misnamed), ("verify-ca", &certificate)] {
-                expect_error(
-                    db.configure(with_ca(mode, ca)).await?,
-                    "invalid peer certificate",
-                )?;
-            }
-            db.configure(with_ca("verify-ca", &misnamed))
-                .await?
-                .must_be(204)
-                .map(drop)
-        },
-    );
+        // `openssl req -x509` marks a self-signed certificate as a CA.
+        let self_signed = |name: String| {
+            let mut parameters = CertificateParams::new([name])?;
+            parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            let key = KeyPair::generate()?;
+            Ok::<_, rcgen::Error>((parameters.self_signed(&key)?.pem(), key.serialize_pem()))
+        };
+        let (certificate, key) = self_signed(host[0].ip().to_string())?;
+        db.database.enable_tls(&certificate, &key)?;
+        db.configure(with_ca("verify-full", &certificate))
+            .await?
+            .must_be(204)?;
+        let (misnamed, key) = self_signed("db.invalid".to_owned())?;
+        db.database.enable_tls(&misnamed, &key)?;
+        for (mode, ca) in [("verify-full", &misnamed), ("verify-ca", &certificate)] {
+            expect_error(
+                db.configure(with_ca(mode, ca)).await?,
+                "invalid peer certificate",
+            )?;
+        }
+        db.configure(with_ca("verify-ca", &misnamed))
+            .await?
+            .must_be(204)
+            .map(drop)
+    });
 }
 
 #[test]
 fn tls_parameters_and_client_certificates_apply() {
-    run("database::hosts::tls_parameters", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         let (host, ca) = ([db.database.address], TestCa::new()?);
         let (certificate, key) =
             ca.issue_server_certificate(&scenario.dir().join("tls"), host[0].ip())?;
-        let read = |path| std::fs::read_to_string(path).map_err(text);
+        let read = |path| std::fs::read_to_string(path);
         db.database
             .sql("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'")?;
         db.database.enable_tls(&read(certificate)?, &read(key)?)?;
@@ -196,8 +197,8 @@ fn tls_parameters_and_client_certificates_apply() {
         parameters
             .distinguished_name
             .push(DnType::CommonName, "admin");
-        let key = KeyPair::generate().map_err(text)?;
-        let certificate = parameters.self_signed(&key).map_err(text)?.pem();
+        let key = KeyPair::generate()?;
+        let certificate = parameters.self_signed(&key)?.pem();
         db.database
             .require_client_certificate("admin", &certificate)?;
         let mut fields = with_ca("sslmode=verify-full");

@@ -3,44 +3,44 @@
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::run;
+use crate::{TestResult, run};
 
 /// Waits until a database session is running a slow statement for Tenure, and returns its ID.
-pub(super) async fn wait_for_slow_statement(database: &impl TestDatabase) -> Outcome<String> {
-    wait_until("a slow statement is running", DB_TIMEOUT, async || {
-        let session = database.slow_sessions()?.pop();
-        session.ok_or("none is running".to_owned())
-    })
-    .await
+pub(super) async fn wait_for_slow_statement(database: &impl TestDatabase) -> TestResult<String> {
+    Ok(
+        wait_until("a slow statement is running", DB_TIMEOUT, async || {
+            let session = database.slow_sessions()?.pop();
+            session.ok_or_else(|| failure!("none is running"))
+        })
+        .await?,
+    )
 }
 
 /// Fails while this session is still running its slow statement.
-fn ensure_statement_finished(database: &impl TestDatabase, session: &str) -> Outcome<()> {
-    ensure(
+fn ensure_statement_finished(database: &impl TestDatabase, session: &str) -> TestResult {
+    ensure!(
         database.slow_sessions()?.iter().all(|id| id != session),
-        || "the statement is still running".into(),
-    )
+        "the statement is still running"
+    );
+    Ok(())
 }
 
 /// Fails if a credential is recorded as delivered after its caller has disconnected, or is returned
 /// although its lease was revoked in the meantime.
 #[test]
 fn abandoned_request_leaves_no_user() {
-    run(
-        "database::interrupted::abandoned_request_leaves",
-        check_abandoned_request_leaves_no_user::<Postgres>,
-    );
+    run(check_abandoned_request_leaves_no_user::<Postgres>);
 }
 
 pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
     let root = cluster.root();
     // The caller disconnects.
     let mut caller = Http::connect(&cluster, 1, root.expose()).await?;
     let session = tokio::select! {
-        response = caller.request("GET", "db/creds/slow", "") => return Err(format!("the request finished too early: {response:?}")),
+        response = caller.request("GET", "db/creds/slow", "") => bail!("the request finished too early: {response:?}"),
         session = wait_for_slow_statement(&database) => session?,
     };
     drop(caller);
@@ -66,8 +66,8 @@ pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
     http.request("POST", "auth/token/revoke", &revoke)
         .await?
         .must_be(204)?;
-    let response = call.await.map_err(text)??;
-    ensure(response.status >= 400, || format!("{response:?}"))?;
+    let response = call.await??;
+    ensure!(response.status >= 400, "{response:?}");
     wait_for_no_leases(&mut http).await?;
     wait_for_no_users(&database).await
 }
@@ -75,15 +75,12 @@ pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
 fn late_creation_never_takes_effect() {
-    run(
-        "database::interrupted::late_creation_never_takes",
-        check_late_creation_never_takes_effect::<Postgres>,
-    );
+    run(check_late_creation_never_takes_effect::<Postgres>);
 }
 
 pub(super) async fn check_late_creation_never_takes_effect<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, _http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     let root = cluster.root();
     let mut caller = Http::connect(&cluster, 1, root.expose()).await?;
@@ -91,24 +88,26 @@ pub(super) async fn check_late_creation_never_takes_effect<D: TestDatabase>(
     let session = wait_for_slow_statement(&database).await?;
     database.set_stalled(&session, true)?;
     scenario.log("the database is stalled while it creates the user");
-    let response = call.await.map_err(text)??;
-    ensure(response.status == 503, || format!("{response:?}"))?;
+    let response = call.await??;
+    ensure!(response.status == 503, "{response:?}");
     // The next active node cleans up the user that the current one began to create.
     let mut successor = fail_over(&mut cluster).await?;
     database.set_stalled(&session, false)?;
     wait_for_no_leases(&mut successor).await?;
-    ensure(database.users()?.is_empty(), || {
-        "the user was created after all".into()
-    })?;
+    ensure!(
+        database.users()?.is_empty(),
+        "the user was created after all"
+    );
     // New users can still be created.
     let created = wait_until("users are created again", DB_TIMEOUT, async || {
         let response = successor.request("GET", "db/creds/app", "").await?;
         response.must_be(200)
     });
     let user = User::from_response(&created.await?)?;
-    ensure(database.can_log_in(&user.name, &user.password), || {
-        "the user cannot log in".into()
-    })?;
+    ensure!(
+        database.can_log_in(&user.name, &user.password),
+        "the user cannot log in"
+    );
     Ok(())
 }
 
@@ -117,7 +116,7 @@ async fn spawn_call(
     cluster: &mut ServerCluster,
     (method, path): (&'static str, &'static str),
     body: serde_json::Value,
-) -> Outcome<JoinHandle<Outcome<HttpResponse>>> {
+) -> TestResult<JoinHandle<TestResult<HttpResponse>>> {
     let standby = cluster.standby().await?;
     let mut caller = Http::connect(cluster, standby, cluster.root().expose()).await?;
     let call = async move { caller.request(method, path, &body.to_string()).await };
@@ -125,24 +124,22 @@ async fn spawn_call(
 }
 
 /// Checks that a background call fails.
-async fn ensure_fails(call: JoinHandle<Outcome<HttpResponse>>) -> Outcome<()> {
-    let response = call.await.map_err(text)??;
-    ensure(response.status >= 400, || format!("{response:?}"))
+async fn ensure_fails(call: JoinHandle<TestResult<HttpResponse>>) -> TestResult {
+    let response = call.await??;
+    ensure!(response.status >= 400, "{response:?}");
+    Ok(())
 }
 
 #[test]
 fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
-    run(
-        "database::interrupted::a_request_that_is",
-        check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Postgres>,
-    );
+    run(check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Postgres>);
 }
 
 pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_user<
     D: TestDatabase,
 >(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     // A retry normally waits for an unfinished attempt with the same request ID. With a use-limited
     // token it fails at once instead, which the test can detect.
@@ -161,40 +158,39 @@ pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_
     scenario.log(format!("the first attempt returned {}", first?.status));
     cluster.wait_writable(DB_TIMEOUT).await?;
     let retry = send_request().await?;
-    ensure(!retry.body.contains("still in progress"), || {
-        "the retry waited for the interrupted attempt".into()
-    })?;
+    ensure!(
+        !retry.body.contains("still in progress"),
+        "the retry waited for the interrupted attempt"
+    );
     let created = wait_until("a retry succeeds", DB_TIMEOUT, async || {
         send_request().await?.must_be(200)
     });
     let user = User::from_response(&created.await?)?;
     let again = User::from_response(&send_request().await?.must_be(200)?)?;
-    ensure(again.lease == user.lease, || {
-        "a retry created another user".into()
-    })?;
+    ensure!(again.lease == user.lease, "a retry created another user");
     // The database also completed the first attempt, whose password no client received.
     wait_until("only the returned user remains", DB_TIMEOUT, async || {
         let users = database.users()?;
-        ensure(users == [user.name.as_str()], || format!("{users:?}"))
+        ensure!(users == [user.name.as_str()], "{users:?}");
+        Ok(())
     })
     .await?;
-    ensure(database.can_log_in(&user.name, &user.password), || {
-        "the user cannot log in".into()
-    })
+    ensure!(
+        database.can_log_in(&user.name, &user.password),
+        "the user cannot log in"
+    );
+    Ok(())
 }
 
 /// Fails if an unmount does not wait for users that are being created.
 #[test]
 fn unmount_revokes_a_user_that_is_being_created() {
-    run(
-        "database::interrupted::unmount_revokes_a_user_that",
-        check_unmount_revokes_a_user_that_is_being_created::<Postgres>,
-    );
+    run(check_unmount_revokes_a_user_that_is_being_created::<Postgres>);
 }
 
 pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
     let call = spawn_call(&mut cluster, ("GET", "db/creds/slow"), json!({})).await?;
     let session = wait_for_slow_statement(&database).await?;
@@ -203,22 +199,21 @@ pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDa
         .must_be(204)?;
     ensure_statement_finished(&database, &session)?;
     ensure_fails(call).await?;
-    ensure(database.users()?.is_empty(), || {
-        "the user has outlived its mount".into()
-    })
+    ensure!(
+        database.users()?.is_empty(),
+        "the user has outlived its mount"
+    );
+    Ok(())
 }
 
 #[test]
 fn interrupted_renewal_leaves_no_user() {
-    run(
-        "database::interrupted::interrupted_renewal_leaves",
-        check_interrupted_renewal_leaves_no_user::<Postgres>,
-    );
+    run(check_interrupted_renewal_leaves_no_user::<Postgres>);
 }
 
 pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     let slow = json!({
         "creation_statements": D::CREATION,
@@ -237,9 +232,10 @@ pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
     let path = format!("sys/leases/revoke/{}", user.lease);
     http.request("POST", &path, "").await?.must_be(204)?;
     ensure_fails(call).await?;
-    ensure(database.users()?.is_empty(), || {
-        "the user survived because of the renewal".into()
-    })?;
+    ensure!(
+        database.users()?.is_empty(),
+        "the user survived because of the renewal"
+    );
 
     // The database extends the user by an hour after the requesting node has died. The lease's
     // original expiry still applies.
@@ -251,22 +247,21 @@ pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
     database.set_stalled(&session, false)?;
     ensure_fails(call).await?;
     wait_for_no_leases(&mut next?).await?;
-    ensure(database.users()?.is_empty(), || {
-        "the user has outlived its lease".into()
-    })
+    ensure!(
+        database.users()?.is_empty(),
+        "the user has outlived its lease"
+    );
+    Ok(())
 }
 
 #[test]
 fn interrupted_revocation_is_finished_after_failover() {
-    run(
-        "database::interrupted::interrupted_revocation_is",
-        check_interrupted_revocation_is_finished_after_failover::<Postgres>,
-    );
+    run(check_interrupted_revocation_is_finished_after_failover::<Postgres>);
 }
 
 pub(super) async fn check_interrupted_revocation_is_finished_after_failover<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     let slow = json!({
         "creation_statements": D::CREATION,
@@ -281,21 +276,24 @@ pub(super) async fn check_interrupted_revocation_is_finished_after_failover<D: T
     database.set_stalled(&session, true)?;
     let while_paused = async {
         let mut http = fail_over(&mut cluster).await?;
-        ensure(!database.can_log_in(&user.name, &user.password), || {
-            "the user can still log in".into()
-        })?;
+        ensure!(
+            !database.can_log_in(&user.name, &user.password),
+            "the user can still log in"
+        );
         let response = http
             .request("POST", "sys/leases/lookup", &lease.to_string())
             .await?;
         response.must_be(200)?;
         // Make the database abandon the dead node's statements.
         database.terminate(&session)?;
-        Ok::<_, String>(http)
+        TestResult::Ok(http)
     };
     let next = while_paused.await;
     database.set_stalled(&session, false)?;
     wait_for_no_leases(&mut next?).await?;
-    ensure(database.users()?.is_empty(), || {
-        "the user has outlived its lease".into()
-    })
+    ensure!(
+        database.users()?.is_empty(),
+        "the user has outlived its lease"
+    );
+    Ok(())
 }

@@ -23,11 +23,11 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::postgres::Postgres;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, wait_until};
 
 use self::server::TestDatabase;
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, start, text};
+use crate::{TestResult, start};
 
 /// The timeout for operations that involve the database.
 const DB_TIMEOUT: Duration = Duration::from_secs(60);
@@ -50,7 +50,7 @@ struct User {
 }
 
 impl User {
-    fn from_response(response: &HttpResponse) -> Outcome<Self> {
+    fn from_response(response: &HttpResponse) -> TestResult<Self> {
         Ok(Self {
             name: response.text("/data/username")?,
             password: response.text("/data/password")?,
@@ -63,7 +63,7 @@ impl User {
 async fn with_database(
     scenario: &Scenario,
     ttls: (&str, &str),
-) -> Outcome<(ServerCluster, Postgres, Http)> {
+) -> TestResult<(ServerCluster, Postgres, Http)> {
     with_server(scenario, ttls).await
 }
 
@@ -72,7 +72,7 @@ async fn with_database(
 async fn with_server<D: TestDatabase>(
     scenario: &Scenario,
     ttls: (&str, &str),
-) -> Outcome<(ServerCluster, D, Http)> {
+) -> TestResult<(ServerCluster, D, Http)> {
     with_server_on(scenario, ServerOptions::new(3)?.with_elections(), ttls).await
 }
 
@@ -80,7 +80,7 @@ async fn with_server<D: TestDatabase>(
 async fn with_stable_server<D: TestDatabase>(
     scenario: &Scenario,
     ttls: (&str, &str),
-) -> Outcome<(ServerCluster, D, Http)> {
+) -> TestResult<(ServerCluster, D, Http)> {
     with_server_on(scenario, ServerOptions::new(3)?, ttls).await
 }
 
@@ -88,7 +88,7 @@ async fn with_server_on<D: TestDatabase>(
     scenario: &Scenario,
     options: ServerOptions,
     (ttl, max_ttl): (&str, &str),
-) -> Outcome<(ServerCluster, D, Http)> {
+) -> TestResult<(ServerCluster, D, Http)> {
     let database = D::launch(scenario)?;
     scenario.log("the database is up");
     let mut cluster = start(scenario, options).await?;
@@ -117,7 +117,7 @@ async fn configure_connection(
     http: &mut Http,
     name: &str,
     database: &impl TestDatabase,
-) -> Outcome<()> {
+) -> TestResult {
     let mut connection = database.connection();
     for (field, value) in [
         ("username", "admin"),
@@ -132,7 +132,7 @@ async fn configure_connection(
 }
 
 /// Writes a role of the connection `pg`.
-async fn write_role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> Outcome<()> {
+async fn write_role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> TestResult {
     statements["db_name"] = json!("pg");
     let (path, statements) = (format!("db/roles/{name}"), statements.to_string());
     let written = http.request("POST", &path, &statements).await?;
@@ -140,7 +140,7 @@ async fn write_role(http: &mut Http, name: &str, mut statements: serde_json::Val
 }
 
 /// Kills the active node, and connects as root to its successor.
-async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
+async fn fail_over(cluster: &mut ServerCluster) -> TestResult<Http> {
     let active = cluster.wait_active().await?;
     cluster.node_mut(active)?.kill();
     let next = cluster.wait_active_except(&[active]).await?;
@@ -148,21 +148,23 @@ async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
 }
 
 /// Waits until the database has no dynamic users.
-async fn wait_for_no_users(database: &impl TestDatabase) -> Outcome<()> {
+async fn wait_for_no_users(database: &impl TestDatabase) -> TestResult {
     wait_until("all users are gone", DB_TIMEOUT, async || {
         match database.users()? {
             users if users.is_empty() => Ok(()),
-            users => Err(format!("{users:?}")),
+            users => Err(failure!("{users:?}")),
         }
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 /// Waits until no lease under `db` remains, including those pending revocation.
-async fn wait_for_no_leases(http: &mut Http) -> Outcome<()> {
+async fn wait_for_no_leases(http: &mut Http) -> TestResult {
     wait_until("all leases are gone", DB_TIMEOUT, async || {
         let listed = http.request("LIST", "sys/leases/lookup/db", "").await?;
         listed.must_be(404).map(drop)
     })
-    .await
+    .await?;
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::fixture::Fixture;
 use super::*;
-use crate::run;
+use crate::{TestResult, run};
 
 const ADMIN_LOGIN: (&str, &str) = ("admin", "admin-pw");
 const OBJECTS: &str = "CREATE TABLE notes AS SELECT 7 AS id; GRANT SELECT ON notes TO app;
@@ -10,14 +10,15 @@ const OBJECTS: &str = "CREATE TABLE notes AS SELECT 7 AS id; GRANT SELECT ON not
     AS 'BEGIN EXECUTE query INTO result; END';
     CREATE VIEW leak AS SELECT * FROM payroll; GRANT SELECT ON leak TO app";
 
-fn expect_denied(result: Outcome<String>) -> Outcome<()> {
+fn expect_denied(result: TestResult<String>) -> TestResult {
     let is_denied = result
         .as_ref()
-        .is_err_and(|error| error.contains("permission denied"));
-    ensure(is_denied, || format!("expected a denial, got {result:?}"))
+        .is_err_and(|error| error.message.contains("permission denied"));
+    ensure!(is_denied, "expected a denial, got {result:?}");
+    Ok(())
 }
 
-async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Outcome<()> {
+async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> TestResult {
     let mut db = Fixture::start(scenario).await?;
     db.database.sql(&format!(
         "ALTER ROLE admin {admin}; GRANT CREATE ON SCHEMA public TO app;
@@ -29,11 +30,11 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
     db.run_as(other.credentials(), "CREATE TABLE private (id int)")?;
     let revoked = db.http.request("POST", "sys/leases/revoke-prefix/db", "");
     revoked.await?.must_be(204)?;
-    ensure(db.database.users()?.is_empty(), || "users are left".into())?;
+    ensure!(db.database.users()?.is_empty(), "users are left");
 
     let next = db.issue("app").await?;
     let owner = db.run_as(next.credentials(), "SELECT run('SELECT current_user')")?;
-    ensure(owner.starts_with("tenure_owner_"), || owner.clone())?;
+    ensure!(owner.starts_with("tenure_owner_"), "{owner}");
     let privileges = format!(
         "SELECT rolcanlogin OR rolsuper OR rolcreaterole OR oid IN (SELECT member FROM pg_auth_members)
         OR has_schema_privilege(oid, 'public', 'CREATE') FROM pg_roles WHERE rolname = '{owner}'"
@@ -49,7 +50,7 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
     }
     // The data and its grants remain, and the admin can manage them.
     let id = db.run_as(next.credentials(), "SELECT id FROM notes")?;
-    ensure(id == "7", || id.clone())?;
+    ensure!(id == "7", "{id}");
     db.run_as(
         ADMIN_LOGIN,
         "GRANT INSERT ON notes TO app; DROP TABLE private",
@@ -70,67 +71,57 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
 
 #[test]
 fn objects_do_not_get_the_privileges_of_the_admin() {
-    run(
-        "database::ownership::objects_do_not_get_the_privileges_of_the",
-        async |scenario| check_objects_after_revocation(scenario, "NOSUPERUSER").await,
-    );
+    run(async |scenario| check_objects_after_revocation(scenario, "NOSUPERUSER").await);
 }
 
 #[test]
 fn objects_do_not_get_the_privileges_of_a_superuser() {
-    run(
-        "database::ownership::objects_do_not_get_the_privileges_of_a",
-        async |scenario| check_objects_after_revocation(scenario, "SUPERUSER").await,
-    );
+    run(async |scenario| check_objects_after_revocation(scenario, "SUPERUSER").await);
 }
 
 #[test]
 fn objects_are_reassigned_after_the_user_lost_access_to_the_schema() {
-    run(
-        "database::ownership::objects_are_reassigned",
-        async |scenario| {
-            let mut db = Fixture::start(scenario).await?;
-            db.database.sql(r#"CREATE SCHEMA "My App" AUTHORIZATION admin; GRANT ALL ON SCHEMA "My App" TO app"#)?;
-            let user = db.issue("app").await?;
-            db.run_as(
-                user.credentials(),
-                r#"CREATE FUNCTION "My App".one() RETURNS int RETURN 1"#,
-            )?;
-            db.database
-                .sql(r#"REVOKE CREATE ON SCHEMA "My App" FROM app"#)?;
-            db.revoke_fully(&user).await?;
-            db.expect_query("SELECT has_schema_privilege(proowner, pronamespace, 'CREATE') FROM pg_proc WHERE proname = 'one'", "f")
-        },
-    );
+    run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        db.database.sql(
+            r#"CREATE SCHEMA "My App" AUTHORIZATION admin; GRANT ALL ON SCHEMA "My App" TO app"#,
+        )?;
+        let user = db.issue("app").await?;
+        db.run_as(
+            user.credentials(),
+            r#"CREATE FUNCTION "My App".one() RETURNS int RETURN 1"#,
+        )?;
+        db.database
+            .sql(r#"REVOKE CREATE ON SCHEMA "My App" FROM app"#)?;
+        db.revoke_fully(&user).await?;
+        db.expect_query("SELECT has_schema_privilege(proowner, pronamespace, 'CREATE') FROM pg_proc WHERE proname = 'one'", "f")
+    });
 }
 
 /// PostgreSQL prefers a function or operator with a closer signature, even if it is not in
 /// `pg_catalog`. A user could therefore define one that Tenure's SQL would call as the admin.
 #[test]
 fn the_admin_does_not_call_functions_of_users() {
-    run(
-        "database::ownership::the_admin_does_not_call",
-        async |scenario| {
-            let mut db = Fixture::start(scenario).await?;
-            db.database.sql("GRANT CREATE ON SCHEMA public TO app")?;
-            let author = db.issue("app").await?;
-            for signature in [
-                "format(text, name)",
-                "format(text, text, text)",
-                "format(text, name, text)",
-                "concat_ws(text, text, text)",
-                "unnest(int[])",
-            ] {
-                let body = "BEGIN RAISE EXCEPTION $$called by %$$, current_user; END";
-                let function = format!(
-                    "CREATE FUNCTION public.{signature} RETURNS text LANGUAGE plpgsql AS '{body}'"
-                );
-                db.run_as(author.credentials(), &function)?;
-            }
-            let user = db.issue("app").await?;
-            let _session = db.open_session(&user, "").await?;
-            db.revoke_fully(&user).await?;
-            db.revoke_fully(&author).await
-        },
-    );
+    run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        db.database.sql("GRANT CREATE ON SCHEMA public TO app")?;
+        let author = db.issue("app").await?;
+        for signature in [
+            "format(text, name)",
+            "format(text, text, text)",
+            "format(text, name, text)",
+            "concat_ws(text, text, text)",
+            "unnest(int[])",
+        ] {
+            let body = "BEGIN RAISE EXCEPTION $$called by %$$, current_user; END";
+            let function = format!(
+                "CREATE FUNCTION public.{signature} RETURNS text LANGUAGE plpgsql AS '{body}'"
+            );
+            db.run_as(author.credentials(), &function)?;
+        }
+        let user = db.issue("app").await?;
+        let _session = db.open_session(&user, "").await?;
+        db.revoke_fully(&user).await?;
+        db.revoke_fully(&author).await
+    });
 }

@@ -2,11 +2,11 @@
 
 use super::fixture::Fixture;
 use super::*;
-use crate::run;
+use crate::{TestResult, run};
 
 /// Issues, renews and revokes a user that has an open session, and rotates the password of the
 /// static role `report`.
-async fn check_lifecycle(db: &mut Fixture, role: &str, extra: &str) -> Outcome<()> {
+async fn check_lifecycle(db: &mut Fixture, role: &str, extra: &str) -> TestResult {
     let user = db.issue(role).await?;
     db.run_as(
         user.credentials(),
@@ -19,9 +19,7 @@ async fn check_lifecycle(db: &mut Fixture, role: &str, extra: &str) -> Outcome<(
         .await?
         .must_be(200)?;
     db.revoke_fully(&user).await?;
-    ensure(db.database.users()?.is_empty(), || {
-        "the user still exists".into()
-    })?;
+    ensure!(db.database.users()?.is_empty(), "the user still exists");
 
     let report = r#"{"db_name": "pg", "username": "report", "rotation_period": "24h"}"#;
     db.http
@@ -39,7 +37,7 @@ async fn check_lifecycle(db: &mut Fixture, role: &str, extra: &str) -> Outcome<(
 
 #[test]
 fn pgbouncer_in_transaction_mode_serves_every_operation() {
-    run("database::providers::pgbouncer", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         db.database
             .sql("CREATE ROLE report LOGIN; GRANT report TO admin WITH ADMIN OPTION")?;
@@ -70,23 +68,24 @@ fn pgbouncer_in_transaction_mode_serves_every_operation() {
             let mut client =
                 db.database
                     .as_user_at(address, ("admin", "admin-pw"), "SHOW statement_timeout");
-            let output = client.output().map_err(text)?;
-            ensure(output.stdout == b"0\n", || format!("{output:?}"))?;
+            let output = client.output()?;
+            ensure!(output.stdout == b"0\n", "{output:?}");
         }
         db.http
             .request("POST", "db/rotate-root/pg", "")
             .await?
             .must_be(204)?;
-        ensure(!db.database.can_log_in("admin", "admin-pw"), || {
-            "the old password works".into()
-        })?;
+        ensure!(
+            !db.database.can_log_in("admin", "admin-pw"),
+            "the old password works"
+        );
         db.issue("app").await.map(drop)
     });
 }
 
 #[test]
 fn the_admin_of_a_managed_database_serves_every_operation() {
-    run("database::providers::managed", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         // As on RDS, Cloud SQL and Azure, the admin gets its privileges from a group, and is not a
         // superuser. Azure's single servers append the server name to the user name.

@@ -2,43 +2,38 @@
 //! interrupted.
 
 use super::{interrupted::wait_for_slow_statement, *};
-use crate::run;
+use crate::{TestResult, run};
 
 const ROTATE_ROOT_PATH: &str = "db/rotate-root/pg";
 
 /// Repeats a call until it returns `status`.
-async fn wait_for_status(
-    http: &mut Http,
-    (method, path): (&str, &str),
-    status: u16,
-) -> Outcome<()> {
+async fn wait_for_status(http: &mut Http, (method, path): (&str, &str), status: u16) -> TestResult {
     let label = format!("{method} {path}: {status}");
     wait_until(&label, DB_TIMEOUT, async || {
         let response = http.request(method, path, "").await?;
         response.must_be(status).map(drop)
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 /// After an interrupted rotation, Tenure must try both the old and the new password.
 #[test]
 fn no_admin_password_is_lost() {
-    run(
-        "database::rotation::no_admin_password",
-        check_no_admin_password_is_lost::<Postgres>,
-    );
+    run(check_no_admin_password_is_lost::<Postgres>);
 }
 
 pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     http.request("POST", ROTATE_ROOT_PATH, "")
         .await?
         .must_be(204)?;
-    ensure(!database.can_log_in("admin", "admin-pw"), || {
-        "the old password still works".into()
-    })?;
+    ensure!(
+        !database.can_log_in("admin", "admin-pw"),
+        "the old password still works"
+    );
     http.request("GET", "db/creds/app", "")
         .await?
         .must_be(200)?;
@@ -56,9 +51,9 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
     let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
     let session = wait_for_slow_statement(&database).await?;
     database.set_stalled(&session, true)?;
-    let response = call.await.map_err(text)??;
+    let response = call.await??;
     database.set_stalled(&session, false)?;
-    ensure(response.status == 503, || format!("{response:?}"))?;
+    ensure!(response.status == 503, "{response:?}");
     wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
     scenario.log("the old password is used after the database stalled");
     wait_for_status(&mut http, ("POST", ROTATE_ROOT_PATH), 204).await?;
@@ -69,13 +64,16 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
     let call = tokio::spawn(async move { caller.request("POST", ROTATE_ROOT_PATH, "").await });
     wait_for_slow_statement(&database).await?;
     cluster.node_mut(active)?.kill();
-    let response = call.await.map_err(text)?;
-    ensure(response.is_err(), || format!("{response:?}"))?;
+    let response = call.await?;
+    ensure!(response.is_err(), "{response:?}");
     let next = cluster.wait_active_except(&[active]).await?;
     wait_until(
         "the database has finished the rotation",
         DB_TIMEOUT,
-        async || ensure(database.slow_sessions()?.is_empty(), || "not yet".into()),
+        async || {
+            ensure!(database.slow_sessions()?.is_empty(), "not yet");
+            Ok(())
+        },
     )
     .await?;
     let mut http = Http::connect(&cluster, next, root.expose()).await?;
@@ -90,15 +88,12 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
 /// sent to the database.
 #[test]
 fn static_role_password_rotates_periodically() {
-    run(
-        "database::rotation::static_role_password_rotates",
-        check_static_role_password_rotates_periodically::<Postgres>,
-    );
+    run(check_static_role_password_rotates_periodically::<Postgres>);
 }
 
 pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatabase>(
     scenario: &Scenario,
-) -> Outcome<()> {
+) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     let plain = database.prepare_rotations()?;
     let written = http
@@ -131,14 +126,16 @@ pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatab
         )
         .await?;
     written.must_be(204)?;
-    ensure(!database.can_log_in("report", "first"), || {
-        "the first password still works".into()
-    })?;
+    ensure!(
+        !database.can_log_in("report", "first"),
+        "the first password still works"
+    );
     let initial_password = http.request("GET", "db/static-creds/report", "").await?;
     let initial_password = initial_password.must_be(200)?.text("/data/password")?;
-    ensure(database.can_log_in("report", &initial_password), || {
-        "the returned password is rejected".into()
-    })?;
+    ensure!(
+        database.can_log_in("report", &initial_password),
+        "the returned password is rejected"
+    );
 
     // The active node dies during the next scheduled rotation.
     wait_for_slow_statement(&database).await?;
@@ -149,7 +146,7 @@ pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatab
         DB_TIMEOUT,
         async || match database.last_rotated_password()? {
             password if password != initial_password => Ok(password),
-            _ => Err("not yet".to_owned()),
+            _ => Err(failure!("not yet")),
         },
     )
     .await?;
@@ -158,29 +155,32 @@ pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatab
     let response = wait_until("the password is known", DB_TIMEOUT, async || {
         let response = http.request("GET", "db/static-creds/report", "").await?;
         let response = response.must_be(200)?.text("/data/password")?;
-        ensure(database.can_log_in("report", &response), || {
-            "the returned password is rejected".into()
-        })?;
-        Ok::<_, String>(response)
+        ensure!(
+            database.can_log_in("report", &response),
+            "the returned password is rejected"
+        );
+        TestResult::Ok(response)
     })
     .await?;
-    ensure(response == pending_password, || {
-        "a different password was set".into()
-    })?;
+    ensure!(response == pending_password, "a different password was set");
     wait_until("the password is rotated again", DB_TIMEOUT, async || {
         let response = http.request("GET", "db/static-creds/report", "").await?;
         let response = response.must_be(200)?.text("/data/password")?;
-        ensure(response != pending_password, || "not yet".into())
+        ensure!(response != pending_password, "not yet");
+        Ok(())
     })
     .await?;
     wait_for_status(&mut http, ("POST", "db/rotate-role/report"), 204).await?;
     let response = http.request("GET", "db/static-creds/report", "").await?;
     let response = response.must_be(200)?;
-    ensure(response.json()["data"]["rotation_period"] == 8, || {
-        format!("{response:?}")
-    })?;
+    ensure!(
+        response.json()["data"]["rotation_period"] == 8,
+        "{response:?}"
+    );
     let password = response.text("/data/password")?;
-    ensure(database.can_log_in("report", &password), || {
-        "the manually rotated password is rejected".into()
-    })
+    ensure!(
+        database.can_log_in("report", &password),
+        "the manually rotated password is rejected"
+    );
+    Ok(())
 }

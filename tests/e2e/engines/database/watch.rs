@@ -5,39 +5,41 @@ use tenure_client::proto::KvEvent;
 
 use super::fixture::Fixture;
 use crate::engines::kv_watch::{describe, expect_events, open, read_events, write};
-use crate::{ensure, run, text};
+use crate::run;
 
 #[test]
 fn rotations_of_a_static_role_are_pushed() {
-    run("database::watch", async |scenario| {
+    run(async |scenario| {
         let fixture = Fixture::start(scenario).await?;
         let (root, database) = (fixture.cluster.client()?, &fixture.database);
         database.sql("CREATE ROLE report LOGIN; GRANT report TO admin WITH ADMIN OPTION")?;
         let password = |events: Vec<KvEvent>| {
             let [event] = &events[..] else {
-                return Err(format!("{:?}", describe(&events)));
+                bail!("{:?}", describe(&events));
             };
-            let data: Value = serde_json::from_slice(event.data()).map_err(text)?;
+            let data: Value = serde_json::from_slice(event.data())?;
             let password = data["password"].as_str().unwrap_or_default().to_owned();
             let works = database.can_log_in("report", &password);
-            ensure(works, || "the delivered password does not work".into()).map(|()| password)
+            ensure!(works, "the delivered password does not work");
+            Ok(password)
         };
 
         let (mut all_roles, state) = open(&root, "db", "").await?;
-        ensure(state.is_empty(), || format!("{:?}", describe(&state)))?;
+        ensure!(state.is_empty(), "{:?}", describe(&state));
         let role = json!({"db_name": "pg", "username": "report", "rotation_period": "1h"});
         write(&root, "db/static-roles/report", role).await?;
         let first = password(read_events(&mut all_roles, 1).await?)?;
         let (mut watch, state) = open(&root, "", "db/static-creds/report").await?;
-        ensure(password(state)? == first, || "the state differs".into())?;
-        ensure(password(open(&root, "db", "").await?.1)? == first, || {
-            "the list differs".into()
-        })?;
+        ensure!(password(state)? == first, "the state differs");
+        ensure!(
+            password(open(&root, "db", "").await?.1)? == first,
+            "the list differs"
+        );
 
         write(&root, "db/rotate-role/report", json!({})).await?;
         let second = password(read_events(&mut watch, 1).await?)?;
-        ensure(second != first, || "the password is unchanged".into())?;
-        root.delete("db/static-roles/report").await.map_err(text)?;
+        ensure!(second != first, "the password is unchanged");
+        root.delete("db/static-roles/report").await?;
         expect_events(&mut watch, &["Remove report 0"]).await
     });
 }

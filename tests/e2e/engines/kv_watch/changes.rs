@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use tenure_client::Client;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use tenure_tests::{Process, Scenario};
 
 use super::{RawWatch, describe, expect_events, mount_kv, open, request, write};
 use crate::streams::commands::{command, json_lines};
-use crate::{ensure, run, single_node, text};
+use crate::{TestResult, run, single_node};
 
 #[test]
 fn a_watch_reports_the_state_and_then_the_changes() {
-    run("kv_watch::changes", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         mount_kv(&root, "kv", 2).await?;
@@ -34,7 +34,7 @@ fn a_watch_reports_the_state_and_then_the_changes() {
 /// A watch starts by sending the initial state: the secrets that already exist. Here there are so
 /// many that the server lists them in several pages and sends several messages. Secrets that are
 /// written or deleted in the meantime must be reported as changes after the initial state.
-async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome<()> {
+async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> TestResult {
     const SECRETS: usize = 300;
     mount_kv(root, "large", 1).await?;
     let value = json!({"value": "x".repeat(1000)});
@@ -42,36 +42,38 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome
         for n in (first..SECRETS).step_by(10) {
             write(root, &format!("large/{first}/{n}"), value.clone()).await?;
         }
-        Outcome::Ok(())
+        TestResult::Ok(())
     };
     try_join_all((0..10).map(write_some)).await?;
 
     let (mut stream, mut message) = RawWatch::start(cluster, 0, request("large", "", None)).await?;
-    ensure(!message.state_complete, || {
-        "expected the initial state to span several messages".into()
-    })?;
+    ensure!(
+        !message.state_complete,
+        "expected the initial state to span several messages"
+    );
     write(root, "large/new", json!({"n": 1})).await?;
-    root.delete("large/0/0").await.map_err(text)?;
+    root.delete("large/0/0").await?;
     let mut state = Vec::new();
     while !message.state_complete {
-        ensure(message.revision == 0, || {
-            "only the last message of the initial state may have a revision".into()
-        })?;
+        ensure!(
+            message.revision == 0,
+            "only the last message of the initial state may have a revision"
+        );
         state.append(&mut message.events);
-        message = stream.next().await?.map_err(text)?;
+        message = stream.next().await??;
     }
     state.append(&mut message.events);
     let names: BTreeSet<_> = state.iter().map(|event| event.path.clone()).collect();
     let expected: BTreeSet<_> = (0..SECRETS).map(|n| format!("{}/{n}", n % 10)).collect();
-    ensure(state.len() == SECRETS && names == expected, || {
-        format!("{names:?}")
-    })?;
+    ensure!(state.len() == SECRETS && names == expected, "{names:?}");
     for event in &state {
         // Values are read when their message is built, so the deleted secret may have none.
         let has_value = event.data.is_some() || event.path == "0/0";
-        ensure(has_value && event.revision == message.revision, || {
-            event.path.clone()
-        })?;
+        ensure!(
+            has_value && event.revision == message.revision,
+            "{}",
+            event.path
+        );
     }
     // The node closes the stream if its disk stalls during the writes. Read the changes with the
     // SDK's watch, which reconnects, instead of the raw stream.
@@ -79,7 +81,7 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> Outcome
     expect_events(&mut watch, &[r#"Write new 0 {"n":1}"#, "Remove 0/0 0"]).await
 }
 
-async fn deletion_by_time_is_reported(root: &Client) -> Outcome<()> {
+async fn deletion_by_time_is_reported(root: &Client) -> TestResult {
     write(
         root,
         "kv/metadata/timed",
@@ -89,23 +91,22 @@ async fn deletion_by_time_is_reported(root: &Client) -> Outcome<()> {
     let mut request = request("", "kv/data/timed", None);
     request.omit_data = true;
     let mut watch = root.kv_watch(request);
-    watch.next().await.map_err(text)?;
+    watch.next().await?;
     write(root, "kv/data/timed", json!({"data": {"n": 1}})).await?;
     expect_events(&mut watch, &["Write timed 1", "Delete timed 1"]).await?;
     let (_, state) = open(root, "kv", "timed").await?;
     let is_deleted = matches!(&state[..], [event] if event.deleted && event.data.is_none());
-    ensure(is_deleted, || format!("{:?}", describe(&state)))
+    ensure!(is_deleted, "{:?}", describe(&state));
+    Ok(())
 }
 
-async fn idle_watch_advances(root: &Client) -> Outcome<()> {
+async fn idle_watch_advances(root: &Client) -> TestResult {
     let (mut watch, _) = open(root, "kv", "idle").await?;
     let opened_at = watch.revision();
     write(root, "kv/data/other", json!({"data": {"n": 1}})).await?;
     while watch.revision() == opened_at {
-        let message = watch.next().await.map_err(text)?;
-        ensure(message.events.is_empty(), || {
-            "another secret was reported".into()
-        })?;
+        let message = watch.next().await?;
+        ensure!(message.events.is_empty(), "another secret was reported");
     }
     write(root, "kv/data/idle", json!({"data": {"n": 2}})).await?;
     let next = watch.revision().map(|revision| revision + 1);
@@ -117,12 +118,12 @@ async fn cli_prints_events(
     scenario: &Scenario,
     cluster: &ServerCluster,
     root: &Client,
-) -> Outcome<()> {
+) -> TestResult {
     write(root, "kv/data/cli/a", json!({"data": {"n": 1}})).await?;
     let spawn = |name: &str, arguments: &[&str]| {
         let arguments = [&["kv", "watch", "-format=json"], arguments].concat();
         let command = command(scenario, cluster, &cluster.root(), &arguments)?;
-        Process::spawn(command, &scenario.logs(), name).map_err(text)
+        TestResult::Ok(Process::spawn(command, &scenario.logs(), name)?)
     };
     let with_values = spawn("values", &["-values", "-mount=kv", "cli/a"])?;
     let without_values = spawn("names", &["kv/cli/"])?;
@@ -131,9 +132,8 @@ async fn cli_prints_events(
             let lines = json_lines(process)?.into_iter();
             let lines = lines.map(|line| json!([line["event"], line["path"], line["data"]]));
             let lines: Vec<_> = lines.map(|line| line.to_string()).collect();
-            ensure(lines == expected, || {
-                format!("{lines:?} {}", process.log_tail(5))
-            })
+            ensure!(lines == expected, "{lines:?} {}", process.log_tail(5));
+            Ok(())
         })
         .await
     };
@@ -152,5 +152,6 @@ async fn cli_prints_events(
     expect(&without_values, &names[..2]).await?;
     write(root, "kv/data/cli/a", json!({"data": {"n": 2}})).await?;
     expect(&with_values, &values).await?;
-    expect(&without_values, &names).await
+    expect(&without_values, &names).await?;
+    Ok(())
 }

@@ -8,17 +8,17 @@ use prost::Message;
 use serde_json::json;
 use tenure_client::proto::{CreateTokenRequest, TokenType, WatchRequest};
 use tenure_client::{Client, KvWatch};
-use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tenure_tests::server_cluster::ServerCluster;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 use super::{RawWatch, expect_failure, mount_kv, open, request, watcher_request, write};
 use crate::operations::backup::{restore, save};
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, run, seconds, single_node, text};
+use crate::{TestResult, create_token, run, seconds, single_node};
 
 #[test]
 fn a_watch_closes_when_it_cannot_continue() {
-    run("kv_watch::closing", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         mount_kv(&root, "kv", 2).await?;
@@ -30,7 +30,7 @@ fn a_watch_closes_when_it_cannot_continue() {
         let snapshot = save(&root).await?;
         write(&root, "kv/data/app/a", json!({"data": {"n": 1}})).await?;
         let (mut watch, _) = open(&root, "kv", "app/a").await?;
-        restore(&root, &snapshot, false).await.map_err(text)?;
+        restore(&root, &snapshot, false).await?;
         expect_failure(&mut watch, "COMPACTED").await?;
         expect_failure(&mut resume(&root, "kv", &watch), "COMPACTED").await?;
         let mut future = root.kv_watch(request("kv", "", Some(u64::MAX)));
@@ -39,7 +39,7 @@ fn a_watch_closes_when_it_cannot_continue() {
         expiry_is_noticed_without_cleanup(&root).await?;
 
         let (stream, _) = RawWatch::start(&cluster, 0, request("kv", "", None)).await?;
-        root.seal().await.map_err(text)?;
+        root.seal().await?;
         stream.read_to_end().await.map(drop)
     });
 }
@@ -50,12 +50,12 @@ fn resume(client: &Client, mount: &str, watch: &KvWatch) -> KvWatch {
 }
 
 /// Creates a child token, and returns a client that uses it.
-async fn client_of(parent: &Client, request: CreateTokenRequest) -> Outcome<Client> {
+async fn client_of(parent: &Client, request: CreateTokenRequest) -> TestResult<Client> {
     let (token, _) = create_token(parent, request).await?;
-    parent.with_token(token).map_err(text)
+    Ok(parent.with_token(token)?)
 }
 
-async fn lease_streams_are_counted_separately(root: &Client) -> Outcome<()> {
+async fn lease_streams_are_counted_separately(root: &Client) -> TestResult {
     const STREAMS_PER_TOKEN: usize = 64;
     let client = client_of(root, watcher_request(root).await?).await?;
     let mut watches = Vec::new();
@@ -63,15 +63,16 @@ async fn lease_streams_are_counted_separately(root: &Client) -> Outcome<()> {
         watches.push(open(&client, "kv", "app/a").await?);
     }
     let mut leases = client.watch(WatchRequest::default());
-    leases.next().await.map(drop).map_err(text)
+    leases.next().await?;
+    Ok(())
 }
 
-async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
+async fn tokens_are_enforced(root: &Client) -> TestResult {
     let watcher = watcher_request(root).await?;
     let parent = client_of(root, watcher.clone()).await?;
     let child = client_of(&parent, watcher.clone()).await?;
     let (mut watch, _) = open(&child, "kv", "app/").await?;
-    parent.revoke_self().await.map_err(text)?;
+    parent.revoke_self().await?;
     expect_failure(&mut watch, "INVALID_TOKEN").await?;
 
     // A batch token is not stored, so no write tells the watch that the token has expired.
@@ -98,20 +99,18 @@ async fn tokens_are_enforced(root: &Client) -> Outcome<()> {
     )
     .await?;
     let unspent = limited.lookup_self().await;
-    ensure(unspent.is_ok(), || {
-        "the denied watch consumed a token use".into()
-    })
+    ensure!(unspent.is_ok(), "the denied watch consumed a token use");
+    Ok(())
 }
 
 /// Checks that a watch closes when its token's parent expires, even though nothing deletes the
 /// parent's record. Must run after a snapshot restore, which pauses the cleanup of expired tokens.
-async fn expiry_is_noticed_without_cleanup(root: &Client) -> Outcome<()> {
+async fn expiry_is_noticed_without_cleanup(root: &Client) -> TestResult {
     let watcher = watcher_request(root).await?;
     let parent = client_of(root, watcher.clone()).await?;
     let child = client_of(&parent, watcher).await?;
     let (mut watch, _) = open(&child, "kv", "app/").await?;
-    let shortened = parent.renew_self(Some(Duration::from_secs(1))).await;
-    shortened.map_err(text)?;
+    parent.renew_self(Some(Duration::from_secs(1))).await?;
     // Time out before the server's periodic authorization check, which would close the watch after
     // 30 seconds anyway.
     let closed = expect_failure(&mut watch, "INVALID_TOKEN");
@@ -121,7 +120,7 @@ async fn expiry_is_noticed_without_cleanup(root: &Client) -> Outcome<()> {
 
 /// Checks that a watch with response wrapping is rejected. Uses a raw gRPC call, because the SDK
 /// never requests wrapping for a stream.
-async fn wrapping_is_rejected(cluster: &ServerCluster) -> Outcome<()> {
+async fn wrapping_is_rejected(cluster: &ServerCluster) -> TestResult {
     let mut metadata = MetadataMap::new();
     metadata.insert("x-vault-wrap-ttl", MetadataValue::from_static("60"));
     let (channel, token) = (raw_grpc::channel(cluster, 0)?, cluster.root());
@@ -131,20 +130,19 @@ async fn wrapping_is_rejected(cluster: &ServerCluster) -> Outcome<()> {
     );
     let opened = raw_grpc::call_with(&channel, path, message, Some(token.expose()), metadata).await;
     let status = opened.err().ok_or("a watch ignored the wrapping TTL")?;
-    ensure(raw_grpc::details(&status)?.0 == "NOT_OFFERED", || {
-        text(&status)
-    })
+    ensure!(raw_grpc::details(&status)?.0 == "NOT_OFFERED", "{status}");
+    Ok(())
 }
 
-async fn mount_changes_leave_no_gap(root: &Client) -> Outcome<()> {
+async fn mount_changes_leave_no_gap(root: &Client) -> TestResult {
     mount_kv(root, "here", 1).await?;
     let (mut watch, _) = open(root, "here", "").await?;
-    root.remount("here", "there").await.map_err(text)?;
+    root.remount("here", "there").await?;
     expect_failure(&mut watch, "MOUNT_NOT_FOUND").await?;
     expect_failure(&mut resume(root, "there", &watch), "COMPACTED").await?;
 
     let (mut watch, _) = open(root, "there", "").await?;
-    root.unmount("there").await.map_err(text)?;
+    root.unmount("there").await?;
     expect_failure(&mut watch, "MOUNT_NOT_FOUND").await?;
     mount_kv(root, "there", 1).await?;
     expect_failure(&mut resume(root, "there", &watch), "COMPACTED").await

@@ -8,12 +8,12 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 use tenure_client::proto::KvEvent;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, wait_until};
+use tenure_tests::server_cluster::wait_until;
 
 use super::{
     RawWatch, describe, expect_failure, mount_kv, open, read_events, request, watcher_token, write,
 };
-use crate::{ensure, other_nodes_of, run, text, three_nodes};
+use crate::{TestResult, other_nodes_of, run, three_nodes};
 
 const WRITERS: usize = 8;
 /// The number of versions that a writer adds to a secret before it starts the next one.
@@ -22,12 +22,10 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn each_write_is_seen_once_across_a_failover() {
-    run("kv_watch::failover", async |scenario| {
-        follow_writes(scenario, 400).await
-    });
+    run(async |scenario| follow_writes(scenario, 400).await);
 }
 
-pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome<()> {
+pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> TestResult {
     let mut cluster = three_nodes(scenario).await?;
     let root = cluster.client()?.with_deadline(TIMEOUT);
     mount_kv(&root, "kv", 2).await?;
@@ -39,7 +37,7 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome
     let mut watches = Vec::new();
     for nodes in [[active, first, second], [first, second, active]] {
         let client = cluster.client_for_nodes(&nodes)?.with_deadline(TIMEOUT);
-        let client = client.with_token(token.clone()).map_err(text)?;
+        let client = client.with_token(token.clone())?;
         watches.push(open(&client, "kv", "app/").await?.0);
     }
 
@@ -50,19 +48,20 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome
             write(&root, &path, json!({"data": {"n": n}})).await?;
             acknowledged.fetch_add(1, Ordering::Relaxed);
         }
-        Outcome::Ok(())
+        TestResult::Ok(())
     };
     let kill = async {
         wait_until("a quarter is written", TIMEOUT, async || {
             let count = acknowledged.load(Ordering::Relaxed);
-            ensure(count >= writes / 4, || count.to_string())
+            ensure!(count >= writes / 4, "{count}");
+            Ok(())
         })
         .await?;
         cluster.node_mut(active)?.kill();
         scenario.log(format!(
             "killed the active node after {acknowledged:?} writes"
         ));
-        Outcome::Ok(())
+        TestResult::Ok(())
     };
     let reading = try_join_all(watches.iter_mut().map(|watch| read_events(watch, writes)));
     let writing = try_join_all((0..WRITERS).map(write_all));
@@ -70,9 +69,9 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome
     for events in &seen {
         check_order(events, writes)?;
     }
-    ensure(seen[0] == seen[1], || "the watchers disagree".to_owned())?;
+    ensure!(seen[0] == seen[1], "the watchers disagree");
 
-    root.delete_policy("watcher").await.map_err(text)?;
+    root.delete_policy("watcher").await?;
     write(&root, "kv/data/app/late", json!({"data": {"n": 0}})).await?;
     for watch in &mut watches {
         expect_failure(watch, "PERMISSION_DENIED").await?;
@@ -85,12 +84,10 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> Outcome
 }
 
 /// Checks that the events are exactly the writes, in the order in which each writer made them.
-fn check_order(events: &[KvEvent], writes: usize) -> Outcome<()> {
-    ensure(events.len() == writes, || {
-        format!("{} events", events.len())
-    })?;
+fn check_order(events: &[KvEvent], writes: usize) -> TestResult {
+    ensure!(events.len() == writes, "{} events", events.len());
     let is_ordered = events.is_sorted_by(|one, next| one.revision < next.revision);
-    ensure(is_ordered, || "the revisions do not increase".to_owned())?;
+    ensure!(is_ordered, "the revisions do not increase");
     let lines = describe(events);
     for writer in 0..WRITERS {
         let start = format!("Write app/{writer}/");
@@ -101,9 +98,7 @@ fn check_order(events: &[KvEvent], writes: usize) -> Outcome<()> {
                 seen.next(),
                 format!(r#"{start}{secret} {version} {{"n":{n}}}"#),
             );
-            ensure(next == Some(&expected), || {
-                format!("{next:?}, not {expected}")
-            })?;
+            ensure!(next == Some(&expected), "{next:?}, not {expected}");
         }
     }
     Ok(())

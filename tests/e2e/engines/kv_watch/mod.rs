@@ -15,12 +15,12 @@ use tenure_client::proto::{
     WriteRequest,
 };
 use tenure_client::{Client, KvWatch, Secret};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use tokio::time::timeout;
 use tonic::{Request, Status, Streaming};
 
 use crate::support::raw_grpc;
-use crate::{create_token, ensure, seconds, text};
+use crate::{TestResult, create_token, seconds};
 
 /// Allows watching everything below `kv/app`.
 pub const WATCHER_POLICY: &str = r#"
@@ -29,31 +29,32 @@ path "kv/data/app/*" { capabilities = ["read"] }
 path "auth/token/create" { capabilities = ["update"] }
 "#;
 
-pub async fn mount_kv(client: &Client, path: &str, version: u32) -> Outcome<()> {
+pub async fn mount_kv(client: &Client, path: &str, version: u32) -> TestResult {
     let request = MountRequest {
         path: path.to_owned(),
         r#type: "kv".to_owned(),
         options: [("version".to_owned(), version.to_string())].into(),
         ..MountRequest::default()
     };
-    client.mount(request).await.map(drop).map_err(text)
+    client.mount(request).await?;
+    Ok(())
 }
 
 /// Writes with a request ID, so that the write is applied once even across a failover.
-pub async fn write(client: &Client, path: &str, data: Value) -> Outcome<()> {
+pub async fn write(client: &Client, path: &str, data: Value) -> TestResult {
     static WRITES: AtomicUsize = AtomicUsize::new(0);
     let request = WriteRequest {
         path: path.to_owned(),
         data: data.to_string().into_bytes(),
         request_id: format!("{:032}", WRITES.fetch_add(1, Ordering::Relaxed)),
     };
-    client.write(request).await.map(drop).map_err(text)
+    client.write(request).await?;
+    Ok(())
 }
 
 /// Writes the policy `watcher`, and returns the request for a token that has it.
-async fn watcher_request(root: &Client) -> Outcome<CreateTokenRequest> {
-    let written = root.write_policy("watcher", WATCHER_POLICY).await;
-    written.map_err(text)?;
+async fn watcher_request(root: &Client) -> TestResult<CreateTokenRequest> {
+    root.write_policy("watcher", WATCHER_POLICY).await?;
     Ok(CreateTokenRequest {
         policies: vec!["watcher".to_owned()],
         ttl: seconds(3600),
@@ -61,7 +62,7 @@ async fn watcher_request(root: &Client) -> Outcome<CreateTokenRequest> {
     })
 }
 
-async fn watcher_token(root: &Client) -> Outcome<Secret> {
+async fn watcher_token(root: &Client) -> TestResult<Secret> {
     Ok(create_token(root, watcher_request(root).await?).await?.0)
 }
 
@@ -77,19 +78,19 @@ pub fn request(mount: &str, path: &str, start_revision: Option<u64>) -> KvServic
 }
 
 /// Starts a watch, and returns it with its initial state: the events for the existing secrets.
-pub async fn open(client: &Client, mount: &str, path: &str) -> Outcome<(KvWatch, Vec<KvEvent>)> {
+pub async fn open(client: &Client, mount: &str, path: &str) -> TestResult<(KvWatch, Vec<KvEvent>)> {
     let mut watch = client.kv_watch(request(mount, path, None));
-    let state = watch.next().await.map_err(text)?;
+    let state = watch.next().await?;
     Ok((watch, state.events))
 }
 
 /// Reads until at least `count` events have arrived.
-pub async fn read_events(watch: &mut KvWatch, count: usize) -> Outcome<Vec<KvEvent>> {
+pub async fn read_events(watch: &mut KvWatch, count: usize) -> TestResult<Vec<KvEvent>> {
     let mut seen = Vec::new();
     while seen.len() < count {
         let next = timeout(2 * WAIT_TIMEOUT, next_events(watch)).await;
         let next = next.map_err(|_| format!("only {} of {count} events arrived", seen.len()))?;
-        seen.extend(next.map_err(text)?);
+        seen.extend(next?);
     }
     Ok(seen)
 }
@@ -104,18 +105,19 @@ async fn next_events(watch: &mut KvWatch) -> Result<Vec<KvEvent>, tenure_client:
 }
 
 /// Checks that the next events have these [descriptions](describe).
-pub async fn expect_events(watch: &mut KvWatch, expected: &[&str]) -> Outcome<()> {
+pub async fn expect_events(watch: &mut KvWatch, expected: &[&str]) -> TestResult {
     let seen = describe(&read_events(watch, expected.len()).await?);
-    ensure(seen == expected, || format!("{seen:?}, not {expected:?}"))
+    ensure!(seen == expected, "{seen:?}, not {expected:?}");
+    Ok(())
 }
 
 /// Checks that the watch fails with this reason, before it delivers another event.
-pub async fn expect_failure(watch: &mut KvWatch, reason: &str) -> Outcome<()> {
+pub async fn expect_failure(watch: &mut KvWatch, reason: &str) -> TestResult {
     match timeout(WAIT_TIMEOUT, next_events(watch)).await {
         Ok(Err(error)) if error.reason() == Some(reason) => Ok(()),
-        Ok(Err(error)) => Err(format!("expected {reason}: {error}")),
-        Ok(Ok(events)) => Err(format!("expected {reason}: {:?}", describe(&events))),
-        Err(_) => Err(format!("expected {reason}, but the watch is still open")),
+        Ok(Err(error)) => Err(failure!("expected {reason}: {error}")),
+        Ok(Ok(events)) => Err(failure!("expected {reason}: {:?}", describe(&events))),
+        Err(_) => Err(failure!("expected {reason}, but the watch is still open")),
     }
 }
 
@@ -138,14 +140,12 @@ impl RawWatch {
         cluster: &ServerCluster,
         node: usize,
         request: KvServiceWatchRequest,
-    ) -> Outcome<Self> {
+    ) -> TestResult<Self> {
         let mut request = Request::new(request);
-        let token = cluster.root().expose().parse().map_err(text)?;
+        let token = cluster.root().expose().parse()?;
         request.metadata_mut().insert("x-vault-token", token);
         let mut service = KvServiceClient::new(raw_grpc::channel(cluster, node)?);
-        Ok(Self(
-            service.watch(request).await.map_err(text)?.into_inner(),
-        ))
+        Ok(Self(service.watch(request).await?.into_inner()))
     }
 
     /// Opens a watch and reads its first message, retrying while the node cannot serve.
@@ -153,29 +153,29 @@ impl RawWatch {
         cluster: &ServerCluster,
         node: usize,
         request: KvServiceWatchRequest,
-    ) -> Outcome<(Self, KvServiceWatchResponse)> {
-        wait_until("the watch starts", WAIT_TIMEOUT, async || {
+    ) -> TestResult<(Self, KvServiceWatchResponse)> {
+        Ok(wait_until("the watch starts", WAIT_TIMEOUT, async || {
             let mut stream = Self::open(cluster, node, request.clone()).await?;
-            let first = stream.next().await?.map_err(text)?;
-            Outcome::Ok((stream, first))
+            let first = stream.next().await??;
+            TestResult::Ok((stream, first))
         })
-        .await
+        .await?)
     }
 
-    pub async fn next(&mut self) -> Outcome<Result<KvServiceWatchResponse, Status>> {
+    pub async fn next(&mut self) -> TestResult<Result<KvServiceWatchResponse, Status>> {
         let next = timeout(WAIT_TIMEOUT, self.0.message()).await;
         let next = next.map_err(|_| "the stream is silent")?.transpose();
         Ok(next.ok_or("the stream ended without an error")?)
     }
 
     /// Returns the status that closes the stream, and the messages before it.
-    pub async fn read_to_end(mut self) -> Outcome<(Vec<KvServiceWatchResponse>, Status)> {
+    pub async fn read_to_end(mut self) -> TestResult<(Vec<KvServiceWatchResponse>, Status)> {
         let mut messages = Vec::new();
         let reading = async {
             loop {
                 match self.next().await? {
                     Ok(message) => messages.push(message),
-                    Err(status) => return Outcome::Ok(status),
+                    Err(status) => return TestResult::Ok(status),
                 }
             }
         };

@@ -1,4 +1,4 @@
-//! KV watch tests with much data: a failover during 10,000 writes, which only `make test-slow` runs,
+//! KV watch tests with much data: a failover during 10,000 writes, which only `make suite S=slow` runs,
 //! and a client that stops reading.
 
 use std::time::Duration;
@@ -7,19 +7,17 @@ use serde_json::json;
 
 use super::{RawWatch, failover::follow_writes, mount_kv, read_events, request, write};
 use crate::support::raw_grpc;
-use crate::{ensure, run, single_node, text};
+use crate::{run, single_node};
 
 #[test]
 fn each_of_ten_thousand_writes_is_seen_once_across_a_failover() {
-    run("kv_watch::slow::ten_thousand_writes", async |scenario| {
-        follow_writes(scenario, 10_000).await
-    });
+    run(async |scenario| follow_writes(scenario, 10_000).await);
 }
 
 #[test]
 fn a_client_that_stops_reading_is_disconnected_and_can_resume() {
     const WRITES: usize = 100;
-    run("kv_watch::slow::stops_reading", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         mount_kv(&root, "kv", 1).await?;
@@ -32,9 +30,7 @@ fn a_client_that_stops_reading_is_disconnected_and_can_resume() {
         // Sleep until the node stops waiting for buffer space and closes the stream.
         tokio::time::sleep(Duration::from_secs(13)).await;
         let (messages, status) = unread.read_to_end().await?;
-        ensure(raw_grpc::details(&status)?.0 == "SLOW_CONSUMER", || {
-            text(&status)
-        })?;
+        ensure!(raw_grpc::details(&status)?.0 == "SLOW_CONSUMER", "{status}");
 
         let revision = messages.last().ok_or("nothing was delivered")?.revision;
         let mut events: Vec<_> = messages.into_iter().flat_map(|one| one.events).collect();
@@ -42,6 +38,7 @@ fn a_client_that_stops_reading_is_disconnected_and_can_resume() {
         events.extend(read_events(&mut resumed, WRITES - events.len()).await?);
         let paths: Vec<_> = events.into_iter().map(|event| event.path).collect();
         let expected: Vec<_> = (0..WRITES).map(|n| n.to_string()).collect();
-        ensure(paths == expected, || format!("{paths:?}"))
+        ensure!(paths == expected, "{paths:?}");
+        Ok(())
     });
 }

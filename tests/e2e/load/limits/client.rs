@@ -10,7 +10,6 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use serde_json::Value;
 use tenure_proto::Rpc;
-use tenure_tests::server_cluster::Outcome;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tonic::body::Body;
@@ -18,7 +17,7 @@ use tonic::codegen::Service;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::{ensure, text};
+use crate::TestResult;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
@@ -133,15 +132,16 @@ impl Reply {
     }
 
     /// Waits for the next frame of a gRPC response, and fails unless it holds data.
-    pub async fn next_message(&mut self) -> Outcome<()> {
+    pub async fn next_message(&mut self) -> TestResult {
         let frame = self.body.as_mut().ok_or("no body")?.frame().await;
-        let frame = frame.ok_or("the stream ended")?.map_err(text)?;
-        ensure(frame.is_data(), || format!("the stream ended: {frame:?}"))
+        let frame = frame.ok_or("the stream ended")??;
+        ensure!(frame.is_data(), "the stream ended: {frame:?}");
+        Ok(())
     }
 
     /// Reads a gRPC response to its end and returns the final status.
-    pub async fn final_code(self) -> Outcome<Code> {
-        let body = self.body.ok_or("no body")?.collect().await.map_err(text)?;
+    pub async fn final_code(self) -> TestResult<Code> {
+        let body = self.body.ok_or("no body")?.collect().await?;
         let status = body.trailers().and_then(Status::from_header_map);
         Ok(status.ok_or("no status in the trailers")?.code())
     }
@@ -177,41 +177,51 @@ impl Client {
         }
     }
 
-    pub async fn send(&self, call: &Call) -> Outcome<Reply> {
+    pub async fn send(&self, call: &Call) -> TestResult<Reply> {
         let reply = match self.protocol {
             Protocol::Http1 => self.send_http1(call).await,
             _ => self.send_http2(call).await,
         };
-        reply.map_err(|error| format!("{:?}: {error}", self.protocol))
+        reply.map_err(|error| failure!("{:?}: {error}", self.protocol))
     }
 
     /// Sends a request that must succeed.
-    pub async fn expect_ok(&self, call: &Call) -> Outcome<Reply> {
+    pub async fn expect_ok(&self, call: &Call) -> TestResult<Reply> {
         let reply = self.send(call).await?;
-        ensure(reply.is_ok(), || {
-            format!("{:?} failed: {:?}", self.protocol, reply.status)
-        })?;
+        ensure!(
+            reply.is_ok(),
+            "{:?} failed: {:?}",
+            self.protocol,
+            reply.status
+        );
         Ok(reply)
     }
 
     /// Sends a request that must be rejected because a shared limit is reached.
-    pub async fn expect_overloaded(&self, call: &Call) -> Outcome<()> {
+    pub async fn expect_overloaded(&self, call: &Call) -> TestResult {
         let reply = self.send(call).await?;
-        ensure(reply.is_overloaded(), || {
-            format!("{:?} was not limited: {:?}", self.protocol, reply.status)
-        })
+        ensure!(
+            reply.is_overloaded(),
+            "{:?} was not limited: {:?}",
+            self.protocol,
+            reply.status
+        );
+        Ok(())
     }
 
     /// Sends a request that must fail with this gRPC code or HTTP status.
-    pub async fn expect_error(&self, call: &Call, code: Code, http: u16) -> Outcome<()> {
+    pub async fn expect_error(&self, call: &Call, code: Code, http: u16) -> TestResult {
         let status = self.send(call).await?.status;
         let expected = [ReplyStatus::Grpc(code), ReplyStatus::Http(http)];
-        ensure(expected.contains(&status), || {
-            format!("{:?}: {status:?}, expected {expected:?}", self.protocol)
-        })
+        ensure!(
+            expected.contains(&status),
+            "{:?}: {status:?}, expected {expected:?}",
+            self.protocol
+        );
+        Ok(())
     }
 
-    async fn send_http1(&self, call: &Call) -> Outcome<Reply> {
+    async fn send_http1(&self, call: &Call) -> TestResult<Reply> {
         let mut connection = connect(self.source, self.server).await?;
         let head = format!(
             "{} /v1/{} HTTP/1.1\r\nhost: a\r\nx-vault-token: {}\r\ncontent-length: {}\r\n\r\n",
@@ -220,12 +230,12 @@ impl Client {
             self.token,
             call.json.len()
         );
-        connection.write_all(head.as_bytes()).await.map_err(text)?;
+        connection.write_all(head.as_bytes()).await?;
         // The server may reject the request before it has read the body.
         let _ = connection.write_all(&call.bytes_to_send(&call.json)).await;
         let mut line = [0; "HTTP/1.1 200".len()];
-        connection.read_exact(&mut line).await.map_err(text)?;
-        let status = String::from_utf8_lossy(&line[9..]).parse().map_err(text)?;
+        connection.read_exact(&mut line).await?;
+        let status = String::from_utf8_lossy(&line[9..]).parse()?;
         Ok(Reply {
             status: ReplyStatus::Http(status),
             body: None,
@@ -233,7 +243,7 @@ impl Client {
         })
     }
 
-    async fn send_http2(&self, call: &Call) -> Outcome<Reply> {
+    async fn send_http2(&self, call: &Call) -> TestResult<Reply> {
         let grpc =
             || http::Request::post(call.grpc_path).header("content-type", "application/grpc");
         let (request, body) = match self.protocol {
@@ -258,10 +268,8 @@ impl Client {
         };
         let request = request.header("x-vault-token", &self.token).body(body);
         let mut channel = self.channel.clone();
-        std::future::poll_fn(|cx| channel.poll_ready(cx))
-            .await
-            .map_err(text)?;
-        let response = channel.call(request.map_err(text)?).await.map_err(text)?;
+        std::future::poll_fn(|cx| channel.poll_ready(cx)).await?;
+        let response = channel.call(request?).await?;
         let status = match self.protocol {
             Protocol::Http2 => ReplyStatus::Http(response.status().as_u16()),
             _ => {
@@ -279,12 +287,10 @@ impl Client {
 
 /// Connects with Ethernet's TCP segment size. With the larger segment size of loopback, the kernel
 /// would buffer whole responses.
-pub async fn connect(source: IpAddr, server: SocketAddr) -> Outcome<TcpStream> {
-    let socket = TcpSocket::new_v4().map_err(text)?;
-    socket2::SockRef::from(&socket)
-        .set_tcp_mss(1400)
-        .map_err(text)?;
-    socket.set_nodelay(true).map_err(text)?;
-    socket.bind((source, 0).into()).map_err(text)?;
-    socket.connect(server).await.map_err(text)
+pub async fn connect(source: IpAddr, server: SocketAddr) -> TestResult<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    socket2::SockRef::from(&socket).set_tcp_mss(1400)?;
+    socket.set_nodelay(true)?;
+    socket.bind((source, 0).into())?;
+    Ok(socket.connect(server).await?)
 }

@@ -3,11 +3,11 @@
 use serde_json::json;
 use tenure_client::proto::{KeepAliveRequest, LookupSelfRequest, ReadRequest, WriteRequest};
 use tenure_proto::Rpc;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
 
 use super::client::{Call, Protocol};
 use super::{INFLIGHT, Node, WINDOW, lookup_self, spawn_requests};
-use crate::ensure;
+use crate::TestResult;
 use crate::streams::grant_lease;
 
 /// Returns `request` with an unknown field appended, which the server skips.
@@ -17,7 +17,7 @@ pub fn padded<R: Rpc>(request: &R, padding: Vec<u8>) -> Call {
     Call::raw(R::METHOD, &message)
 }
 
-pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn request_bytes(node: &mut Node, limit: usize) -> TestResult {
     const SHED: &str = r#"tenure_requests_shed_total{reason="bytes"}"#;
     const SIZE: usize = 3 << 20;
     node.unseal().await?;
@@ -39,12 +39,14 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
             if pending.len() <= limit / SIZE {
                 pending.push(spawn_requests(std::slice::from_ref(&client), &stalled, 1));
             }
-            ensure(node.metric(SHED).await? > before, || "none yet".into())
+            ensure!(node.metric(SHED).await? > before, "none yet");
+            Ok(())
         })
         .await?;
-        ensure(pending.len() > limit / SIZE, || {
-            format!("{protocol:?}: rejected below the limit")
-        })?;
+        ensure!(
+            pending.len() > limit / SIZE,
+            "{protocol:?}: rejected below the limit"
+        );
         let probe = node.client_at(Protocol::GrpcGzip, source, WINDOW);
         wait_until(
             "a compressed request counts with its real size",
@@ -68,7 +70,7 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
 }
 
 /// Opens streams whose first messages add up to twice the limit.
-async fn check_idle_streams_release_memory(node: &mut Node, limit: usize) -> Outcome<()> {
+async fn check_idle_streams_release_memory(node: &mut Node, limit: usize) -> TestResult {
     const SIZE: usize = 2 << 20;
     let owner = node
         .cluster
@@ -92,12 +94,11 @@ async fn check_idle_streams_release_memory(node: &mut Node, limit: usize) -> Out
         }
     }
     let growth = node.peak_memory()?.saturating_sub(before);
-    ensure(growth < limit, || {
-        format!("idle streams hold {growth} bytes")
-    })
+    ensure!(growth < limit, "idle streams hold {growth} bytes");
+    Ok(())
 }
 
-pub async fn response_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn response_bytes(node: &mut Node, limit: usize) -> TestResult {
     const SIZE: usize = 1_000_000;
     const PATH: &str = "cubbyhole/large";
     node.unseal().await?;

@@ -15,13 +15,13 @@ use std::path::PathBuf;
 use tenure_client::proto::{CreateTokenRequest, LookupSelfRequest};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
+    ServerCluster, ServerOptions, WAIT_TIMEOUT, raise_file_limit, wait_until,
 };
 use tokio::task::JoinSet;
 
 use self::client::{Call, Client, Protocol, Reply};
 use crate::cluster::readiness::metric_value;
-use crate::{create_token, ensure, run, text, token_request};
+use crate::{TestResult, create_token, run, token_request};
 
 const LIMITS_DOC: &str = include_str!("../../../../docs/operations/limits.md");
 /// The node aborts if it allocates more than this.
@@ -38,12 +38,13 @@ macro_rules! rows {
         $(
             #[test]
             fn $test() {
-                run(concat!("limits::", stringify!($test)), async |scenario| {
+                run(async |scenario| {
                     let mut node = Node::spawn(scenario).await?;
                     $module::$test(&mut node, documented_limit($row)).await?;
                     let peak = node.peak_memory()?;
                     scenario.log(format!("peak memory: {} MiB", peak >> 20));
-                    ensure(peak < PEAK_MEMORY_MAX, || format!("peak memory: {peak} bytes"))
+                    ensure!(peak < PEAK_MEMORY_MAX, "peak memory: {peak} bytes");
+Ok(())
                 });
             }
         )*
@@ -106,7 +107,7 @@ struct Node {
 }
 
 impl Node {
-    async fn spawn(scenario: &Scenario) -> Outcome<Self> {
+    async fn spawn(scenario: &Scenario) -> TestResult<Self> {
         raise_file_limit()?;
         let script = format!("ulimit -d {MEMORY_CAP_KIB} && exec \"$@\"");
         let options = ServerOptions {
@@ -123,18 +124,18 @@ impl Node {
     }
 
     /// Initializes and unseals the node.
-    async fn unseal(&mut self) -> Outcome<()> {
+    async fn unseal(&mut self) -> TestResult {
         self.cluster.init(1, 1).await?;
         self.cluster.unseal(0).await?;
         self.cluster.wait_active().await?;
         let policy = r#"path "*" { capabilities = ["create", "read", "update", "list"] }"#;
         let root = self.cluster.client()?;
-        root.write_policy("user", policy).await.map_err(text)?;
+        root.write_policy("user", policy).await?;
         self.token = self.new_token().await?;
         Ok(())
     }
 
-    async fn new_token(&self) -> Outcome<String> {
+    async fn new_token(&self) -> TestResult<String> {
         let request = CreateTokenRequest {
             policies: vec!["user".to_owned()],
             ..token_request("user")
@@ -167,33 +168,35 @@ impl Node {
     }
 
     /// Checks that a client with another address and token is served.
-    async fn check_serves_other_clients(&mut self, protocol: Protocol, call: &Call) -> Outcome<()> {
+    async fn check_serves_other_clients(&mut self, protocol: Protocol, call: &Call) -> TestResult {
         let mut other = self.new_client(protocol);
         other.token = self.new_token().await?;
         other.expect_ok(call).await.map(drop)
     }
 
-    async fn metric(&self, name: &str) -> Outcome<usize> {
+    async fn metric(&self, name: &str) -> TestResult<usize> {
         Ok(metric_value(self.cluster.node(0)?, name).await? as usize)
     }
 
-    async fn wait_for_metric(&self, name: &str, expected: usize) -> Outcome<()> {
+    async fn wait_for_metric(&self, name: &str, expected: usize) -> TestResult {
         wait_until(&format!("{name} is {expected}"), WAIT_TIMEOUT, async || {
             let value = self.metric(name).await?;
-            ensure(value == expected, || value.to_string())
+            ensure!(value == expected, "{value}");
+            Ok(())
         })
-        .await
+        .await?;
+        Ok(())
     }
 
-    fn peak_memory(&mut self) -> Outcome<usize> {
+    fn peak_memory(&mut self) -> TestResult<usize> {
         let pid = self.cluster.node_mut(0)?.process()?.pid();
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).map_err(text)?;
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
         let kib = line
             .ok_or("the node has exited")?
             .trim_end_matches("kB")
             .trim();
-        Ok(kib.parse::<usize>().map_err(text)? << 10)
+        Ok(kib.parse::<usize>()? << 10)
     }
 }
 
@@ -202,7 +205,7 @@ fn lookup_self() -> Call {
 }
 
 /// Requests that are in flight. Dropping the set cancels them.
-type Pending = JoinSet<Outcome<Reply>>;
+type Pending = JoinSet<TestResult<Reply>>;
 
 /// Starts `count` requests, spread over `clients`.
 fn spawn_requests(clients: &[Client], call: &Call, count: usize) -> Pending {
@@ -214,13 +217,11 @@ fn spawn_requests(clients: &[Client], call: &Call, count: usize) -> Pending {
 }
 
 /// Waits for the next `count` responses, which must all be rejections by a shared limit.
-async fn expect_rejections(pending: &mut Pending, count: usize) -> Outcome<()> {
+async fn expect_rejections(pending: &mut Pending, count: usize) -> TestResult {
     for _ in 0..count {
         let reply = pending.join_next().await.ok_or("no request is left")?;
-        let reply = reply.map_err(text)??;
-        ensure(reply.is_overloaded(), || {
-            format!("not limited: {:?}", reply.status)
-        })?;
+        let reply = reply??;
+        ensure!(reply.is_overloaded(), "not limited: {:?}", reply.status);
     }
     Ok(())
 }

@@ -3,15 +3,14 @@
 use serde_json::json;
 use tenure_client::proto::{CreateTokenRequest, KeepAliveRequest, LookupSelfRequest};
 use tenure_proto::Rpc;
-use tenure_tests::server_cluster::Outcome;
 use tonic::Code;
 
 use super::Node;
 use super::client::{Call, Protocol};
 use super::memory::padded;
-use crate::{create_token, ensure};
+use crate::{TestResult, create_token};
 
-pub async fn request_size(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn request_size(node: &mut Node, limit: usize) -> TestResult {
     node.unseal().await?;
     let lookup = |size: usize| {
         // The field's tag and length take 6 bytes, and the JSON syntax takes 8.
@@ -31,14 +30,12 @@ pub async fn request_size(node: &mut Node, limit: usize) -> Outcome<()> {
     for protocol in Protocol::GRPC {
         let stream = node.new_client(protocol).expect_ok(&in_stream).await?;
         let code = stream.final_code().await?;
-        ensure(code == Code::ResourceExhausted, || {
-            format!("{protocol:?}: {code:?}")
-        })?;
+        ensure!(code == Code::ResourceExhausted, "{protocol:?}: {code:?}");
     }
     Ok(())
 }
 
-pub async fn list_entries(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn list_entries(node: &mut Node, limit: usize) -> TestResult {
     node.unseal().await?;
     let create = |entries: usize| {
         let request = CreateTokenRequest {
@@ -68,17 +65,14 @@ pub async fn list_entries(node: &mut Node, limit: usize) -> Outcome<()> {
             .await?;
         let in_stream = Call::raw(KeepAliveRequest::METHOD, &empty_entries).keep_open();
         let code = client.expect_ok(&in_stream).await?.final_code().await?;
-        ensure(code == Code::InvalidArgument, || {
-            format!("{protocol:?}: {code:?}")
-        })?;
+        ensure!(code == Code::InvalidArgument, "{protocol:?}: {code:?}");
     }
     let growth = node.peak_memory()?.saturating_sub(before);
-    ensure(growth < 45 << 20, || {
-        format!("rejecting the lists took {growth} bytes")
-    })
+    ensure!(growth < 45 << 20, "rejecting the lists took {growth} bytes");
+    Ok(())
 }
 
-pub async fn token_depth(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn token_depth(node: &mut Node, limit: usize) -> TestResult {
     node.unseal().await?;
     let mut chain = vec![node.cluster.root()];
     while chain.len() <= limit {

@@ -4,19 +4,19 @@ use serde_json::json;
 use tenure_client::proto::{
     CreateTokenRequest, GetSealStatusRequest, RestoreSnapshotRequest, UnsealRequest,
 };
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
 use tokio::io::AsyncWriteExt;
 
 use super::client::{Call, Protocol, connect};
 use super::{INFLIGHT, Node, WINDOW, expect_rejections, lookup_self, spawn_requests};
-use crate::{ensure, text};
+use crate::TestResult;
 
 /// How far the tests exceed a limit.
 const EXCESS: usize = 4;
 /// Requests on one HTTP/2 connection; below the server's limit for concurrent streams.
 const PER_CONNECTION: usize = 128;
 
-pub async fn connections(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn connections(node: &mut Node, limit: usize) -> TestResult {
     const EVICTED: &str = r#"tenure_connections_ended_total{listener="client",reason="gave_way"}"#;
     node.unseal().await?;
     // The node cannot tell gRPC from HTTP/2 on a connection without requests.
@@ -32,7 +32,7 @@ pub async fn connections(node: &mut Node, limit: usize) -> Outcome<()> {
         let mut idle = Vec::new();
         for _ in 0..limit + EXCESS {
             let mut connection = connect(source, node.cluster.node(0)?.api).await?;
-            connection.write_all(greeting).await.map_err(text)?;
+            connection.write_all(greeting).await?;
             idle.push(connection);
         }
         node.wait_for_metric(EVICTED, before + EXCESS).await?;
@@ -45,7 +45,7 @@ pub async fn connections(node: &mut Node, limit: usize) -> Outcome<()> {
     Ok(())
 }
 
-pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> TestResult {
     const SHED: &str = r#"tenure_requests_shed_total{reason="arriving"}"#;
     node.unseal().await?;
     let call = Call::grpc(&CreateTokenRequest::default()).post("auth/token/create", &json!({}));
@@ -63,14 +63,15 @@ pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> O
         let shed = node.metric(SHED).await? - before;
         // Over HTTP/2, the `lookup_self` request may itself have waited for its body, and displaced
         // one more request.
-        ensure((EXCESS..=EXCESS + 1).contains(&shed), || {
-            format!("{protocol:?}: {shed} rejected")
-        })?;
+        ensure!(
+            (EXCESS..=EXCESS + 1).contains(&shed),
+            "{protocol:?}: {shed} rejected"
+        );
     }
     Ok(())
 }
 
-pub async fn requests_in_progress(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn requests_in_progress(node: &mut Node, limit: usize) -> TestResult {
     node.unseal().await?;
     // A restore is in progress while it waits for its first message.
     let stalled = Call::grpc(&RestoreSnapshotRequest::default()).incomplete();
@@ -93,7 +94,7 @@ pub async fn requests_in_progress(node: &mut Node, limit: usize) -> Outcome<()> 
     Ok(())
 }
 
-pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn unsent_responses(node: &mut Node, limit: usize) -> TestResult {
     node.unseal().await?;
     let seal_status = Call::grpc(&GetSealStatusRequest::default()).get("sys/seal-status");
     let source = node.new_address();
@@ -112,9 +113,10 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
             unread.push(reply?);
         }
     }
-    ensure(unread.iter().all(|reply| reply.is_ok()), || {
-        "rejected below the limit".into()
-    })?;
+    ensure!(
+        unread.iter().all(|reply| reply.is_ok()),
+        "rejected below the limit"
+    );
     for protocol in Protocol::ALL {
         let same_address = node.client_at(protocol, source, WINDOW);
         same_address.expect_overloaded(&lookup_self()).await?;
@@ -127,10 +129,11 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
     wait_until("the slots are released", WAIT_TIMEOUT, async || {
         same_address.expect_ok(&lookup_self()).await.map(drop)
     })
-    .await
+    .await?;
+    Ok(())
 }
 
-pub async fn early_key_shares(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn early_key_shares(node: &mut Node, limit: usize) -> TestResult {
     // After the restart, the node tries to join the second node, which is not initialized either.
     // Unseal requests therefore wait for a cluster.
     node.cluster.add_node().await?;

@@ -3,17 +3,17 @@
 use prost::Message;
 use tenure_client::proto::{KeepAliveRequest, WatchRequest};
 use tenure_edge::limits::CONNECTIONS_MAX;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 
 use super::client::{Call, Protocol};
 use super::{INFLIGHT, Node, WINDOW};
-use crate::ensure;
+use crate::TestResult;
 
 const STREAMS_PER_TOKEN: usize = 64;
 
-pub async fn open_streams(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn open_streams(node: &mut Node, limit: usize) -> TestResult {
     // The limit is proportional to `max_connections`, so a smaller node keeps the test short.
     const SCALE: usize = 16;
     node.cluster.options.listener = format!("  max_connections = {}\n", CONNECTIONS_MAX / SCALE);
@@ -38,7 +38,7 @@ pub async fn open_streams(node: &mut Node, limit: usize) -> Outcome<()> {
         let client = node.client_at(protocol, source, WINDOW);
         open.push(client.expect_ok(&watch).await?);
         let code = open.swap_remove(0).final_code().await?;
-        ensure(code == Code::ResourceExhausted, || format!("{code:?}"))?;
+        ensure!(code == Code::ResourceExhausted, "{code:?}");
         client.expect_overloaded(&watch).await?;
         node.check_serves_other_clients(protocol, &watch).await?;
         let mut root = client;
@@ -48,7 +48,7 @@ pub async fn open_streams(node: &mut Node, limit: usize) -> Outcome<()> {
     Ok(())
 }
 
-pub async fn watched_tokens(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn watched_tokens(node: &mut Node, limit: usize) -> TestResult {
     const PER_WATCH: usize = 1_000;
     node.unseal().await?;
     let watch = |tokens: usize| {
@@ -72,10 +72,11 @@ pub async fn watched_tokens(node: &mut Node, limit: usize) -> Outcome<()> {
     }
     open.pop();
     let reopen = async || clients[0].expect_ok(&full).await.map(drop);
-    wait_until("the tokens are released", WAIT_TIMEOUT, reopen).await
+    wait_until("the tokens are released", WAIT_TIMEOUT, reopen).await?;
+    Ok(())
 }
 
-pub async fn health_watches(node: &mut Node, limit: usize) -> Outcome<()> {
+pub async fn health_watches(node: &mut Node, limit: usize) -> TestResult {
     const PER_CONNECTION: usize = 4;
     let request = HealthCheckRequest::default().encode_to_vec();
     let watch = Call::raw("/grpc.health.v1.Health/Watch", &request);

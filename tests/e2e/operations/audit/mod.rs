@@ -10,29 +10,29 @@ use std::fs;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
-use crate::text;
+use crate::TestResult;
 
 /// An audit device that writes to a file in each node's directory.
 const FILE_DEVICE: &str =
     "audit \"file\" \"file\" {\n  options {\n    file_path = \"{dir}/audit.log\"\n  }\n}\n";
 
-pub fn options_with_file_device(nodes: usize) -> Outcome<ServerOptions> {
+pub fn options_with_file_device(nodes: usize) -> TestResult<ServerOptions> {
     Ok(ServerOptions {
         extra_config: FILE_DEVICE.to_owned(),
         ..ServerOptions::new(nodes)?
     })
 }
 
-pub fn audit_log_path(cluster: &ServerCluster, index: usize) -> Outcome<PathBuf> {
+pub fn audit_log_path(cluster: &ServerCluster, index: usize) -> TestResult<PathBuf> {
     Ok(cluster.node(index)?.dir.join("audit.log"))
 }
 
 /// Reads an audit log, which has one JSON record per line.
-pub fn read_records(path: &PathBuf) -> Outcome<Vec<Value>> {
-    let log = fs::read_to_string(path).map_err(text)?;
-    let read = |line| serde_json::from_str(line).map_err(|error| format!("{error}: {line}"));
+pub fn read_records(path: &PathBuf) -> TestResult<Vec<Value>> {
+    let log = fs::read_to_string(path)?;
+    let read = |line| serde_json::from_str(line).map_err(|error| failure!("{error}: {line}"));
     log.lines().map(read).collect()
 }
 
@@ -42,9 +42,9 @@ fn request_path(record: &Value) -> &str {
 }
 
 /// Replaces a node's audit stanzas with `audit`, and reloads its configuration.
-fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -> Outcome<()> {
+fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -> TestResult {
     let node = cluster.node(index)?;
-    let old = fs::read_to_string(node.config()).map_err(text)?;
+    let old = fs::read_to_string(node.config())?;
     let (head, rest) = old
         .split_once("audit \"")
         .ok_or("there is no audit stanza")?;
@@ -53,7 +53,7 @@ fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -
         .ok_or("there is no telemetry stanza")?;
     let audit = audit.replace("{dir}", &node.dir.display().to_string());
     let new = format!("{head}{audit}telemetry {{{tail}");
-    fs::write(node.config(), new).map_err(text)?;
+    fs::write(node.config(), new)?;
     cluster.node_mut(index)?.process()?.hang_up();
     Ok(())
 }

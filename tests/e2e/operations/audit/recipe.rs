@@ -3,7 +3,7 @@
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::tenure_binary;
 
-use crate::{ensure, run, run_with_input, text};
+use crate::{run, run_with_input};
 
 const PAGE: &str = include_str!("../../../../docs/operations/audit.md");
 /// The server address that the page uses.
@@ -11,17 +11,17 @@ const ADDRESS: &str = "127.0.0.1:8200";
 
 #[test]
 fn audit_guide_works() {
-    run("audit::recipe::audit_guide_works", async |scenario| {
+    run(async |scenario| {
         let blocks = PAGE.split("```sh\n").skip(1);
         let blocks: Vec<_> = blocks.filter_map(|rest| rest.split("```").next()).collect();
-        ensure(blocks.len() >= 5, || "the page has no commands".into())?;
+        ensure!(blocks.len() >= 5, "the page has no commands");
         let script =
             tenure_tests::redirect(&blocks.concat(), &[(ADDRESS, &free_address().to_string())])?;
         let binary = tenure_binary()?;
         let dir = binary
             .parent()
             .ok_or("the binary has no parent directory")?;
-        let path = format!("{}:{}", dir.display(), std::env::var("PATH").map_err(text)?);
+        let path = format!("{}:{}", dir.display(), std::env::var("PATH")?);
         let mut command = tenure_tests::command("timeout");
         command
             .args(["100", "bash", "-e", "-u", "-x"])
@@ -30,8 +30,11 @@ fn audit_guide_works() {
         let output = run_with_input(&mut command, &script)?;
         let stdout = String::from_utf8_lossy(&output.stdout);
         let steps = String::from_utf8_lossy(&output.stderr);
-        ensure(output.status.success(), || {
-            format!("{}\n{stdout}\n{steps}", output.status)
-        })
+        ensure!(
+            output.status.success(),
+            "{}\n{stdout}\n{steps}",
+            output.status
+        );
+        Ok(())
     });
 }

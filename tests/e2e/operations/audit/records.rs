@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::Value;
 use tenure_client::Secret;
 use tenure_client::proto::LeaseRenewal;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::{
     audit_log_path, options_with_file_device, read_records, reload_audit_config, request_path,
@@ -15,12 +15,12 @@ use super::{
 use crate::http_client::Http;
 use crate::security::secrecy::Canaries;
 use crate::streams::{grant_lease, open_watch, watch};
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{TestResult, create_token, run, start, token_request};
 
 const CALLS: usize = 20;
 
 /// Counts each node's records by path, operation and type.
-fn count_records(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usize>>> {
+fn count_records(cluster: &ServerCluster) -> TestResult<BTreeMap<(String, String), Vec<usize>>> {
     let mut counts = BTreeMap::new();
     for index in 0..3 {
         for record in read_records(&audit_log_path(cluster, index)?)? {
@@ -45,8 +45,7 @@ fn count_records(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), 
 /// Fails if a standby also records the calls that it forwards.
 #[test]
 fn every_call_is_recorded_once_where_it_executes() {
-    let name = "audit::records::every_call_is_recorded_once_where_it_executes";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(3)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
@@ -78,8 +77,8 @@ fn every_call_is_recorded_once_where_it_executes() {
             .must_be(403)?;
         http.request("GET", "no/../path", "").await?.must_be(400)?;
         exercise_streams(&cluster, standby, &token).await?;
-        let mut snapshot = root.save_snapshot().await.map_err(text)?;
-        while snapshot.next_chunk().await.map_err(text)?.is_some() {}
+        let mut snapshot = root.save_snapshot().await?;
+        while snapshot.next_chunk().await?.is_some() {}
 
         let record_counts = wait_until("the closed watch is recorded", WAIT_TIMEOUT, async || {
             let record_counts = count_records(&cluster)?;
@@ -91,7 +90,7 @@ fn every_call_is_recorded_once_where_it_executes() {
                 .get(&watched)
                 .is_some_and(|nodes| nodes[standby] == 2)
             {
-                false => Err(format!("{record_counts:?}")),
+                false => Err(failure!("{record_counts:?}")),
                 true => Ok(record_counts),
             }
         })
@@ -104,13 +103,12 @@ fn every_call_is_recorded_once_where_it_executes() {
         let ensure_recorded_once = |path: &str, operation: &str, index| {
             for kind in ["request", "response"] {
                 let found = record_counts.get(&(path.to_owned(), format!("{operation} {kind}")));
-                ensure(found == Some(&only_on_node(index)), || {
-                    format!(
-                        "{operation} {path}, {kind}: {found:?}; active {active}, standby {standby}"
-                    )
-                })?;
+                ensure!(
+                    found == Some(&only_on_node(index)),
+                    "{operation} {path}, {kind}: {found:?}; active {active}, standby {standby}"
+                );
             }
-            Ok::<_, String>(())
+            TestResult::Ok(())
         };
         for call in 0..CALLS {
             let path = format!("cubbyhole/call-{call}");
@@ -125,14 +123,15 @@ fn every_call_is_recorded_once_where_it_executes() {
         // Each of the two stream messages has its own record.
         let renewals =
             record_counts.get(&("sys/leases/renew".to_owned(), "update request".to_owned()));
-        ensure(renewals.is_some_and(|nodes| nodes[active] == 2), || {
-            format!("{renewals:?}")
-        })?;
+        ensure!(
+            renewals.is_some_and(|nodes| nodes[active] == 2),
+            "{renewals:?}"
+        );
         let unsealed = record_counts.get(&("sys/unseal".to_owned(), "update response".to_owned()));
-        ensure(
+        ensure!(
             unsealed.is_some_and(|nodes| nodes.iter().all(|count| *count > 0)),
-            || format!("{unsealed:?}"),
-        )?;
+            "{unsealed:?}"
+        );
         check_policy_results(&cluster, active, standby)?;
 
         let mut canaries = vec![
@@ -146,18 +145,19 @@ fn every_call_is_recorded_once_where_it_executes() {
         let canaries = Canaries::new(&canaries);
         for index in 0..3 {
             let log = audit_log_path(&cluster, index)?;
-            ensure(canaries.scan(&log)? > 1_000, || {
-                "too little of the log was scanned for the check to be meaningful".into()
-            })?;
-            let mode = fs::metadata(&log).map_err(text)?.permissions().mode();
-            ensure(mode & 0o7777 == 0o600, || format!("{mode:o}"))?;
+            ensure!(
+                canaries.scan(&log)? > 1_000,
+                "too little of the log was scanned for the check to be meaningful"
+            );
+            let mode = fs::metadata(&log)?.permissions().mode();
+            ensure!(mode & 0o7777 == 0o600, "{mode:o}");
         }
         Ok(())
     });
 }
 
 /// Opens and closes a watch, and sends two renewals on a keep-alive stream.
-async fn exercise_streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outcome<()> {
+async fn exercise_streams(cluster: &ServerCluster, index: usize, token: &Secret) -> TestResult {
     let client = cluster.node(index)?.client_with_token(token);
     let lease_id = grant_lease(&client, "audited/lease", 600).await?;
     let mut keep_alive = client.keep_alive();
@@ -166,44 +166,45 @@ async fn exercise_streams(cluster: &ServerCluster, index: usize, token: &Secret)
             lease_id: lease_id.clone(),
             increment: None,
         };
-        keep_alive.renew(vec![renewal]).await.map_err(text)?;
+        keep_alive.renew(vec![renewal]).await?;
     }
     open_watch(watch(&client, "audited", None)).await.map(drop)
 }
 
 /// Checks that each record names the rule and policy that allowed the call, or shows that it was
 /// denied.
-fn check_policy_results(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> {
-    let find = |index, path: &str| -> Outcome<Value> {
+fn check_policy_results(cluster: &ServerCluster, active: usize, standby: usize) -> TestResult {
+    let find = |index, path: &str| -> TestResult<Value> {
         let mut found = read_records(&audit_log_path(cluster, index)?)?.into_iter();
         let found = found.find(|record| request_path(record) == path);
-        found.ok_or_else(|| format!("{path} isn't recorded"))
+        found.ok_or_else(|| failure!("{path} isn't recorded"))
     };
     let written = find(active, "cubbyhole/call-0")?;
     let results = &written["auth"]["policy_results"];
-    ensure(
+    ensure!(
         results["allowed"] == true
             && results["rule"]["path"] == "cubbyhole/*"
             && results["granting_policies"][0]["name"] == "default",
-        || results.to_string(),
-    )?;
+        "{results}"
+    );
     let hashed = written["request"]["data"]["pin"].as_str();
-    ensure(
+    ensure!(
         hashed.is_some_and(|pin| pin.starts_with("hmac-sha256:")),
-        || written.to_string(),
-    )?;
+        "{written}"
+    );
     let denied = find(standby, "secret/denied")?;
-    ensure(denied["auth"]["policy_results"]["allowed"] == false, || {
-        denied.to_string()
-    })
+    ensure!(
+        denied["auth"]["policy_results"]["allowed"] == false,
+        "{denied}"
+    );
+    Ok(())
 }
 
 /// Rotating the log file under load loses and duplicates no record. Fails if SIGHUP leaves the old
 /// file open.
 #[test]
 fn no_record_is_lost_when_files_rotate() {
-    let name = "audit::records::no_record_is_lost_when_files_rotate";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(1)?).await?;
         let log = audit_log_path(&cluster, 0)?;
         let root = cluster.root();
@@ -213,7 +214,7 @@ fn no_record_is_lost_when_files_rotate() {
             let old = log.with_extension(round.to_string());
             for call in 0..40 {
                 if call == 20 {
-                    fs::rename(&log, &old).map_err(text)?;
+                    fs::rename(&log, &old)?;
                     cluster.node_mut(0)?.process()?.hang_up();
                 }
                 let path = format!("cubbyhole/{round}-{call}");
@@ -224,7 +225,10 @@ fn no_record_is_lost_when_files_rotate() {
             wait_until(
                 "the node has created a new log file",
                 WAIT_TIMEOUT,
-                async || ensure(log.exists(), || "not yet".into()),
+                async || {
+                    ensure!(log.exists(), "not yet");
+                    Ok(())
+                },
             )
             .await?;
             seen.extend(read_records(&old)?);
@@ -235,9 +239,7 @@ fn no_record_is_lost_when_files_rotate() {
                 let path = format!("cubbyhole/{round}-{call}");
                 let lines = seen.iter().filter(|record| request_path(record) == path);
                 let kinds: Vec<_> = lines.map(|record| record["type"].clone()).collect();
-                ensure(kinds == ["request", "response"], || {
-                    format!("{path}: {kinds:?}")
-                })?;
+                ensure!(kinds == ["request", "response"], "{path}: {kinds:?}");
             }
         }
         Ok(())
@@ -247,38 +249,41 @@ fn no_record_is_lost_when_files_rotate() {
 /// Devices are added and removed by reloading the configuration.
 #[test]
 fn devices_come_and_go_with_the_configuration() {
-    let name = "audit::records::devices_come_and_go_with_the_configuration";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(1)?).await?;
         let root = cluster.root_at(0)?;
         let names = async || {
-            let devices = root.list_audit_devices().await.map_err(text)?;
-            Ok::<_, String>(
+            let devices = root.list_audit_devices().await?;
+            TestResult::Ok(
                 devices
                     .into_iter()
                     .map(|device| device.path)
                     .collect::<Vec<_>>(),
             )
         };
-        ensure(names().await? == ["file"], || "unexpected devices".into())?;
+        ensure!(names().await? == ["file"], "unexpected devices");
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
                    \"{dir}/other.log\"\n  }\n}\n";
         reload_audit_config(&mut cluster, 0, two)?;
         wait_until("the new devices are enabled", WAIT_TIMEOUT, async || {
             let names = names().await?;
-            ensure(names == ["other", "out"], || format!("{names:?}"))
+            ensure!(names == ["other", "out"], "{names:?}");
+            Ok(())
         })
         .await?;
         let other = cluster.node(0)?.dir.join("other.log");
         let stdout_log = cluster.node_mut(0)?.process()?.stdout().to_owned();
         // The response waits for only one device to write the record, so the other may lag briefly.
-        wait_until("both devices have records", WAIT_TIMEOUT, async || {
-            let counts = [
-                read_records(&other)?.len(),
-                read_records(&stdout_log)?.len(),
-            ];
-            ensure(!counts.contains(&0), || format!("{counts:?}"))
-        })
-        .await
+        Ok(
+            wait_until("both devices have records", WAIT_TIMEOUT, async || {
+                let counts = [
+                    read_records(&other)?.len(),
+                    read_records(&stdout_log)?.len(),
+                ];
+                ensure!(!counts.contains(&0), "{counts:?}");
+                Ok(())
+            })
+            .await?,
+        )
     });
 }

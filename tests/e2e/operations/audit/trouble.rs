@@ -7,16 +7,14 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Code, Health};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tenure_tests::time_bound;
 
 use super::{
     FILE_DEVICE, audit_log_path, options_with_file_device, read_records, reload_audit_config,
 };
 use crate::http_client::Http;
-use crate::{create_token, ensure, run, start, text, token_request};
+use crate::{TestResult, create_token, run, start, token_request};
 
 /// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 pub(super) const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
@@ -30,7 +28,7 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(8);
 const PIPE_DEVICE: &str =
     "audit \"file\" \"pipe\" {\n  options {\n    file_path = \"{dir}/pipe\"\n  }\n}\n";
 
-async fn ensure_rejected_as_not_audited(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn ensure_rejected_as_not_audited(cluster: &ServerCluster, index: usize) -> TestResult {
     let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
     let error = client
         .lookup_self()
@@ -38,97 +36,98 @@ async fn ensure_rejected_as_not_audited(cluster: &ServerCluster, index: usize) -
         .err()
         .ok_or("a call succeeded without an audit record")?;
     let is_expected = error.code() == Code::Unavailable && error.reason() == Some("NOT_AUDITED");
-    ensure(is_expected, || error.to_string())
+    ensure!(is_expected, "{error}");
+    Ok(())
 }
 
 /// Checks that health and status report the blocked audit log, and that `unseal` still responds.
-async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) -> TestResult {
     let node = cluster.node(index)?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
-    let status = node.status().await.map_err(text)?;
+    let status = node.status().await?;
     let kinds: Vec<_> = status
         .problems
         .iter()
         .map(|problem| &problem.kind)
         .collect();
-    ensure(kinds.iter().any(|kind| *kind == "audit_blocked"), || {
-        format!("{kinds:?}")
-    })?;
+    ensure!(
+        kinds.iter().any(|kind| *kind == "audit_blocked"),
+        "{kinds:?}"
+    );
     let mut http = Http::connect(cluster, index, "").await?;
     let health = http
         .request("GET", "sys/health", "")
         .await?
         .must_be(503)?
         .json();
-    ensure(
+    ensure!(
         health["initialized"] == true && health["sealed"] == false,
-        || health.to_string(),
-    )?;
+        "{health}"
+    );
     let keys = cluster.keys()?.clone();
     let unsealed = cluster.node(index)?.client().unseal(&keys.shares[0]).await;
-    ensure(!unsealed.map_err(text)?.sealed, || {
-        "the node is sealed".into()
-    })?;
+    ensure!(!unsealed?.sealed, "the node is sealed");
     http.with_token(cluster.root().expose());
     let rejected = http
         .request("GET", "auth/token/lookup-self", "")
         .await?
         .must_be(500)?;
-    ensure(rejected.body.contains("internal error"), || {
-        rejected.body.clone()
-    })
+    ensure!(
+        rejected.body.contains("internal error"),
+        "{}",
+        rejected.body
+    );
+    Ok(())
 }
 
 /// With a full disk, all calls are rejected without effect and no partial record remains. Once
 /// space is freed, the node recovers by itself, without waiting for a call.
 #[test]
 fn full_disk_rejects_calls() {
-    run(
-        "audit::trouble::full_disk_rejects_calls",
-        async |scenario| {
-            let options = ServerOptions {
-                launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
-                ..options_with_file_device(1)?
-            };
-            let mut cluster = start(scenario, options).await?;
-            let log = audit_log_path(&cluster, 0)?;
-            // Extend the file sparsely, leaving too little space for a record.
-            let file = OpenOptions::new().write(true).open(&log).map_err(text)?;
-            file.set_len(FILE_SIZE_LIMIT - FREE_BYTES).map_err(text)?;
-            cluster
-                .node_mut(0)?
-                .process()?
-                .limit_file_size(FILE_SIZE_LIMIT)
-                .map_err(text)?;
-            ensure_rejected_as_not_audited(&cluster, 0).await?;
-            let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
-            let written = root
-                .write_policy("refused", r#"path "a" { capabilities = ["read"] }"#)
-                .await;
-            ensure(written.is_err(), || {
-                "a policy write succeeded without an audit record".into()
-            })?;
-            check_problem_is_reported(&mut cluster, 0).await?;
-            let length = fs::metadata(&log).map_err(text)?.len();
-            ensure(length == FILE_SIZE_LIMIT - FREE_BYTES, || {
-                format!("a partial record remains: {length}")
-            })?;
+    run(async |scenario| {
+        let options = ServerOptions {
+            launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
+            ..options_with_file_device(1)?
+        };
+        let mut cluster = start(scenario, options).await?;
+        let log = audit_log_path(&cluster, 0)?;
+        // Extend the file sparsely, leaving too little space for a record.
+        let file = OpenOptions::new().write(true).open(&log)?;
+        file.set_len(FILE_SIZE_LIMIT - FREE_BYTES)?;
+        cluster
+            .node_mut(0)?
+            .process()?
+            .limit_file_size(FILE_SIZE_LIMIT)?;
+        ensure_rejected_as_not_audited(&cluster, 0).await?;
+        let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
+        let written = root
+            .write_policy("refused", r#"path "a" { capabilities = ["read"] }"#)
+            .await;
+        ensure!(
+            written.is_err(),
+            "a policy write succeeded without an audit record"
+        );
+        check_problem_is_reported(&mut cluster, 0).await?;
+        let length = fs::metadata(&log)?.len();
+        ensure!(
+            length == FILE_SIZE_LIMIT - FREE_BYTES,
+            "a partial record remains: {length}"
+        );
 
-            // Truncate the file, as logrotate's `copytruncate` does.
-            file.set_len(0).map_err(text)?;
-            cluster
-                .node(0)?
-                .wait_health("tenure.ready", Health::Serving)
-                .await?;
-            let policies = root.list_policies().await.map_err(text)?;
-            ensure(!format!("{policies:?}").contains("refused"), || {
-                "the rejected write was applied".into()
-            })?;
-            ensure(!read_records(&log)?.is_empty(), || {
-                "the audit log is empty".into()
-            })
-        },
-    );
+        // Truncate the file, as logrotate's `copytruncate` does.
+        file.set_len(0)?;
+        cluster
+            .node(0)?
+            .wait_health("tenure.ready", Health::Serving)
+            .await?;
+        let policies = root.list_policies().await?;
+        ensure!(
+            !format!("{policies:?}").contains("refused"),
+            "the rejected write was applied"
+        );
+        ensure!(!read_records(&log)?.is_empty(), "the audit log is empty");
+        Ok(())
+    });
 }
 
 /// A hung device (a pipe with no reader) delays only the first calls, until it times out. The node
@@ -136,46 +135,42 @@ fn full_disk_rejects_calls() {
 /// device is added with SIGHUP.
 #[test]
 fn hung_device_does_not_stop_the_cluster() {
-    let name = "audit::trouble::hung_device_does_not_stop_the_cluster";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(3)?.with_elections()).await?;
         let active = cluster.wait_active().await?;
         for index in 0..3 {
             let pipe = cluster.node(index)?.dir.join("pipe");
-            let exit = tenure_tests::command("mkfifo")
-                .arg(&pipe)
-                .status()
-                .map_err(text)?;
-            ensure(exit.success(), || "mkfifo failed".into())?;
+            let exit = tenure_tests::command("mkfifo").arg(&pipe).status()?;
+            ensure!(exit.success(), "mkfifo failed");
         }
         reload_audit_config(&mut cluster, active, PIPE_DEVICE)?;
         wait_until("calls are rejected", WAIT_TIMEOUT, async || {
             let started = Instant::now();
             let rejected = ensure_rejected_as_not_audited(&cluster, active).await;
-            ensure(started.elapsed() < time_bound(HANG_TIMEOUT), || {
-                format!("the rejection took {:?}", started.elapsed())
-            })?;
+            ensure!(
+                started.elapsed() < time_bound(HANG_TIMEOUT),
+                "the rejection took {:?}",
+                started.elapsed()
+            );
             rejected
         })
         .await?;
         let started = Instant::now();
         ensure_rejected_as_not_audited(&cluster, active).await?;
-        ensure(
+        ensure!(
             started.elapsed() < time_bound(Duration::from_secs(1)),
-            || {
-                format!(
-                    "the call still waited for the device: {:?}",
-                    started.elapsed()
-                )
-            },
-        )?;
+            "the call still waited for the device: {:?}",
+            started.elapsed()
+        );
         check_problem_is_reported(&mut cluster, active).await?;
         scenario.log("calls are rejected and the problem is reported");
         wait_until("another node leads", WAIT_TIMEOUT, async || {
             let current_active = cluster.wait_active().await?;
-            ensure(current_active != active, || {
-                "the node with the hung device is still active".into()
-            })
+            ensure!(
+                current_active != active,
+                "the node with the hung device is still active"
+            );
+            Ok(())
         })
         .await?;
         // The former leader forwards this write. The new active node executes and records it, so it
@@ -189,8 +184,8 @@ fn hung_device_does_not_stop_the_cluster() {
             .wait_health("tenure.ready", Health::Serving)
             .await?;
         let client = cluster.root_at(active)?;
-        client.lookup_self().await.map_err(text)?;
-        let status = cluster.node(active)?.status().await.map_err(text)?;
+        client.lookup_self().await?;
+        let status = cluster.node(active)?.status().await?;
         let failing = status
             .problems
             .iter()
@@ -199,26 +194,31 @@ fn hung_device_does_not_stop_the_cluster() {
             .problems
             .iter()
             .any(|problem| problem.kind == "audit_blocked");
-        ensure(!blocked, || format!("{:?}", status.problems))?;
+        ensure!(!blocked, "{:?}", status.problems);
         scenario.log(format!(
             "serving with one of two devices; problem reported: {failing}"
         ));
         let started = Instant::now();
         wait_until("the hung pipe is reported", WAIT_TIMEOUT, async || {
-            let status = cluster.node(active)?.status().await.map_err(text)?;
+            let status = cluster.node(active)?.status().await?;
             let mut problems = status.problems.iter();
-            ensure(
+            ensure!(
                 problems.any(|problem| problem.kind == "audit_device"),
-                || format!("{:?} after {:?}", status.problems, started.elapsed()),
-            )
+                "{:?} after {:?}",
+                status.problems,
+                started.elapsed()
+            );
+            Ok(())
         })
         .await?;
         let started = Instant::now();
-        client.lookup_self().await.map_err(text)?;
-        ensure(
+        client.lookup_self().await?;
+        ensure!(
             started.elapsed() < time_bound(Duration::from_secs(2)),
-            || format!("the lookup took {:?}", started.elapsed()),
-        )
+            "the lookup took {:?}",
+            started.elapsed()
+        );
+        Ok(())
     });
 }
 
@@ -226,15 +226,11 @@ fn hung_device_does_not_stop_the_cluster() {
 /// commit, and a retry with the same request ID runs as a new call.
 #[test]
 fn unrecorded_response_revokes_what_it_created() {
-    let name = "audit::trouble::unrecorded_response_revokes_what_it_created";
-    run(name, async |scenario| {
+    run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(1)?).await?;
         let pipe = cluster.node(0)?.dir.join("pipe");
-        let result = tenure_tests::command("mkfifo")
-            .arg(&pipe)
-            .status()
-            .map_err(text)?;
-        ensure(result.success(), || "mkfifo failed".into())?;
+        let result = tenure_tests::command("mkfifo").arg(&pipe).status()?;
+        ensure!(result.success(), "mkfifo failed");
         // Read up to the request record, then close the pipe before the response record.
         let reader = std::thread::spawn(move || -> std::io::Result<()> {
             let mut lines = BufReader::new(File::open(pipe)?).lines();
@@ -247,10 +243,12 @@ fn unrecorded_response_revokes_what_it_created() {
         reload_audit_config(&mut cluster, 0, PIPE_DEVICE)?;
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
         wait_until("the pipe device is active", WAIT_TIMEOUT, async || {
-            let devices = root.list_audit_devices().await.map_err(text)?;
-            ensure(devices.iter().any(|device| device.path == "pipe"), || {
-                "not yet".into()
-            })
+            let devices = root.list_audit_devices().await?;
+            ensure!(
+                devices.iter().any(|device| device.path == "pipe"),
+                "not yet"
+            );
+            Ok(())
         })
         .await?;
         let request = CreateTokenRequest {
@@ -261,11 +259,10 @@ fn unrecorded_response_revokes_what_it_created() {
         let error = result
             .err()
             .ok_or("a token was returned without an audit record")?;
-        ensure(error.reason() == Some("NOT_AUDITED"), || error.to_string())?;
-        let read = reader
+        ensure!(error.reason() == Some("NOT_AUDITED"), "{error}");
+        reader
             .join()
-            .map_err(|_| "the reader thread panicked".to_owned())?;
-        read.map_err(text)?;
+            .map_err(|_| "the reader thread panicked".to_owned())??;
 
         reload_audit_config(&mut cluster, 0, FILE_DEVICE)?;
         cluster
@@ -287,11 +284,11 @@ fn unrecorded_response_revokes_what_it_created() {
                     .await?;
                 names.push(found.text("/data/display_name")?);
             }
-            Ok::<_, String>(names)
+            TestResult::Ok(names)
         };
         let names = token_display_names().await?;
-        ensure(names == ["root"], || format!("valid tokens: {names:?}"))?;
+        ensure!(names == ["root"], "valid tokens: {names:?}");
         let (token, _) = create_token(&root, request).await?;
-        cluster.node(0)?.ensure_accepts(&token).await
+        Ok(cluster.node(0)?.ensure_accepts(&token).await?)
     });
 }

@@ -9,11 +9,11 @@ use super::trouble::{FILE_SIZE_LIMIT, IGNORE_XFSZ};
 use super::{audit_log_path, options_with_file_device, read_records, request_path};
 use crate::engines::kv_watch::{RawWatch, expect_events, mount_kv, open, request, write};
 use crate::support::raw_grpc;
-use crate::{ensure, run, start, text};
+use crate::{run, start};
 
 #[test]
 fn watched_values_are_audited_or_withheld() {
-    run("audit::watch", async |scenario| {
+    run(async |scenario| {
         let options = ServerOptions {
             launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
             ..options_with_file_device(1)?
@@ -45,16 +45,14 @@ fn watched_values_are_audited_or_withheld() {
         let responses: Vec<_> = records.iter().filter(is_of_watch).collect();
         let paths: Vec<_> = responses.iter().map(|one| request_path(one)).collect();
         let expected = ["kv/metadata/app", "kv/data/app/a", "kv/data/app/b"];
-        ensure(paths == expected, || format!("{paths:?}"))?;
+        ensure!(paths == expected, "{paths:?}");
         for record in &responses[1..] {
             let line = record.to_string();
             let is_hashed = record["response"]["data"]
                 .to_string()
                 .contains("hmac-sha256:");
             let is_read = record["request"]["operation"] == "read";
-            ensure(is_read && is_hashed && !line.contains("-value"), || {
-                line.clone()
-            })?;
+            ensure!(is_read && is_hashed && !line.contains("-value"), "{line}");
         }
 
         // Leave room for the records of opening a watch, but not for the audit record of this large
@@ -63,15 +61,14 @@ fn watched_values_are_audited_or_withheld() {
             .map(|n| (format!("field{n}"), json!("x")))
             .collect();
         write(&root, "kv/data/large", json!({"data": fields})).await?;
-        let file = OpenOptions::new().write(true).open(&log).map_err(text)?;
-        file.set_len(FILE_SIZE_LIMIT - (16 << 10)).map_err(text)?;
+        let file = OpenOptions::new().write(true).open(&log)?;
+        file.set_len(FILE_SIZE_LIMIT - (16 << 10))?;
         let process = cluster.node_mut(0)?.process()?;
-        process.limit_file_size(FILE_SIZE_LIMIT).map_err(text)?;
+        process.limit_file_size(FILE_SIZE_LIMIT)?;
         let stream = RawWatch::open(&cluster, 0, request("kv", "large", None)).await?;
         let (messages, status) = stream.read_to_end().await?;
-        ensure(messages.is_empty(), || "a value was not withheld".into())?;
-        ensure(raw_grpc::details(&status)?.0 == "NOT_AUDITED", || {
-            text(&status)
-        })
+        ensure!(messages.is_empty(), "a value was not withheld");
+        ensure!(raw_grpc::details(&status)?.0 == "NOT_AUDITED", "{status}");
+        Ok(())
     });
 }

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use tenure_client::proto::GrantLeaseRequest;
-use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
 
 use super::{Record, read_state, restore, save};
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, seconds, three_nodes, token_request};
 
 /// Plaintext key prefixes of the lease and token tables.
 const LEASE_PREFIX: [u8; 2] = [2, 23];
@@ -25,104 +25,108 @@ fn count_rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2
 /// and remain across a leader change until expiration is resumed.
 #[test]
 fn expired_records_remain_until_expiration_resumes() {
-    run(
-        "backup::held::expired_records_remain_until",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let root = cluster.client()?;
-            let request = GrantLeaseRequest {
-                path: "held/one".to_owned(),
-                ttl: seconds(TTL_SECONDS),
-                ..GrantLeaseRequest::default()
-            };
-            let id = root.grant_lease(request).await.map_err(text)?.lease_id;
-            let mut short = token_request("short");
-            short.ttl = seconds(TTL_SECONDS);
-            let (token, _) = create_token(&root, short).await?;
-            let file = save(&root).await?;
-            let saved = super::snapshot_records(&file)?;
-            wait_until(
-                "the lease and the token are cleaned up",
-                WAIT_TIMEOUT,
-                async || {
-                    let current_state = read_state(&root).await?;
-                    ensure(
-                        count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
-                        || "the lease record remains".into(),
-                    )?;
-                    ensure(
-                        count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
-                        || "the token record remains".into(),
-                    )
-                },
-            )
-            .await?;
-
-            restore(&root, &file, false).await.map_err(text)?;
-            cluster.wait_active().await?;
-            let check_rejected = async || -> Outcome<()> {
-                for index in 0..3 {
-                    cluster.node(index)?.ensure_rejects(&token).await?;
-                    let found = cluster.root_at(index)?.lookup_lease(&id).await;
-                    let reason = found.err().and_then(|e| e.reason().map(str::to_owned));
-                    ensure(reason.as_deref() == Some("LEASE_NOT_FOUND"), || {
-                        format!("node {index}: {reason:?}")
-                    })?;
-                }
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let root = cluster.client()?;
+        let request = GrantLeaseRequest {
+            path: "held/one".to_owned(),
+            ttl: seconds(TTL_SECONDS),
+            ..GrantLeaseRequest::default()
+        };
+        let id = root.grant_lease(request).await?.lease_id;
+        let mut short = token_request("short");
+        short.ttl = seconds(TTL_SECONDS);
+        let (token, _) = create_token(&root, short).await?;
+        let file = save(&root).await?;
+        let saved = super::snapshot_records(&file)?;
+        wait_until(
+            "the lease and the token are cleaned up",
+            WAIT_TIMEOUT,
+            async || {
+                let current_state = read_state(&root).await?;
+                ensure!(
+                    count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
+                    "the lease record remains"
+                );
+                ensure!(
+                    count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
+                    "the token record remains"
+                );
                 Ok(())
-            };
-            check_rejected().await?;
-            root.step_down().await.map_err(text)?;
-            tokio::time::sleep(CLEANUP_WAIT).await;
-            ensure(read_state(&root).await? == saved, || {
-                "records were cleaned up during the hold".into()
-            })?;
-            check_rejected().await?;
-            for node in &cluster.nodes {
-                let status = node.status().await.map_err(text)?;
-                let held = status.ha.is_some_and(|ha| ha.expiration_held);
-                ensure(held, || "the status does not report the hold".into())?;
+            },
+        )
+        .await?;
+
+        restore(&root, &file, false).await?;
+        cluster.wait_active().await?;
+        let check_rejected = async || -> TestResult {
+            for index in 0..3 {
+                cluster.node(index)?.ensure_rejects(&token).await?;
+                let found = cluster.root_at(index)?.lookup_lease(&id).await;
+                let reason = found.err().and_then(|e| e.reason().map(str::to_owned));
+                ensure!(
+                    reason.as_deref() == Some("LEASE_NOT_FOUND"),
+                    "node {index}: {reason:?}"
+                );
             }
+            Ok(())
+        };
+        check_rejected().await?;
+        root.step_down().await?;
+        tokio::time::sleep(CLEANUP_WAIT).await;
+        ensure!(
+            read_state(&root).await? == saved,
+            "records were cleaned up during the hold"
+        );
+        check_rejected().await?;
+        for node in &cluster.nodes {
+            let status = node.status().await?;
+            let held = status.ha.is_some_and(|ha| ha.expiration_held);
+            ensure!(held, "the status does not report the hold");
+        }
 
-            // Background work that deletes nothing continues: a new quota counts existing leases.
-            let quota = root.write_lease_count("held", "held", 10).await;
-            quota.map_err(text)?;
-            wait_until(
-                "the quota has finished counting",
-                WAIT_TIMEOUT,
-                async || {
-                    let quota = root.read_lease_count("held").await.map_err(text)?;
-                    ensure(!quota.counting, || format!("{quota:?}"))
-                },
-            )
-            .await?;
+        // Background work that deletes nothing continues: a new quota counts existing leases.
+        let quota = root.write_lease_count("held", "held", 10).await;
+        quota?;
+        wait_until(
+            "the quota has finished counting",
+            WAIT_TIMEOUT,
+            async || {
+                let quota = root.read_lease_count("held").await?;
+                ensure!(!quota.counting, "{quota:?}");
+                Ok(())
+            },
+        )
+        .await?;
 
-            let active = cluster.wait_active().await?;
-            let standby = cluster.root_at((active + 1) % 3)?;
-            standby.resume_expiration().await.map_err(text)?;
-            wait_until(
-                "the lease and the token are cleaned up",
-                WAIT_TIMEOUT,
-                async || {
-                    let current_state = read_state(&root).await?;
-                    ensure(
-                        count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
-                        || "the lease record remains".into(),
-                    )?;
-                    ensure(
-                        count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
-                        || "the token record remains".into(),
-                    )
-                },
-            )
-            .await?;
-            let again = root.resume_expiration().await.err();
-            let reason = again.as_ref().and_then(|error| error.reason());
-            ensure(reason == Some("NOT_HELD"), || format!("{again:?}"))?;
-            let status = root.cluster_status().await.map_err(text)?;
-            ensure(status.expiration_held_since.is_none(), || {
-                "expiration is still paused".into()
-            })
-        },
-    );
+        let active = cluster.wait_active().await?;
+        let standby = cluster.root_at((active + 1) % 3)?;
+        standby.resume_expiration().await?;
+        wait_until(
+            "the lease and the token are cleaned up",
+            WAIT_TIMEOUT,
+            async || {
+                let current_state = read_state(&root).await?;
+                ensure!(
+                    count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
+                    "the lease record remains"
+                );
+                ensure!(
+                    count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
+                    "the token record remains"
+                );
+                Ok(())
+            },
+        )
+        .await?;
+        let again = root.resume_expiration().await.err();
+        let reason = again.as_ref().and_then(|error| error.reason());
+        ensure!(reason == Some("NOT_HELD"), "{again:?}");
+        let status = root.cluster_status().await?;
+        ensure!(
+            status.expiration_held_since.is_none(),
+            "expiration is still paused"
+        );
+        Ok(())
+    });
 }

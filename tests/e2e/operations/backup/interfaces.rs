@@ -7,15 +7,15 @@ use std::process::Output;
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Code, Error};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, tenure_binary};
+use tenure_tests::server_cluster::{ServerCluster, tenure_binary};
 
 use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_records};
 use crate::http_client::Http;
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{TestResult, create_token, run, three_nodes, token_request};
 
-fn run_cli(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<Output> {
+fn run_cli(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> TestResult<Output> {
     let ca = cluster.node(index)?.dir.join("ca.pem");
-    fs::write(&ca, cluster.ca.pem()).map_err(text)?;
+    fs::write(&ca, cluster.ca.pem())?;
     let mut command = tenure_tests::command(tenure_binary()?);
     command
         .args(arguments)
@@ -23,21 +23,23 @@ fn run_cli(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome
         .env("TENURE_ADDR", cluster.node(index)?.url())
         .env("TENURE_CACERT", ca)
         .env("TENURE_TOKEN", cluster.root().expose());
-    command.output().map_err(text)
+    Ok(command.output()?)
 }
 
-pub(super) fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<String> {
+pub(super) fn run_ok(
+    cluster: &ServerCluster,
+    index: usize,
+    arguments: &[&str],
+) -> TestResult<String> {
     let output = run_cli(cluster, index, arguments)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure(output.status.success(), || {
-        format!("{arguments:?}: {stderr}")
-    })?;
+    ensure!(output.status.success(), "{arguments:?}: {stderr}");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns the sorted file names in a directory.
-pub(super) fn file_names(dir: &Path) -> Outcome<Vec<String>> {
-    let entries = fs::read_dir(dir).map_err(text)?;
+pub(super) fn file_names(dir: &Path) -> TestResult<Vec<String>> {
+    let entries = fs::read_dir(dir)?;
     let mut names: Vec<String> = entries
         .flatten()
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
@@ -50,84 +52,82 @@ pub(super) fn file_names(dir: &Path) -> Outcome<Vec<String>> {
 /// failed or interrupted save leaves no file.
 #[test]
 fn cli_saves_and_restores() {
-    run(
-        "backup::interfaces::cli_saves_and_restores",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let root = cluster.client()?;
-            put_cubbyhole(&root, "x", "before").await?;
-            let active = cluster.wait_active().await?;
-            let standby = (active + 1) % 3;
-            let dir = scenario.dir().join("snapshots");
-            fs::create_dir_all(&dir).map_err(text)?;
-            let file = dir.join("a.snap");
-            let path = file.to_str().ok_or("the path is not valid UTF-8")?;
-            let verb = ["operator", "raft", "snapshot"];
-            let args_with = |last: &[&'static str]| {
-                let mut all: Vec<&str> = verb.to_vec();
-                all.extend(last);
-                all.push(path);
-                all.into_iter().map(str::to_owned).collect::<Vec<_>>()
-            };
-            let call = |args: Vec<String>, index: usize| {
-                let args: Vec<&str> = args.iter().map(String::as_str).collect();
-                run_ok(&cluster, index, &args)
-            };
-            call(args_with(&["save"]), standby)?;
-            ensure(file_names(&dir)? == ["a.snap"], || {
-                "unexpected files in the directory".into()
-            })?;
-            let mode = fs::metadata(&file).map_err(text)?.permissions().mode() & 0o777;
-            ensure(mode == 0o600, || format!("{mode:o}"))?;
-            let saved = snapshot_records(&fs::read(&file).map_err(text)?)?;
-            let output = call(args_with(&["inspect"]), standby)?;
-            let id = cluster.members().await?.cluster_id;
-            ensure(output.contains(&id) && output.contains("sha256"), || output)?;
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let root = cluster.client()?;
+        put_cubbyhole(&root, "x", "before").await?;
+        let active = cluster.wait_active().await?;
+        let standby = (active + 1) % 3;
+        let dir = scenario.dir().join("snapshots");
+        fs::create_dir_all(&dir)?;
+        let file = dir.join("a.snap");
+        let path = file.to_str().ok_or("the path is not valid UTF-8")?;
+        let verb = ["operator", "raft", "snapshot"];
+        let args_with = |last: &[&'static str]| {
+            let mut all: Vec<&str> = verb.to_vec();
+            all.extend(last);
+            all.push(path);
+            all.into_iter().map(str::to_owned).collect::<Vec<_>>()
+        };
+        let call = |args: Vec<String>, index: usize| {
+            let args: Vec<&str> = args.iter().map(String::as_str).collect();
+            run_ok(&cluster, index, &args)
+        };
+        call(args_with(&["save"]), standby)?;
+        ensure!(
+            file_names(&dir)? == ["a.snap"],
+            "unexpected files in the directory"
+        );
+        let mode = fs::metadata(&file)?.permissions().mode() & 0o777;
+        ensure!(mode == 0o600, "{mode:o}");
+        let saved = snapshot_records(&fs::read(&file)?)?;
+        let output = call(args_with(&["inspect"]), standby)?;
+        let id = cluster.members().await?.cluster_id;
+        ensure!(
+            output.contains(&id) && output.contains("sha256"),
+            "{output}"
+        );
 
-            put_cubbyhole(&root, "x", "after").await?;
-            call(args_with(&["restore"]), standby)?;
-            cluster.wait_active().await?;
-            ensure(read_state(&root).await? == saved, || {
-                "the state differs from the snapshot".into()
-            })?;
-            let output = run_ok(&cluster, active, &["status"])?;
-            ensure(output.contains("expiration resume"), || output)?;
-            run_ok(&cluster, standby, &["operator", "expiration", "resume"])?;
-            let output = run_ok(&cluster, active, &["status"])?;
-            ensure(!output.contains("expiration resume"), || output)?;
+        put_cubbyhole(&root, "x", "after").await?;
+        call(args_with(&["restore"]), standby)?;
+        cluster.wait_active().await?;
+        ensure!(
+            read_state(&root).await? == saved,
+            "the state differs from the snapshot"
+        );
+        let output = run_ok(&cluster, active, &["status"])?;
+        ensure!(output.contains("expiration resume"), "{output}");
+        run_ok(&cluster, standby, &["operator", "expiration", "resume"])?;
+        let output = run_ok(&cluster, active, &["status"])?;
+        ensure!(!output.contains("expiration resume"), "{output}");
 
-            // The CLI detects a truncated file without a server.
-            let whole = fs::read(&file).map_err(text)?;
-            fs::write(&file, &whole[..whole.len() - 3]).map_err(text)?;
-            for verb in [["inspect"], ["restore"]] {
-                let args = args_with(&verb);
-                let args: Vec<&str> = args.iter().map(String::as_str).collect();
-                let rejected = run_cli(&cluster, active, &args)?;
-                let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
-                ensure(rejected.status.code() == Some(1), || stderr.clone())?;
-                ensure(stderr.contains("truncated"), || stderr)?;
-            }
-            // A rejected save leaves no file.
-            let lost = dir.join("lost.snap");
-            let lost = lost.to_str().ok_or("the path is not valid UTF-8")?;
-            let args = ["operator", "raft", "snapshot", "save", lost];
-            cluster.root_at(standby)?.seal().await.map_err(text)?;
-            let rejected = run_cli(&cluster, standby, &args)?;
-            ensure(!rejected.status.success(), || {
-                "a sealed node saved a snapshot".into()
-            })?;
-            ensure(file_names(&dir)? == ["a.snap"], || {
-                format!("{:?}", file_names(&dir))
-            })?;
-            check_interrupted_save(&cluster, &dir).await
-        },
-    );
+        // The CLI detects a truncated file without a server.
+        let whole = fs::read(&file)?;
+        fs::write(&file, &whole[..whole.len() - 3])?;
+        for verb in [["inspect"], ["restore"]] {
+            let args = args_with(&verb);
+            let args: Vec<&str> = args.iter().map(String::as_str).collect();
+            let rejected = run_cli(&cluster, active, &args)?;
+            let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
+            ensure!(rejected.status.code() == Some(1), "{stderr}");
+            ensure!(stderr.contains("truncated"), "{stderr}");
+        }
+        // A rejected save leaves no file.
+        let lost = dir.join("lost.snap");
+        let lost = lost.to_str().ok_or("the path is not valid UTF-8")?;
+        let args = ["operator", "raft", "snapshot", "save", lost];
+        cluster.root_at(standby)?.seal().await?;
+        let rejected = run_cli(&cluster, standby, &args)?;
+        ensure!(!rejected.status.success(), "a sealed node saved a snapshot");
+        ensure!(file_names(&dir)? == ["a.snap"], "{:?}", file_names(&dir));
+        check_interrupted_save(&cluster, &dir).await
+    });
 }
 
 /// Sends Ctrl-C while the CLI waits for a server that never responds.
-async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").map_err(text)?;
-    let address = format!("http://{}", silent.local_addr().map_err(text)?);
+async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> TestResult {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let address = format!("http://{}", silent.local_addr()?);
     let file = dir.join("never.snap");
     let mut child = tenure_tests::command(tenure_binary()?)
         .args(["operator", "raft", "snapshot", "save"])
@@ -135,14 +135,15 @@ async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> Outcome<
         .env("HOME", dir)
         .env("TENURE_ADDR", address)
         .env("TENURE_TOKEN", cluster.root().expose())
-        .spawn()
-        .map_err(text)?;
+        .spawn()?;
     // The save has started once its temporary file exists.
     let has_started = async || {
         let names = file_names(dir)?;
-        ensure(names.iter().any(|name| name.ends_with(".partial")), || {
-            format!("{names:?}")
-        })
+        ensure!(
+            names.iter().any(|name| name.ends_with(".partial")),
+            "{names:?}"
+        );
+        Ok(())
     };
     tenure_tests::server_cluster::wait_until(
         "the save has started",
@@ -151,126 +152,121 @@ async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> Outcome<
     )
     .await?;
     let pid = rustix::process::Pid::from_child(&child);
-    rustix::process::kill_process(pid, rustix::process::Signal::INT).map_err(text)?;
-    let exit = child.wait().map_err(text)?;
-    ensure(exit.code() == Some(130), || format!("{exit:?}"))?;
-    ensure(file_names(dir)? == ["a.snap"], || {
-        format!("{:?}", file_names(dir))
-    })
+    rustix::process::kill_process(pid, rustix::process::Signal::INT)?;
+    let exit = child.wait()?;
+    ensure!(exit.code() == Some(130), "{exit:?}");
+    ensure!(file_names(dir)? == ["a.snap"], "{:?}", file_names(dir));
+    Ok(())
 }
 
 /// Saves and restores over HTTP through the active node and a standby.
 #[test]
 fn http_saves_and_restores() {
-    run(
-        "backup::interfaces::http_saves_and_restores",
-        async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
-            let root = cluster.client()?;
-            let token = cluster.root();
-            // Make the snapshot larger than the message size limit.
-            super::write_large_secrets(&root, 24).await?;
-            put_cubbyhole(&root, "x", "before").await?;
-            let active = cluster.wait_active().await?;
-            for (target_node, n) in [(active, 0), ((active + 1) % 3, 1)] {
-                let target = "/v1/sys/storage/raft/snapshot";
-                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
-                let file = http.download(target).await?;
-                let saved = snapshot_records(&file)?;
-                put_cubbyhole(&root, "x", "after").await?;
-                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
-                let half = http.upload("POST", target, &file[..file.len() / 2]).await?;
-                half.must_be(400)?;
-                ensure(get_cubbyhole(&root, "x").await?.contains("after"), || {
-                    "a truncated snapshot was restored".into()
-                })?;
-                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
-                let method = ["POST", "PUT"][n];
-                http.upload(method, target, &file).await?.must_be(204)?;
-                cluster.wait_active().await?;
-                ensure(read_state(&root).await? == saved, || {
-                    "the state differs from the snapshot".into()
-                })?;
-                for index in 0..3 {
-                    let value = get_cubbyhole(&cluster.root_at(index)?, "x").await?;
-                    ensure(value.contains("before"), || value)?;
-                }
-                let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
-                let resumed = http.request("POST", "sys/expiration/resume", "").await?;
-                resumed.must_be(200)?.text("/data/held_since")?;
-                let again = http.request("POST", "sys/expiration/resume", "").await?;
-                again.must_be(400)?;
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let root = cluster.client()?;
+        let token = cluster.root();
+        // Make the snapshot larger than the message size limit.
+        super::write_large_secrets(&root, 24).await?;
+        put_cubbyhole(&root, "x", "before").await?;
+        let active = cluster.wait_active().await?;
+        for (target_node, n) in [(active, 0), ((active + 1) % 3, 1)] {
+            let target = "/v1/sys/storage/raft/snapshot";
+            let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
+            let file = http.download(target).await?;
+            let saved = snapshot_records(&file)?;
+            put_cubbyhole(&root, "x", "after").await?;
+            let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
+            let half = http.upload("POST", target, &file[..file.len() / 2]).await?;
+            half.must_be(400)?;
+            ensure!(
+                get_cubbyhole(&root, "x").await?.contains("after"),
+                "a truncated snapshot was restored"
+            );
+            let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
+            let method = ["POST", "PUT"][n];
+            http.upload(method, target, &file).await?.must_be(204)?;
+            cluster.wait_active().await?;
+            ensure!(
+                read_state(&root).await? == saved,
+                "the state differs from the snapshot"
+            );
+            for index in 0..3 {
+                let value = get_cubbyhole(&cluster.root_at(index)?, "x").await?;
+                ensure!(value.contains("before"), "{value}");
             }
-            for target in [
-                "/v1/sys/storage/raft/snapshot",
-                "/v1/sys/storage/raft/snapshot-force",
-            ] {
-                let mut http = Http::connect(&cluster, active, "hvs.none").await?;
-                http.upload("POST", target, b"x").await?.must_be(403)?;
-            }
-            Ok(())
-        },
-    );
+            let mut http = Http::connect(&cluster, target_node, token.expose()).await?;
+            let resumed = http.request("POST", "sys/expiration/resume", "").await?;
+            resumed.must_be(200)?.text("/data/held_since")?;
+            let again = http.request("POST", "sys/expiration/resume", "").await?;
+            again.must_be(400)?;
+        }
+        for target in [
+            "/v1/sys/storage/raft/snapshot",
+            "/v1/sys/storage/raft/snapshot-force",
+        ] {
+            let mut http = Http::connect(&cluster, active, "hvs.none").await?;
+            http.upload("POST", target, b"x").await?.must_be(403)?;
+        }
+        Ok(())
+    });
 }
 
 /// Each operation needs its capability plus `sudo` on its own path. A denied call does not read the
 /// upload.
 #[test]
 fn snapshot_operations_require_sudo() {
-    run(
-        "backup::interfaces::snapshot_operations_require",
-        async |scenario| {
-            let cluster = three_nodes(scenario).await?;
-            let root = cluster.client()?;
-            let file = save(&root).await?;
-            let snapshot = "sys/storage/raft/snapshot";
-            let force = "sys/storage/raft/snapshot-force";
-            let resume = "sys/expiration/resume";
-            // Path, capabilities, and whether they allow save, restore, forced restore and resume.
-            for (n, (path, capabilities, allowed)) in [
-                (snapshot, r#""read", "sudo""#, [true, false, false, false]),
-                (
-                    snapshot,
-                    r#""read", "update""#,
-                    [false, false, false, false],
-                ),
-                (snapshot, r#""update", "sudo""#, [false, true, false, false]),
-                (force, r#""update", "sudo""#, [false, false, true, false]),
-                (resume, r#""update", "sudo""#, [false, false, false, true]),
-                (resume, r#""update""#, [false, false, false, false]),
-            ]
-            .into_iter()
-            .enumerate()
-            {
-                let name = format!("who-{n}");
-                let policy = format!(r#"path "{path}" {{ capabilities = [{capabilities}] }}"#);
-                root.write_policy(&name, &policy).await.map_err(text)?;
-                let request = CreateTokenRequest {
-                    policies: vec![name],
-                    ..token_request("who")
-                };
-                let (token, _) = create_token(&root, request).await?;
-                for index in 0..3 {
-                    let client = cluster.node(index)?.client_with_token(&token);
-                    // Allowed restores and resumes fail on their input, so nothing changes.
-                    let errors = [
-                        client.save_snapshot().await.err(),
-                        restore(&client, &file[..20], false).await.err(),
-                        restore(&client, &file[..20], true).await.err(),
-                        client.resume_expiration().await.err(),
-                    ];
-                    for (which, (error, allowed)) in errors.into_iter().zip(allowed).enumerate() {
-                        let denied =
-                            error.as_ref().map(Error::code) == Some(Code::PermissionDenied);
-                        ensure(denied != allowed, || {
-                            format!("{path} {capabilities}, call {which} on {index}: {error:?}")
-                        })?;
-                    }
+    run(async |scenario| {
+        let cluster = three_nodes(scenario).await?;
+        let root = cluster.client()?;
+        let file = save(&root).await?;
+        let snapshot = "sys/storage/raft/snapshot";
+        let force = "sys/storage/raft/snapshot-force";
+        let resume = "sys/expiration/resume";
+        // Path, capabilities, and whether they allow save, restore, forced restore and resume.
+        for (n, (path, capabilities, allowed)) in [
+            (snapshot, r#""read", "sudo""#, [true, false, false, false]),
+            (
+                snapshot,
+                r#""read", "update""#,
+                [false, false, false, false],
+            ),
+            (snapshot, r#""update", "sudo""#, [false, true, false, false]),
+            (force, r#""update", "sudo""#, [false, false, true, false]),
+            (resume, r#""update", "sudo""#, [false, false, false, true]),
+            (resume, r#""update""#, [false, false, false, false]),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let name = format!("who-{n}");
+            let policy = format!(r#"path "{path}" {{ capabilities = [{capabilities}] }}"#);
+            root.write_policy(&name, &policy).await?;
+            let request = CreateTokenRequest {
+                policies: vec![name],
+                ..token_request("who")
+            };
+            let (token, _) = create_token(&root, request).await?;
+            for index in 0..3 {
+                let client = cluster.node(index)?.client_with_token(&token);
+                // Allowed restores and resumes fail on their input, so nothing changes.
+                let errors = [
+                    client.save_snapshot().await.err(),
+                    restore(&client, &file[..20], false).await.err(),
+                    restore(&client, &file[..20], true).await.err(),
+                    client.resume_expiration().await.err(),
+                ];
+                for (which, (error, allowed)) in errors.into_iter().zip(allowed).enumerate() {
+                    let denied = error.as_ref().map(Error::code) == Some(Code::PermissionDenied);
+                    ensure!(
+                        denied != allowed,
+                        "{path} {capabilities}, call {which} on {index}: {error:?}"
+                    );
                 }
             }
-            check_use_limited_tokens(&cluster, &root, &file).await
-        },
-    );
+        }
+        check_use_limited_tokens(&cluster, &root, &file).await
+    });
 }
 
 /// Saving a snapshot consumes one use of a use-limited token, on any node. A restore also consumes
@@ -280,7 +276,7 @@ async fn check_use_limited_tokens(
     cluster: &ServerCluster,
     root: &Client,
     file: &[u8],
-) -> Outcome<()> {
+) -> TestResult {
     for (uses, can_restore) in [(1, false), (2, true)] {
         let request = CreateTokenRequest {
             policies: vec!["root".to_owned()],
@@ -290,9 +286,7 @@ async fn check_use_limited_tokens(
         let (token, _) = create_token(root, request).await?;
         let client = cluster.node(uses as usize)?.client_with_token(&token);
         let restored = restore(&client, file, false).await;
-        ensure(restored.is_ok() == can_restore, || {
-            format!("{uses}: {restored:?}")
-        })?;
+        ensure!(restored.is_ok() == can_restore, "{uses}: {restored:?}");
     }
     let request = CreateTokenRequest {
         policies: vec!["root".to_owned()],
@@ -303,7 +297,6 @@ async fn check_use_limited_tokens(
     let client = cluster.node(1)?.client_with_token(&token);
     snapshot_records(&save(&client).await?)?;
     let again = save(&client).await;
-    ensure(again.is_err(), || {
-        "a single-use token was used twice".into()
-    })
+    ensure!(again.is_err(), "a single-use token was used twice");
+    Ok(())
 }

@@ -15,9 +15,8 @@ use std::io::Cursor;
 use tenure_client::proto::{MountRequest, RestoreSnapshotResponse, WriteRequest};
 use tenure_client::{Client, Error};
 use tenure_server::backup::{BackupFrame, Decoder, Unpacker};
-use tenure_tests::server_cluster::Outcome;
 
-use crate::text;
+use crate::TestResult;
 
 /// A snapshot record: its value, create revision and last modification revision.
 type Record = (Vec<u8>, u64, u64);
@@ -28,10 +27,10 @@ const EXPIRATION_HOLD_KEY: [u8; 2] = [2, 4];
 const RESTORE_MARKER_KEY: [u8; 2] = [2, 64];
 
 /// Saves a snapshot.
-pub async fn save(client: &Client) -> Outcome<Vec<u8>> {
-    let mut snapshot = client.save_snapshot().await.map_err(text)?;
+pub async fn save(client: &Client) -> TestResult<Vec<u8>> {
+    let mut snapshot = client.save_snapshot().await?;
     let mut file = Vec::new();
-    while let Some(chunk) = snapshot.next_chunk().await.map_err(text)? {
+    while let Some(chunk) = snapshot.next_chunk().await? {
         file.extend_from_slice(chunk.as_ref());
     }
     Ok(file)
@@ -49,15 +48,15 @@ pub async fn restore(
 }
 
 /// Decodes a raw or archived snapshot, omitting the records that a restore writes.
-pub fn snapshot_records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
+pub fn snapshot_records(file: &[u8]) -> TestResult<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     unpacker.push(file);
-    while let Some(chunk) = unpacker.next_chunk().map_err(text)? {
+    while let Some(chunk) = unpacker.next_chunk()? {
         decoder.push(&chunk);
     }
-    unpacker.finish().map_err(text)?;
+    unpacker.finish()?;
     let mut found = BTreeMap::new();
-    while let Some(part) = decoder.next_frame().map_err(text)? {
+    while let Some(part) = decoder.next_frame()? {
         let BackupFrame::Records(records) = part else {
             continue;
         };
@@ -66,36 +65,36 @@ pub fn snapshot_records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
             found.insert(row.key.to_vec(), record);
         }
     }
-    decoder.finish().map_err(text)?;
+    decoder.finish()?;
     found.remove(EXPIRATION_HOLD_KEY.as_slice());
     found.remove(RESTORE_MARKER_KEY.as_slice());
     Ok(found)
 }
 
 /// Returns the current state, by saving a snapshot.
-async fn read_state(client: &Client) -> Outcome<BTreeMap<Vec<u8>, Record>> {
+async fn read_state(client: &Client) -> TestResult<BTreeMap<Vec<u8>, Record>> {
     snapshot_records(&save(client).await?)
 }
 
 /// Writes a secret to the cubbyhole of the client's token.
-async fn put_cubbyhole(client: &Client, path: &str, value: &str) -> Outcome<()> {
+async fn put_cubbyhole(client: &Client, path: &str, value: &str) -> TestResult {
     let request = WriteRequest {
         path: format!("cubbyhole/{path}"),
         data: format!(r#"{{"value":"{value}"}}"#).into_bytes(),
         ..WriteRequest::default()
     };
-    client.write(request).await.map_err(text)?;
+    client.write(request).await?;
     Ok(())
 }
 
 /// Creates a mount and writes `count` secrets of 256 KiB to it.
-pub async fn write_large_secrets(client: &Client, count: usize) -> Outcome<()> {
+pub async fn write_large_secrets(client: &Client, count: usize) -> TestResult {
     let request = MountRequest {
         path: "large".to_owned(),
         r#type: "kv".to_owned(),
         ..MountRequest::default()
     };
-    client.mount(request).await.map_err(text)?;
+    client.mount(request).await?;
     let value = "x".repeat(256 << 10);
     for n in 0..count {
         let request = WriteRequest {
@@ -103,14 +102,14 @@ pub async fn write_large_secrets(client: &Client, count: usize) -> Outcome<()> {
             data: format!(r#"{{"value":"{value}"}}"#).into_bytes(),
             ..WriteRequest::default()
         };
-        client.write(request).await.map_err(text)?;
+        client.write(request).await?;
     }
     Ok(())
 }
 
 /// Reads a secret from the cubbyhole of the client's token.
-async fn get_cubbyhole(client: &Client, path: &str) -> Outcome<String> {
+async fn get_cubbyhole(client: &Client, path: &str) -> TestResult<String> {
     let path = format!("cubbyhole/{path}");
-    let found = client.read(&path, b"").await.map_err(text)?;
-    String::from_utf8(found.data).map_err(text)
+    let found = client.read(&path, b"").await?;
+    Ok(String::from_utf8(found.data)?)
 }

@@ -6,13 +6,11 @@ use std::path::Path;
 
 use tenure_tests::Scenario;
 use tenure_tests::moto::Moto;
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use super::interfaces::{file_names, run_ok};
 use super::{get_cubbyhole, put_cubbyhole, snapshot_records, write_large_secrets};
-use crate::{ensure, run, single_node, text};
+use crate::{TestResult, run, single_node};
 
 const LAST_SUCCESS: &str = "tenure_backup_last_success_timestamp_seconds{name=\"test\"}";
 const LAST_SIZE: &str = "tenure_backup_last_size_bytes{name=\"test\"}";
@@ -27,14 +25,15 @@ fn local(dir: &Path, interval: &str, retain: usize) -> String {
     )
 }
 
-async fn restart_with(cluster: &mut ServerCluster, stanza: String) -> Outcome<()> {
+async fn restart_with(cluster: &mut ServerCluster, stanza: String) -> TestResult {
     cluster.options.extra_config = stanza;
     cluster.restart(0).await?;
-    cluster.unseal(0).await
+    cluster.unseal(0).await?;
+    Ok(())
 }
 
-async fn metric(cluster: &ServerCluster, index: usize, name: &str) -> Outcome<Option<u64>> {
-    let metrics = cluster.root_at(index)?.metrics().await.map_err(text)?;
+async fn metric(cluster: &ServerCluster, index: usize, name: &str) -> TestResult<Option<u64>> {
+    let metrics = cluster.root_at(index)?.metrics().await?;
     let value = metrics.lines().find_map(|line| line.strip_prefix(name));
     Ok(value.and_then(|value| value.trim().parse().ok()))
 }
@@ -44,23 +43,23 @@ async fn wait_metric(
     cluster: &ServerCluster,
     name: &str,
     accept: impl Fn(u64) -> bool,
-) -> Outcome<u64> {
-    wait_until(name, WAIT_TIMEOUT, async || {
+) -> TestResult<u64> {
+    Ok(wait_until(name, WAIT_TIMEOUT, async || {
         let value = metric(cluster, 0, name).await?;
-        (value.filter(|value| accept(*value))).ok_or_else(|| format!("it is {value:?}"))
+        (value.filter(|value| accept(*value))).ok_or_else(|| failure!("it is {value:?}"))
     })
-    .await
+    .await?)
 }
 
 /// Waits until the directory holds exactly one file, a snapshot, and returns its name.
-async fn wait_single_file(dir: &Path) -> Outcome<String> {
-    wait_until("one snapshot", WAIT_TIMEOUT, async || {
+async fn wait_single_file(dir: &Path) -> TestResult<String> {
+    Ok(wait_until("one snapshot", WAIT_TIMEOUT, async || {
         match &file_names(dir)?[..] {
             [name] if name.ends_with(".snap") => Ok(name.clone()),
-            names => Err(format!("{names:?}")),
+            names => Err(failure!("{names:?}")),
         }
     })
-    .await
+    .await?)
 }
 
 /// Returns the file name of a snapshot taken on January 1 of `year`, with the same cluster suffix
@@ -71,16 +70,17 @@ fn dated(name: &str, year: u32) -> String {
 }
 
 /// Checks that restoring `file` with the CLI undoes a later write.
-async fn check_restore(cluster: &ServerCluster, file: &Path) -> Outcome<()> {
+async fn check_restore(cluster: &ServerCluster, file: &Path) -> TestResult {
     let (root, file) = (cluster.client()?, file.display().to_string());
     put_cubbyhole(&root, "x", "after").await?;
     let restore = ["operator", "raft", "snapshot", "restore", &file];
     run_ok(cluster, 0, &restore)?;
     let value = get_cubbyhole(&root, "x").await?;
-    ensure(value.contains("before"), || value)
+    ensure!(value.contains("before"), "{value}");
+    Ok(())
 }
 
-async fn node_with_secret(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn node_with_secret(scenario: &Scenario) -> TestResult<ServerCluster> {
     let cluster = single_node(scenario).await?;
     put_cubbyhole(&cluster.client()?, "x", "before").await?;
     Ok(cluster)
@@ -88,20 +88,20 @@ async fn node_with_secret(scenario: &Scenario) -> Outcome<ServerCluster> {
 
 #[test]
 fn damaged_and_foreign_files_do_not_count_as_snapshots() {
-    run("backup::scheduled::damaged_and_foreign", async |scenario| {
+    run(async |scenario| {
         let mut cluster = node_with_secret(scenario).await?;
         let dir = scenario.dir().join("backups");
         restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
         let first = wait_single_file(&dir).await?;
         let taken = wait_metric(&cluster, LAST_SUCCESS, |_| true).await?;
-        let metadata = fs::metadata(dir.join(&first)).map_err(text)?;
+        let metadata = fs::metadata(dir.join(&first))?;
         wait_metric(&cluster, LAST_SIZE, |size| size == metadata.len()).await?;
         let mode = metadata.permissions().mode();
-        ensure(mode & 0o777 == 0o600, || format!("mode {mode:o}"))?;
+        ensure!(mode & 0o777 == 0o600, "mode {mode:o}");
         check_restore(&cluster, &dir.join(&first)).await?;
 
         scenario.log("the last snapshot is truncated, and other files surround it");
-        let mut content = fs::read(dir.join(&first)).map_err(text)?;
+        let mut content = fs::read(dir.join(&first))?;
         let kept = [
             dated(&first, 2003),
             dated(&first, 2999),
@@ -113,30 +113,28 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
             format!("{}.partial", dated(&first, 2002)),
         ];
         for name in kept.iter().chain(&deleted) {
-            fs::write(dir.join(name), &content).map_err(text)?;
+            fs::write(dir.join(name), &content)?;
         }
         content.pop();
-        fs::write(dir.join(&first), &content).map_err(text)?;
+        fs::write(dir.join(&first), &content)?;
         restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
         wait_metric(&cluster, LAST_SUCCESS, |time| time > taken).await?;
-        wait_until("retention", WAIT_TIMEOUT, async || {
+        Ok(wait_until("retention", WAIT_TIMEOUT, async || {
             let (old, new): (Vec<_>, Vec<_>) =
                 (file_names(&dir)?.into_iter()).partition(|name| kept.contains(name));
-            ensure(old.len() == kept.len() && new.len() == 1, || {
-                format!("{old:?} {new:?}")
-            })?;
-            snapshot_records(&fs::read(dir.join(&new[0])).map_err(text)?).map(drop)
+            ensure!(old.len() == kept.len() && new.len() == 1, "{old:?} {new:?}");
+            snapshot_records(&fs::read(dir.join(&new[0]))?).map(drop)
         })
-        .await
+        .await?)
     });
 }
 
 #[test]
 fn a_failing_destination_is_reported_until_it_recovers() {
-    run("backup::scheduled::failing_destination", async |scenario| {
+    run(async |scenario| {
         // A file is in the way of the directory.
         let dir = scenario.dir().join("backups");
-        fs::write(&dir, "").map_err(text)?;
+        fs::write(&dir, "")?;
         let options = ServerOptions {
             extra_config: local(&dir, "2s", 1),
             ..ServerOptions::new(1)?
@@ -145,35 +143,38 @@ fn a_failing_destination_is_reported_until_it_recovers() {
         wait_metric(&cluster, FAILURES, |count| count >= 2).await?;
         wait_metric(&cluster, OVERDUE, |value| value == 1).await?;
         // The status needs no token, so it must not reveal the destination.
-        let problems = cluster.node(0)?.status().await.map_err(text)?.problems;
+        let problems = cluster.node(0)?.status().await?.problems;
         let path = dir.display().to_string();
         let is_revealed = problems.iter().any(|problem| problem.text.contains(&path));
-        ensure(!is_revealed, || format!("{problems:?}"))?;
+        ensure!(!is_revealed, "{problems:?}");
         let success = metric(&cluster, 0, LAST_SUCCESS).await?;
-        ensure(success.is_none(), || format!("{success:?}"))?;
+        ensure!(success.is_none(), "{success:?}");
 
-        fs::remove_file(&dir).map_err(text)?;
+        fs::remove_file(&dir)?;
         wait_metric(&cluster, OVERDUE, |value| value == 0).await?;
         // A new snapshot may be in progress at any time, so check only that the oldest file is
         // replaced.
-        let oldest = || -> Outcome<String> {
+        let oldest = || -> TestResult<String> {
             let snapshots = file_names(&dir)?
                 .into_iter()
                 .filter(|name| name.ends_with(".snap"));
-            snapshots.min().ok_or_else(|| "no snapshot".to_owned())
+            Ok(snapshots.min().ok_or_else(|| "no snapshot".to_owned())?)
         };
         let first = wait_until("a snapshot", WAIT_TIMEOUT, async || oldest()).await?;
-        wait_until("a later snapshot replaces it", WAIT_TIMEOUT, async || {
-            let current = oldest()?;
-            ensure(current > first, || current.clone())
-        })
-        .await
+        Ok(
+            wait_until("a later snapshot replaces it", WAIT_TIMEOUT, async || {
+                let current = oldest()?;
+                ensure!(current > first, "{current}");
+                Ok(())
+            })
+            .await?,
+        )
     });
 }
 
 #[test]
 fn the_next_active_node_continues_the_schedule() {
-    run("backup::scheduled::next_active_node", async |scenario| {
+    run(async |scenario| {
         let dir = scenario.dir().join("backups");
         let options = ServerOptions {
             extra_config: local(&dir, "1d", 5),
@@ -188,17 +189,19 @@ fn the_next_active_node_continues_the_schedule() {
             for index in crate::other_nodes_of(active) {
                 reported.extend(metric(&cluster, index, LAST_SUCCESS).await?);
             }
-            ensure(reported.len() == 1, || format!("{reported:?}"))
+            ensure!(reported.len() == 1, "{reported:?}");
+            Ok(())
         })
         .await?;
         let files = file_names(&dir)?;
-        ensure(files == [first], || format!("{files:?}"))
+        ensure!(files == [first], "{files:?}");
+        Ok(())
     });
 }
 
 #[test]
 fn an_active_node_without_the_schedule_reports_it() {
-    run("backup::scheduled::missing_schedule", async |scenario| {
+    run(async |scenario| {
         let mut cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
         let active = cluster.wait_active().await?;
         let standby = (active + 1) % 3;
@@ -210,7 +213,8 @@ fn an_active_node_without_the_schedule_reports_it() {
             wait_until("the problem changes", WAIT_TIMEOUT, async || {
                 let active = cluster.wait_active().await?;
                 let value = metric(&cluster, active, OVERDUE).await?;
-                ensure(value.unwrap_or(0) == expected, || format!("{value:?}"))
+                ensure!(value.unwrap_or(0) == expected, "{value:?}");
+                Ok(())
             })
             .await?;
         }
@@ -219,7 +223,7 @@ fn an_active_node_without_the_schedule_reports_it() {
 }
 
 /// Returns the key, encryption and ETag of each object in moto's bucket.
-fn objects(moto: &Moto) -> Outcome<Vec<String>> {
+fn objects(moto: &Moto) -> TestResult<Vec<String>> {
     let script = "s3 = client('s3')
 for item in s3.list_objects_v2(Bucket='orders').get('Contents', []):
     found = s3.get_object(Bucket='orders', Key=item['Key'])
@@ -230,7 +234,7 @@ for item in s3.list_objects_v2(Bucket='orders').get('Contents', []):
 
 #[test]
 fn s3_snapshots_are_uploaded_in_parts_and_restored() {
-    run("backup::scheduled::s3", async |scenario| {
+    run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
         let stanza = format!(
             "snapshot_auto \"test\" {{\n interval = \"1d\"\n storage_type = \"aws-s3\"\n \
@@ -249,9 +253,7 @@ fn s3_snapshots_are_uploaded_in_parts_and_restored() {
         let taken = wait_metric(&cluster, LAST_SUCCESS, |_| true).await?;
         let found = objects(&moto)?;
         let is_expected = |object: &str| object.contains(" AES256 ") && object.ends_with("-2\"");
-        ensure(found.len() == 1 && is_expected(&found[0]), || {
-            format!("{found:?}")
-        })?;
+        ensure!(found.len() == 1 && is_expected(&found[0]), "{found:?}");
 
         let (first, _) = found[0].split_once(' ').unwrap();
         let file = scenario.dir().join("downloaded.snap");
@@ -268,11 +270,12 @@ s3.put_object(Bucket='orders', Key='{first}.keep', Body=b'')",
         scenario.log("after a restart, the damaged object is replaced and deleted");
         restart_with(&mut cluster, stanza).await?;
         wait_metric(&cluster, LAST_SUCCESS, |time| time > taken).await?;
-        wait_until("retention", WAIT_TIMEOUT, async || {
+        Ok(wait_until("retention", WAIT_TIMEOUT, async || {
             let found = objects(&moto)?;
             let is_done = found.len() == 2 && found[0].contains(".keep ") && is_expected(&found[1]);
-            ensure(is_done, || format!("{found:?}"))
+            ensure!(is_done, "{found:?}");
+            Ok(())
         })
-        .await
+        .await?)
     });
 }

@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use tenure_tests::server_cluster::Outcome;
-
 use super::checks::Findings;
 use super::files::Pod;
+use crate::TestResult;
 
 /// The variables that the server reads, without their prefix.
 pub const SERVER_VARIABLES: [&str; 6] = [
@@ -19,22 +18,22 @@ pub const SERVER_VARIABLES: [&str; 6] = [
     "LOG_FORMAT",
 ];
 /// Parses a pod's arguments and returns the path given to `-config`.
-pub fn config_path(pod: &Pod) -> Outcome<PathBuf> {
+pub fn config_path(pod: &Pod) -> TestResult<PathBuf> {
     let args: Vec<&str> = pod.arguments.iter().map(String::as_str).collect();
     let matches = parse_command_line(&args)?;
     let (command, matches) = matches.subcommand().ok_or("no command")?;
     if command != "server" {
-        return Err(format!("the pods run `tenure {command}`"));
+        bail!("the pods run `tenure {command}`");
     }
     let mut paths = matches.get_many::<PathBuf>("config").into_iter().flatten();
     match (paths.next(), paths.next()) {
         (Some(path), None) => Ok(path.clone()),
-        _ => Err("expected exactly one -config".to_owned()),
+        _ => Err(failure!("expected exactly one -config")),
     }
 }
 
 /// Parses the arguments after `tenure` with the CLI's definition.
-fn parse_command_line(args: &[&str]) -> Outcome<clap::ArgMatches> {
+fn parse_command_line(args: &[&str]) -> TestResult<clap::ArgMatches> {
     // The CLI accepts long flags with one dash, by adding the second.
     let normalized = args.iter().map(|word| match word.strip_prefix('-') {
         Some(rest) if rest.len() > 1 && !rest.starts_with('-') => format!("-{word}"),
@@ -42,7 +41,7 @@ fn parse_command_line(args: &[&str]) -> Outcome<clap::ArgMatches> {
     });
     let all = std::iter::once("tenure".to_owned()).chain(normalized);
     let parsed = tenure_cli::definition().try_get_matches_from(all);
-    parsed.map_err(|error| format!("tenure {}: {error}", args.join(" ")))
+    parsed.map_err(|error| failure!("tenure {}: {error}", args.join(" ")))
 }
 
 /// Checks that every `TENURE_` or `VAULT_` variable appears in the help.

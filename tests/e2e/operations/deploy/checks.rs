@@ -12,14 +12,13 @@ use tenure_edge::limits::LOG_FLUSH_MS_MAX;
 use tenure_server::config::Config;
 use tenure_server::ha::health::{SERVICE_LIVE, SERVICE_READY};
 use tenure_server::limits;
-use tenure_tests::server_cluster::Outcome;
 
 use super::arguments::{SERVER_VARIABLES, check_environment, check_readme_commands, config_path};
 use super::files::{Files, Manifests, NAMESPACE, Pod, array_at, number_at, string_at};
 use super::image;
 use super::network;
 use super::template;
-use crate::text;
+use crate::TestResult;
 
 /// Time in the grace period for closing the store, which has no timeout of its own.
 const CLOSING_SECONDS: u64 = 20;
@@ -48,12 +47,12 @@ impl Findings {
 pub fn check(files: &Files) -> Vec<String> {
     let mut findings = Findings::default();
     if let Err(reason) = check_all(files, &mut findings) {
-        findings.0.push(reason);
+        findings.0.push(reason.to_string());
     }
     findings.0
 }
 
-fn check_all(files: &Files, findings: &mut Findings) -> Outcome<()> {
+fn check_all(files: &Files, findings: &mut Findings) -> TestResult {
     let manifests = Manifests::parse(files)?;
     image::check(files, &manifests, findings)?;
     template::check(&manifests, findings)?;
@@ -74,17 +73,17 @@ fn check_all(files: &Files, findings: &mut Findings) -> Outcome<()> {
 }
 
 /// Loads a pod's configuration as the server would.
-fn load_config(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
+fn load_config(manifests: &Manifests, pod: &Pod) -> TestResult<Config> {
     let path = config_path(pod)?;
-    let dir = tempfile::tempdir().map_err(text)?;
+    let dir = tempfile::tempdir()?;
     let file = dir.path().join(path.file_name().unwrap_or_default());
-    fs::write(&file, manifests.config_text(&path)?).map_err(text)?;
+    fs::write(&file, manifests.config_text(&path)?)?;
     let names = SERVER_VARIABLES.map(|name| format!("TENURE_{name}"));
     let variables = names
         .each_ref()
         .map(|name| (name.as_str(), pod.variable(name)));
     let environment = Environment::from_pairs(variables, Some(&pod.name));
-    Config::load(&[file], &environment).map_err(text)
+    Ok(Config::load(&[file], &environment)?)
 }
 
 /// Checks a pod's names and ports against its configuration. Returns the named ports.
@@ -93,9 +92,9 @@ fn check_addresses(
     pod: &Pod,
     config: &Config,
     findings: &mut Findings,
-) -> Outcome<BTreeSet<(String, u64)>> {
+) -> TestResult<BTreeSet<(String, u64)>> {
     let [listener] = &config.listeners[..] else {
-        return Err("the configuration must have exactly one listener".to_owned());
+        bail!("the configuration must have exactly one listener");
     };
     let port = |address: Option<std::net::SocketAddr>| address.map_or(0, |a| u64::from(a.port()));
     let client_address = listener.edge.address.tcp();
@@ -161,7 +160,7 @@ fn check_paths(
     pod: &Pod,
     config: &Config,
     findings: &mut Findings,
-) -> Outcome<()> {
+) -> TestResult {
     let (volume, relative_path) = manifests.find_volume(&config.storage.path)?;
     let claims = array_at(&manifests.stateful_set, "/spec/volumeClaimTemplates");
     let claimed = claims
@@ -174,7 +173,7 @@ fn check_paths(
         format!("data is not in a directory directly below its volume: {relative_path:?}")
     });
     let ListenerTls::Files(tls) = &config.listeners[0].edge.tls else {
-        return Err("clients are served in plain text".to_owned());
+        bail!("clients are served in plain text");
     };
     let ca_file = Path::new(pod.variable("TENURE_CACERT"));
     let files = [
@@ -211,7 +210,7 @@ fn check_grace_period(
     manifests: &Manifests,
     config: &Config,
     findings: &mut Findings,
-) -> Outcome<()> {
+) -> TestResult {
     let drains = config
         .listeners
         .iter()
@@ -241,7 +240,7 @@ fn check_services(
     manifests: &Manifests,
     ports: &BTreeSet<(String, u64)>,
     findings: &mut Findings,
-) -> Outcome<()> {
+) -> TestResult {
     let ports_by_name: BTreeMap<&str, u64> = ports.iter().map(|(k, v)| (k.as_str(), *v)).collect();
     // The pods may have more labels than their StatefulSet selects by.
     let mut labels = manifests.template()["metadata"]["labels"].clone();
@@ -311,7 +310,7 @@ fn check_services(
 
 /// Checks that each probe queries the right health service, with a timeout longer than the server's
 /// disk check.
-fn check_probes(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+fn check_probes(manifests: &Manifests, findings: &mut Findings) -> TestResult {
     let ports = array_at(manifests.container(), "/ports").iter();
     let mut health = ports.filter(|port| port["name"] == "health");
     let health = health.next().map(|port| &port["containerPort"]);

@@ -6,9 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use tenure_tests::server_cluster::Outcome;
 
-use crate::text;
+use crate::TestResult;
 
 /// The namespace that the tests assume. The manifests do not specify one.
 pub const NAMESPACE: &str = "prod";
@@ -25,29 +24,29 @@ pub struct Files(BTreeMap<String, String>);
 
 impl Files {
     /// Reads the files in `deploy/` and the others that the image build uses.
-    pub fn read() -> Outcome<Self> {
+    pub fn read() -> TestResult<Self> {
         let mut files = BTreeMap::new();
         for dir in ["deploy", "deploy/kubernetes"] {
-            for entry in fs::read_dir(repository().join(dir)).map_err(text)? {
-                let path = entry.map_err(text)?.path();
+            for entry in fs::read_dir(repository().join(dir))? {
+                let path = entry?.path();
                 if let (true, Some(name)) = (path.is_file(), path.file_name()) {
                     let name = format!("{dir}/{}", name.to_string_lossy());
-                    files.insert(name, fs::read_to_string(&path).map_err(text)?);
+                    files.insert(name, fs::read_to_string(&path)?);
                 }
             }
         }
         for name in [".dockerignore", ".ci/setup"] {
-            let read = fs::read_to_string(repository().join(name)).map_err(text)?;
+            let read = fs::read_to_string(repository().join(name))?;
             files.insert(name.to_owned(), read);
         }
         Ok(Self(files))
     }
 
     /// Returns a copy with `from` replaced by `to`. Fails if `from` is not in the file.
-    pub fn with_replacement(&self, file: &str, from: &str, to: &str) -> Outcome<Self> {
+    pub fn with_replacement(&self, file: &str, from: &str, to: &str) -> TestResult<Self> {
         let before = self.get(file)?;
         if !before.contains(from) {
-            return Err(format!("{file} does not contain {from:?}"));
+            bail!("{file} does not contain {from:?}");
         }
         let mut files = self.clone();
         files.0.insert(file.to_owned(), before.replace(from, to));
@@ -55,13 +54,13 @@ impl Files {
     }
 
     /// Returns a file's contents.
-    pub fn get(&self, file: &str) -> Outcome<&str> {
+    pub fn get(&self, file: &str) -> TestResult<&str> {
         let text = self.0.get(file).map(String::as_str);
-        text.ok_or_else(|| format!("there is no {file}"))
+        text.ok_or_else(|| failure!("there is no {file}"))
     }
 
     /// Returns every YAML document in the manifests.
-    pub fn documents(&self) -> Outcome<Vec<Value>> {
+    pub fn documents(&self) -> TestResult<Vec<Value>> {
         let mut documents = Vec::new();
         for (name, text) in &self.0 {
             if name.ends_with(".yaml") {
@@ -75,15 +74,15 @@ impl Files {
 }
 
 /// Returns the string at a JSON pointer.
-pub fn string_at<'a>(value: &'a Value, pointer: &str) -> Outcome<&'a str> {
+pub fn string_at<'a>(value: &'a Value, pointer: &str) -> TestResult<&'a str> {
     let found = value.pointer(pointer).and_then(Value::as_str);
-    found.ok_or_else(|| format!("there is no string at {pointer}"))
+    found.ok_or_else(|| failure!("there is no string at {pointer}"))
 }
 
 /// Returns the number at a JSON pointer.
-pub fn number_at(value: &Value, pointer: &str) -> Outcome<u64> {
+pub fn number_at(value: &Value, pointer: &str) -> TestResult<u64> {
     let found = value.pointer(pointer).and_then(Value::as_u64);
-    found.ok_or_else(|| format!("there is no number at {pointer}"))
+    found.ok_or_else(|| failure!("there is no number at {pointer}"))
 }
 
 /// Returns the array at a JSON pointer, or an empty slice.
@@ -101,7 +100,7 @@ pub struct Manifests {
 
 impl Manifests {
     /// Parses the manifests.
-    pub fn parse(files: &Files) -> Outcome<Self> {
+    pub fn parse(files: &Files) -> TestResult<Self> {
         let documents = files.documents()?;
         let mut sets = documents.iter().filter(|one| one["kind"] == "StatefulSet");
         match (sets.next().cloned(), sets.next()) {
@@ -109,7 +108,7 @@ impl Manifests {
                 documents,
                 stateful_set: set,
             }),
-            _ => Err("expected exactly one StatefulSet".to_owned()),
+            _ => Err(failure!("expected exactly one StatefulSet")),
         }
     }
 
@@ -119,11 +118,11 @@ impl Manifests {
     }
 
     /// Returns the resource with this kind and name.
-    pub fn resource(&self, kind: &str, name: &str) -> Outcome<&Value> {
+    pub fn resource(&self, kind: &str, name: &str) -> TestResult<&Value> {
         let found = self
             .resources_of_kind(kind)
             .find(|one| one["metadata"]["name"] == name);
-        found.ok_or_else(|| format!("there is no {kind} {name}"))
+        found.ok_or_else(|| failure!("there is no {kind} {name}"))
     }
 
     /// Returns the pod template.
@@ -137,12 +136,12 @@ impl Manifests {
     }
 
     /// Returns the number of pods.
-    pub fn replicas(&self) -> Outcome<u64> {
+    pub fn replicas(&self) -> TestResult<u64> {
         number_at(&self.stateful_set, "/spec/replicas")
     }
 
     /// Builds the pod with this ordinal, as the controller and the kubelet would.
-    pub fn pod(&self, ordinal: u64) -> Outcome<Pod> {
+    pub fn pod(&self, ordinal: u64) -> TestResult<Pod> {
         let name = format!(
             "{}-{ordinal}",
             string_at(&self.stateful_set, "/metadata/name")?
@@ -153,7 +152,7 @@ impl Manifests {
             let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
                 Some("metadata.name") => name.clone(),
                 Some("metadata.namespace") => NAMESPACE.to_owned(),
-                Some(other) => return Err(format!("{key}: {other} is not known here")),
+                Some(other) => bail!("{key}: {other} is not known here"),
                 // `$(NAME)` expands to an earlier variable.
                 None => environment.iter().fold(
                     string_at(variable, "/value")?.to_owned(),
@@ -172,7 +171,7 @@ impl Manifests {
     }
 
     /// Returns the volume names by mount path.
-    pub fn mounts(&self) -> Outcome<BTreeMap<PathBuf, String>> {
+    pub fn mounts(&self) -> TestResult<BTreeMap<PathBuf, String>> {
         let mounts = array_at(self.container(), "/volumeMounts").iter();
         mounts
             .map(|mount| {
@@ -183,29 +182,29 @@ impl Manifests {
     }
 
     /// Returns the volume that contains `path`, and the path relative to it.
-    pub fn find_volume(&self, path: &Path) -> Outcome<(String, PathBuf)> {
+    pub fn find_volume(&self, path: &Path) -> TestResult<(String, PathBuf)> {
         for (dir, volume) in self.mounts()? {
             if let Ok(rest) = path.strip_prefix(&dir) {
                 return Ok((volume, rest.to_owned()));
             }
         }
-        Err(format!("no volume is mounted at {}", path.display()))
+        Err(failure!("no volume is mounted at {}", path.display()))
     }
 
     /// Returns a pod volume that is not a claim.
-    pub fn volume(&self, name: &str) -> Outcome<&Value> {
+    pub fn volume(&self, name: &str) -> TestResult<&Value> {
         let volumes = array_at(self.template(), "/spec/volumes");
         let found = volumes.iter().find(|volume| volume["name"] == name);
-        found.ok_or_else(|| format!("there is no volume {name}"))
+        found.ok_or_else(|| failure!("there is no volume {name}"))
     }
 
     /// Returns the contents of a file in a `ConfigMap` volume.
-    pub fn config_text(&self, path: &Path) -> Outcome<&str> {
+    pub fn config_text(&self, path: &Path) -> TestResult<&str> {
         let (volume, file) = self.find_volume(path)?;
         let map = string_at(self.volume(&volume)?, "/configMap/name")?;
         let data = &self.resource("ConfigMap", map)?["data"];
         let found = data[file.to_string_lossy().as_ref()].as_str();
-        found.ok_or_else(|| format!("ConfigMap {map} holds no {}", file.display()))
+        found.ok_or_else(|| failure!("ConfigMap {map} holds no {}", file.display()))
     }
 }
 

@@ -4,11 +4,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use tenure_tests::server_cluster::Outcome;
-
 use super::checks::Findings;
 use super::files::{Files, Manifests, array_at, repository, string_at};
-use crate::text;
+use crate::TestResult;
 
 /// The shared libraries in the image: glibc, libgcc and libstdc++.
 pub const LIBRARIES: &[&str] = &[
@@ -36,7 +34,7 @@ fn parse_instructions(dockerfile: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> TestResult {
     let dockerfile_instructions = parse_instructions(files.get("deploy/Dockerfile")?);
     let final_stage_start = dockerfile_instructions
         .iter()
@@ -75,9 +73,9 @@ pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> O
     findings.expect_equal("EXPOSE, containerPort", &exposed, &ports);
 
     let entry: Vec<String> =
-        serde_json::from_str(&arguments_of(final_stage, "ENTRYPOINT").join(" ")).map_err(text)?;
+        serde_json::from_str(&arguments_of(final_stage, "ENTRYPOINT").join(" "))?;
     let [entry] = &entry[..] else {
-        return Err("the ENTRYPOINT must have exactly one element".to_owned());
+        bail!("the ENTRYPOINT must have exactly one element");
     };
     let copied = arguments_of(final_stage, "COPY");
     let copied = copied.iter().filter(|line| line.ends_with(entry.as_str()));
@@ -91,8 +89,7 @@ pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> O
     findings.expect(manifests.container().get("command").is_none(), || {
         "the manifest replaces the image's entry point".to_owned()
     });
-    let args: Vec<String> =
-        serde_json::from_str(&arguments_of(final_stage, "CMD").join(" ")).map_err(text)?;
+    let args: Vec<String> = serde_json::from_str(&arguments_of(final_stage, "CMD").join(" "))?;
     let arguments = manifests.pod(0)?.arguments;
     findings.expect_equal("CMD of the image, args of the manifest", &args, &arguments);
 
@@ -110,15 +107,15 @@ fn check_base_images(
     build_stage: &[String],
     final_stage: &[String],
     findings: &mut Findings,
-) -> Outcome<()> {
+) -> TestResult {
     let (Some(build_stage), Some(final_stage)) = (build_stage.first(), final_stage.first()) else {
-        return Err("the Dockerfile must have two stages".to_owned());
+        bail!("the Dockerfile must have two stages");
     };
     let is_expected = build_stage.contains("-trixie") && final_stage.contains("-debian13:");
     findings.expect(is_expected, || {
         format!("{build_stage} and {final_stage} are not both Debian 13")
     });
-    let manifest = fs::read_to_string(repository().join("Cargo.toml")).map_err(text)?;
+    let manifest = fs::read_to_string(repository().join("Cargo.toml"))?;
     let expected = manifest
         .lines()
         .find_map(|line| line.strip_prefix("rust-version = \""))
@@ -137,7 +134,7 @@ fn check_packages(
     files: &Files,
     run_instructions: &[String],
     findings: &mut Findings,
-) -> Outcome<()> {
+) -> TestResult {
     let setup = files.get(".ci/setup")?;
     let mut expected = BTreeSet::new();
     let mut tests_only = false;
@@ -161,14 +158,13 @@ fn check_packages(
 }
 
 /// Checks that everything the build needs exists and is not in `.dockerignore`.
-fn check_build_context(files: &Files, findings: &mut Findings) -> Outcome<()> {
+fn check_build_context(files: &Files, findings: &mut Findings) -> TestResult {
     let ignored: Vec<&str> = files.get(".dockerignore")?.lines().collect();
-    let manifest = fs::read_to_string(repository().join("Cargo.toml")).map_err(text)?;
+    let manifest = fs::read_to_string(repository().join("Cargo.toml"))?;
     let members = manifest
         .lines()
         .find_map(|line| line.strip_prefix("members = "));
-    let members: Vec<String> =
-        serde_json::from_str(members.ok_or("Cargo.toml has no members")?).map_err(text)?;
+    let members: Vec<String> = serde_json::from_str(members.ok_or("Cargo.toml has no members")?)?;
     let others = [
         "Cargo.toml",
         "Cargo.lock",

@@ -10,9 +10,9 @@ mod network;
 mod pods;
 mod template;
 
-use tenure_tests::server_cluster::{Outcome, tenure_binary};
+use tenure_tests::server_cluster::tenure_binary;
 
-use crate::{ensure, run, text};
+use crate::{TestResult, run};
 use checks::check;
 use files::Files;
 use mistakes::MISTAKES;
@@ -63,14 +63,14 @@ fn image_has_the_required_shared_libraries() {
 /// Loopback addresses and test directories replace those of a real cluster.
 #[test]
 fn the_pods_form_a_cluster() {
-    run("deploy::the_pods_form_a_cluster", async |scenario| {
+    run(async |scenario| {
         let mut pods = Pods::start(scenario, &Files::read()?)?;
         pods.check_ports().await?;
         for index in 0..pods.len() {
             // A sealed pod is live but not ready.
             pods.check_probes(index, false).await?;
             let (code, output) = pods.run_cli(index, &["status"], "")?;
-            ensure(code == Some(2), || format!("status: {code:?}: {output}"))?;
+            ensure!(code == Some(2), "status: {code:?}: {output}");
         }
         scenario.log("all pods are listening, live and sealed");
         let keys = pods.init()?;
@@ -88,12 +88,12 @@ fn the_pods_form_a_cluster() {
 
 /// Simulates an upgrade. The active node exits within the grace period, another takes over, and the
 /// first restarts sealed.
-async fn restart_active_pod(pods: &mut Pods, keys: &pods::Keys) -> Outcome<()> {
+async fn restart_active_pod(pods: &mut Pods, keys: &pods::Keys) -> TestResult {
     let active = pods.active(keys)?;
     let exit = pods.stop(active)?;
-    ensure(exit.success(), || format!("the pod exited with {exit}"))?;
+    ensure!(exit.success(), "the pod exited with {exit}");
     pods.check_probes((active + 1) % 3, true).await?;
-    pods.launch(active).map_err(text)?;
+    pods.launch(active)?;
     pods.check_probes(active, false).await?;
     pods.unseal(active, keys).await?;
     pods.wait_all_voters(keys).await

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tenure_tests::server_cluster::Outcome;
 
 use super::checks::Findings;
 use super::files::{Manifests, array_at, string_at};
+use crate::TestResult;
 
 /// Checks that there is one ingress policy, which allows exactly the expected traffic.
-pub fn check(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+pub fn check(manifests: &Manifests, findings: &mut Findings) -> TestResult {
     let policies: Vec<&Value> = manifests.resources_of_kind("NetworkPolicy").collect();
     let [policy] = policies[..] else {
-        return Err("expected exactly one NetworkPolicy".to_owned());
+        bail!("expected exactly one NetworkPolicy");
     };
     let spec = &policy["spec"];
     findings.expect_equal("policyTypes", &spec["policyTypes"], &json!(["Ingress"]));

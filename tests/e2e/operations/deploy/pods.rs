@@ -14,13 +14,13 @@ use std::time::Duration;
 use serde_json::Value;
 use tenure_client::{Client, Health};
 use tenure_tests::ports::loopback;
-use tenure_tests::server_cluster::{Outcome, TestCa, WAIT_TIMEOUT, tenure_binary, wait_until};
+use tenure_tests::server_cluster::{TestCa, WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
 use super::arguments::config_path;
 use super::checks::PROBES;
 use super::files::{Files, Manifests, NAMESPACE, Pod, array_at, number_at, string_at};
-use crate::{ensure, run_with_input, text};
+use crate::{TestResult, run_with_input};
 
 /// The keys that initialization returned.
 pub struct Keys {
@@ -62,13 +62,13 @@ fn pod_ip(index: usize) -> IpAddr {
 
 impl Pods {
     /// Populates the volumes and starts all pods at once, as `podManagementPolicy: Parallel` does.
-    pub fn start(scenario: &Scenario, files: &Files) -> Outcome<Self> {
+    pub fn start(scenario: &Scenario, files: &Files) -> TestResult<Self> {
         let manifests = Manifests::parse(files)?;
-        let pods: Outcome<Vec<Pod>> = (0..manifests.replicas()?)
+        let pods: TestResult<Vec<Pod>> = (0..manifests.replicas()?)
             .map(|i| manifests.pod(i))
             .collect();
         let security = &manifests.template()["spec"]["securityContext"];
-        let id = |key: &str| Ok::<_, String>(number_at(security, key)? as u32);
+        let id = |key: &str| TestResult::Ok(number_at(security, key)? as u32);
         let user = match rustix::process::geteuid().is_root() {
             true => Some(User {
                 uid: id("/runAsUser")?,
@@ -79,11 +79,11 @@ impl Pods {
         };
         let dir = scenario.dir().to_owned();
         // The pods' user must be able to reach the volumes and the binary.
-        fs::set_permissions(&dir, Permissions::from_mode(0o711)).map_err(text)?;
+        fs::set_permissions(&dir, Permissions::from_mode(0o711))?;
         let mut binary = tenure_binary()?;
         if user.is_some() {
             let copy = dir.join("tenure");
-            fs::copy(&binary, &copy).map_err(text)?;
+            fs::copy(&binary, &copy)?;
             binary = copy;
         }
         let pods = pods?;
@@ -117,7 +117,7 @@ impl Pods {
     }
 
     /// Replaces the pod's addresses and paths in `text` with local ones.
-    fn localize(&self, index: usize, text: &str) -> Outcome<String> {
+    fn localize(&self, index: usize, text: &str) -> TestResult<String> {
         let service = string_at(&self.manifests.stateful_set, "/spec/serviceName")?;
         let mut text = text.to_owned();
         for (other, pod) in self.pods.iter().enumerate() {
@@ -140,38 +140,38 @@ impl Pods {
     }
 
     /// Creates a pod's volumes: an empty claim, the TLS secret and the config map.
-    fn fill_volumes(&self, index: usize, ca: &TestCa) -> Outcome<()> {
+    fn fill_volumes(&self, index: usize, ca: &TestCa) -> TestResult {
         for volume in self.manifests.mounts()?.into_values() {
             let dir = self.pod_dir(index).join(volume);
-            fs::create_dir_all(&dir).map_err(text)?;
+            fs::create_dir_all(&dir)?;
             // Like `fsGroup`, make the volume owned by root and writable by the group.
             self.set_ownership(&dir, 0o2770)?;
         }
         let secret = self.pod_dir(index).join("tls");
         let staging = self.pod_dir(index).join("made");
         let (certificate, key) = ca.issue_server_certificate(&staging, pod_ip(index))?;
-        fs::write(secret.join("ca.crt"), ca.pem()).map_err(text)?;
-        fs::rename(certificate, secret.join("tls.crt")).map_err(text)?;
-        fs::rename(key, secret.join("tls.key")).map_err(text)?;
+        fs::write(secret.join("ca.crt"), ca.pem())?;
+        fs::rename(certificate, secret.join("tls.crt"))?;
+        fs::rename(key, secret.join("tls.key"))?;
         for file in ["ca.crt", "tls.crt", "tls.key"] {
             self.set_ownership(&secret.join(file), 0o440)?;
         }
         let config = config_path(&self.pods[index])?;
         let content = self.localize(index, self.manifests.config_text(&config)?)?;
         let config = self.localize(index, &config.display().to_string())?;
-        fs::write(&config, content).map_err(text)?;
+        fs::write(&config, content)?;
         self.set_ownership(Path::new(&config), 0o444)
     }
 
-    fn set_ownership(&self, path: &Path, mode: u32) -> Outcome<()> {
+    fn set_ownership(&self, path: &Path, mode: u32) -> TestResult {
         if let Some(user) = &self.user {
-            chown(path, None, Some(user.fs_group)).map_err(text)?;
+            chown(path, None, Some(user.fs_group))?;
         }
-        fs::set_permissions(path, Permissions::from_mode(mode)).map_err(text)
+        Ok(fs::set_permissions(path, Permissions::from_mode(mode))?)
     }
 
     /// Returns a command with a pod's environment and user.
-    fn command(&self, index: usize) -> Outcome<Command> {
+    fn command(&self, index: usize) -> TestResult<Command> {
         let mut command = tenure_tests::command(&self.binary);
         command.current_dir("/");
         for (name, value) in &self.pods[index].environment {
@@ -185,20 +185,20 @@ impl Pods {
     }
 
     /// Starts a pod's process.
-    pub fn launch(&mut self, index: usize) -> Outcome<()> {
+    pub fn launch(&mut self, index: usize) -> TestResult {
         let mut command = self.command(index)?;
         for word in &self.pods[index].arguments {
             command.arg(self.localize(index, word)?);
         }
         self.start_count += 1;
         let log = format!("{}.{}", self.pods[index].name, self.start_count);
-        let process = Process::spawn(command, &self.logs, &log).map_err(text)?;
+        let process = Process::spawn(command, &self.logs, &log)?;
         self.processes[index] = Some(process);
         Ok(())
     }
 
     /// Sends SIGTERM and waits as long as Kubernetes would.
-    pub fn stop(&mut self, index: usize) -> Outcome<ExitStatus> {
+    pub fn stop(&mut self, index: usize) -> TestResult<ExitStatus> {
         let grace = number_at(
             self.manifests.template(),
             "/spec/terminationGracePeriodSeconds",
@@ -211,7 +211,7 @@ impl Pods {
             .as_mut()
             .ok_or("the pod is not running")?;
         process.terminate();
-        process.wait_exit(Duration::from_secs(grace - pause))
+        Ok(process.wait_exit(Duration::from_secs(grace - pause))?)
     }
 
     /// Runs the CLI in a pod, like `kubectl exec`. Returns the exit code and the output.
@@ -220,7 +220,7 @@ impl Pods {
         index: usize,
         args: &[&str],
         input: &str,
-    ) -> Outcome<(Option<i32>, String)> {
+    ) -> TestResult<(Option<i32>, String)> {
         self.run_cli_with_token(index, args, input, None)
     }
 
@@ -230,7 +230,7 @@ impl Pods {
         args: &[&str],
         input: &str,
         token: Option<&str>,
-    ) -> Outcome<(Option<i32>, String)> {
+    ) -> TestResult<(Option<i32>, String)> {
         let mut command = self.command(index)?;
         if let Some(token) = token {
             command.env("TENURE_TOKEN", token);
@@ -244,7 +244,7 @@ impl Pods {
     }
 
     /// Waits until every port in the manifests has a listener, and checks the metrics port.
-    pub async fn check_ports(&mut self) -> Outcome<()> {
+    pub async fn check_ports(&mut self) -> TestResult {
         let ports = array_at(self.manifests.container(), "/ports").to_vec();
         for index in 0..self.len() {
             for port in &ports {
@@ -257,7 +257,7 @@ impl Pods {
                         if let Some(process) = self.processes[index].as_mut()
                             && let Some(exit) = process.exited()
                         {
-                            return Ok(Err(format!(
+                            return Ok(Err(failure!(
                                 "the pod exited: {exit}\n{}",
                                 process.log_tail(20)
                             )));
@@ -268,7 +268,7 @@ impl Pods {
                 .await??;
                 if port["name"] == "metrics" {
                     let metrics = fetch_metrics(socket_address)?;
-                    ensure(metrics.contains("tenure_unsealed"), || metrics)?;
+                    ensure!(metrics.contains("tenure_unsealed"), "{metrics}");
                 }
             }
         }
@@ -276,7 +276,7 @@ impl Pods {
     }
 
     /// Waits until each probe in the manifests returns the expected status.
-    pub async fn check_probes(&self, index: usize, ready: bool) -> Outcome<()> {
+    pub async fn check_probes(&self, index: usize, ready: bool) -> TestResult {
         for (probe, _) in PROBES {
             let grpc_probe = &self.manifests.container()[probe]["grpc"];
             let service = string_at(grpc_probe, "/service")?;
@@ -285,7 +285,7 @@ impl Pods {
                 pod_ip(index),
                 number_at(grpc_probe, "/port")?
             );
-            let client = Client::builder().address(url).build().map_err(text)?;
+            let client = Client::builder().address(url).build()?;
             let expected = match probe == "readinessProbe" && !ready {
                 true => Health::NotServing,
                 false => Health::Serving,
@@ -294,7 +294,7 @@ impl Pods {
             wait_until(&label, WAIT_TIMEOUT, async || {
                 match client.health(service).await {
                     Ok(health) if health == expected => Ok(()),
-                    other => Err(format!("{other:?}")),
+                    other => Err(failure!("{other:?}")),
                 }
             })
             .await?;
@@ -303,10 +303,10 @@ impl Pods {
     }
 
     /// Initializes the cluster in the first pod.
-    pub fn init(&self) -> Outcome<Keys> {
+    pub fn init(&self) -> TestResult<Keys> {
         let (code, output) = self.run_cli(0, &["operator", "init", "-format=json"], "")?;
-        ensure(code == Some(0), || format!("init: {output}"))?;
-        let created: Value = serde_json::from_str(&output).map_err(text)?;
+        ensure!(code == Some(0), "init: {output}");
+        let created: Value = serde_json::from_str(&output)?;
         let shares = array_at(&created, "/unseal_keys_b64").iter();
         Ok(Keys {
             shares: shares
@@ -318,7 +318,7 @@ impl Pods {
     }
 
     /// Submits shares until the pod is unsealed.
-    pub async fn unseal(&self, index: usize, keys: &Keys) -> Outcome<()> {
+    pub async fn unseal(&self, index: usize, keys: &Keys) -> TestResult {
         // A new node must first find the cluster through `retry_join`.
         wait_until(
             &format!("pod {index} is unsealed"),
@@ -327,24 +327,26 @@ impl Pods {
                 for share in &keys.shares[..3] {
                     let (code, output) =
                         self.run_cli(index, &["operator", "unseal", "-"], share)?;
-                    ensure(code == Some(0), || output)?;
+                    ensure!(code == Some(0), "{output}");
                 }
                 let (code, output) = self.run_cli(index, &["status"], "")?;
-                ensure(code == Some(0), || output)
+                ensure!(code == Some(0), "{output}");
+                Ok(())
             },
         )
-        .await
+        .await?;
+        Ok(())
     }
 
-    fn peers(&self, keys: &Keys) -> Outcome<Value> {
+    fn peers(&self, keys: &Keys) -> TestResult<Value> {
         let args = ["operator", "raft", "list-peers", "-format=json"];
         let (code, output) = self.run_cli_with_token(0, &args, "", Some(&keys.root))?;
-        ensure(code == Some(0), || output.clone())?;
-        serde_json::from_str(&output).map_err(text)
+        ensure!(code == Some(0), "{output}");
+        Ok(serde_json::from_str(&output)?)
     }
 
     /// Returns the index of the active pod.
-    pub fn active(&self, keys: &Keys) -> Outcome<usize> {
+    pub fn active(&self, keys: &Keys) -> TestResult<usize> {
         let peers = self.peers(keys)?;
         let mut servers = array_at(&peers, "/data/config/servers").iter();
         let active = servers
@@ -354,15 +356,15 @@ impl Pods {
             .pods
             .iter()
             .position(|pod| active["node_id"] == *pod.name);
-        found.ok_or_else(|| format!("{active} is not a pod"))
+        found.ok_or_else(|| failure!("{active} is not a pod"))
     }
 
     /// Waits until every pod is an unsealed voter with the expected name and address.
-    pub async fn wait_all_voters(&self, keys: &Keys) -> Outcome<()> {
-        wait_until::<_, String>("all pods are voters", WAIT_TIMEOUT, async || {
+    pub async fn wait_all_voters(&self, keys: &Keys) -> TestResult {
+        wait_until("all pods are voters", WAIT_TIMEOUT, async || {
             let peers = self.peers(keys)?;
             let peers = array_at(&peers, "/data/config/servers");
-            ensure(peers.len() == self.len(), || format!("{peers:?}"))?;
+            ensure!(peers.len() == self.len(), "{peers:?}");
             for (index, pod) in self.pods.iter().enumerate() {
                 let member = peers.iter().find(|peer| peer["node_id"] == *pod.name);
                 let member = member.ok_or_else(|| format!("{} is not a member", pod.name))?;
@@ -370,21 +372,21 @@ impl Pods {
                 let is_expected = member["voter"] == true
                     && member["sealed"] == false
                     && cluster_addr == format!("https://{}", string_at(member, "/address")?);
-                ensure(is_expected, || member.to_string())?;
+                ensure!(is_expected, "{member}");
             }
             Ok(())
         })
-        .await
+        .await?;
+        Ok(())
     }
 }
 
-fn fetch_metrics(socket_address: SocketAddr) -> Outcome<String> {
-    let mut stream = TcpStream::connect(socket_address).map_err(text)?;
-    let wait = stream.set_read_timeout(Some(Duration::from_secs(5)));
-    wait.map_err(text)?;
+fn fetch_metrics(socket_address: SocketAddr) -> TestResult<String> {
+    let mut stream = TcpStream::connect(socket_address)?;
+    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     let request = b"GET /metrics HTTP/1.1\r\nHost: tenure\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).map_err(text)?;
+    stream.write_all(request)?;
     let mut response = String::new();
-    stream.read_to_string(&mut response).map_err(text)?;
+    stream.read_to_string(&mut response)?;
     Ok(response)
 }

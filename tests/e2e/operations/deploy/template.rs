@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 use tenure_edge::limits;
-use tenure_tests::server_cluster::Outcome;
 
 use super::checks::Findings;
 use super::files::{Manifests, array_at, string_at};
+use crate::TestResult;
 
 /// The memory that a pod needs apart from request bodies, for storage, caches and connections.
 const BASE_BYTES: u64 = 512 << 20;
@@ -15,13 +15,13 @@ const COPIES_OF_BODIES: u64 = 2;
 const SECRET_WORDS: [&str; 5] = ["TOKEN", "SECRET", "PASSWORD", "SHARE", "PRIVATE"];
 
 /// Runs all checks of the pod template.
-pub fn check(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+pub fn check(manifests: &Manifests, findings: &mut Findings) -> TestResult {
     check_privileges(manifests, findings);
     check_required_settings(manifests, findings)
 }
 
 /// Checks the settings that must not be left at their defaults.
-fn check_required_settings(manifests: &Manifests, findings: &mut Findings) -> Outcome<()> {
+fn check_required_settings(manifests: &Manifests, findings: &mut Findings) -> TestResult {
     let (set, pod) = (
         &manifests.stateful_set["spec"],
         &manifests.template()["spec"],
@@ -163,7 +163,7 @@ fn check_privileges(manifests: &Manifests, findings: &mut Findings) {
 }
 
 /// Parses a Kubernetes quantity of bytes.
-fn parse_quantity(size: &str) -> Outcome<u64> {
+fn parse_quantity(size: &str) -> TestResult<u64> {
     let units = [("Gi", 30), ("Mi", 20), ("Ki", 10), ("", 0)];
     let (number, power) = units
         .iter()
@@ -176,7 +176,7 @@ fn parse_quantity(size: &str) -> Outcome<u64> {
 }
 
 /// Checks that the memory limit covers the request bodies that unauthenticated clients can send.
-fn check_memory_limit(container: &Value, findings: &mut Findings) -> Outcome<()> {
+fn check_memory_limit(container: &Value, findings: &mut Findings) -> TestResult {
     let limit = parse_quantity(string_at(container, "/resources/limits/memory")?)?;
     let bodies = COPIES_OF_BODIES * limits::REQUEST_BODIES_BYTES_MAX as u64;
     let calls = limits::INFLIGHT_REQUESTS_MAX + limits::ARRIVING_REQUESTS_MAX;

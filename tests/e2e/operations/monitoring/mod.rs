@@ -4,14 +4,14 @@ mod counts;
 mod problems;
 
 use tenure_client::Health;
-use tenure_tests::server_cluster::{Outcome, ServerNode, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerNode, WAIT_TIMEOUT, wait_until};
 
 pub use self::counts::wait_for_exact_counts;
 use crate::http_client::Http;
-use crate::{ensure, run, single_node, text};
+use crate::{TestResult, run, single_node};
 
 /// Returns the value of a series, or `None` if the node does not export it.
-pub async fn metric(node: &ServerNode, series: &str) -> Outcome<Option<u64>> {
+pub async fn metric(node: &ServerNode, series: &str) -> TestResult<Option<u64>> {
     let mut http = Http::plain(node.metrics, "").await?;
     let response = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
     let mut lines = response.body.lines();
@@ -19,40 +19,40 @@ pub async fn metric(node: &ServerNode, series: &str) -> Outcome<Option<u64>> {
 }
 
 /// Waits until a series has this value, or is absent.
-pub async fn wait_for_metric(
-    node: &ServerNode,
-    series: &str,
-    expected: Option<u64>,
-) -> Outcome<()> {
+pub async fn wait_for_metric(node: &ServerNode, series: &str, expected: Option<u64>) -> TestResult {
     let description = format!("{series} is {expected:?} on {}", node.name);
     wait_until(&description, WAIT_TIMEOUT, async || {
         let found = metric(node, series).await?;
-        ensure(found == expected, || format!("{found:?}"))
+        ensure!(found == expected, "{found:?}");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 /// Waits until the node reports a problem whose text contains `part`, in its status and its
 /// metrics.
-pub async fn wait_for_problem(node: &ServerNode, kind: &str, part: &str) -> Outcome<()> {
+pub async fn wait_for_problem(node: &ServerNode, kind: &str, part: &str) -> TestResult {
     wait_until(&format!("{kind}: {part}"), WAIT_TIMEOUT, async || {
-        let problems = node.status().await.map_err(text)?.problems;
+        let problems = node.status().await?.problems;
         let mut all = problems.iter();
         let is_reported = all.any(|problem| problem.kind == kind && problem.text.contains(part));
-        ensure(is_reported, || format!("{problems:?}"))
+        ensure!(is_reported, "{problems:?}");
+        Ok(())
     })
     .await?;
     wait_for_metric(node, &problem_series(kind), Some(1)).await
 }
 
 /// Like [`wait_for_problem`], and checks that the node is ready nevertheless.
-pub async fn wait_ready_with_problem(node: &ServerNode, kind: &str, part: &str) -> Outcome<()> {
+pub async fn wait_ready_with_problem(node: &ServerNode, kind: &str, part: &str) -> TestResult {
     wait_for_problem(node, kind, part).await?;
-    node.wait_health("tenure.ready", Health::Serving).await
+    node.wait_health("tenure.ready", Health::Serving).await?;
+    Ok(())
 }
 
 /// Waits until a problem that the node reported is resolved.
-pub async fn wait_until_resolved(node: &ServerNode, kind: &str) -> Outcome<()> {
+pub async fn wait_until_resolved(node: &ServerNode, kind: &str) -> TestResult {
     wait_for_metric(node, &problem_series(kind), Some(0)).await
 }
 
@@ -62,7 +62,7 @@ fn problem_series(kind: &str) -> String {
 
 #[test]
 fn accept_header_selects_the_metrics_format() {
-    run("monitoring::accept_header", async |scenario| {
+    run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let (mut http, root) = (Http::connect(&cluster, 0, "").await?, cluster.root());
         let prometheus = "application/openmetrics-text;version=1.0.0,text/plain;q=0.5,*/*;q=0.1";
@@ -90,7 +90,7 @@ fn accept_header_selects_the_metrics_format() {
                 true => response.head.contains("openmetrics") && response.body.ends_with("# EOF\n"),
                 false => response.json()["Gauges"].is_array(),
             };
-            ensure(is_expected, || format!("{query} {accept}: {response:?}"))?;
+            ensure!(is_expected, "{query} {accept}: {response:?}");
         }
         Ok(())
     });

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerNode, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, ServerNode, WAIT_TIMEOUT, wait_until};
 
 use super::counts::lease;
 use super::{
@@ -14,13 +14,13 @@ use super::{
 };
 use crate::http_client::Http;
 use crate::seal::auto_unseal::{init_auto_unsealed, static_seal_options};
-use crate::{ensure, other_nodes_of, run, single_node, text, three_nodes};
+use crate::{TestResult, other_nodes_of, run, single_node, three_nodes};
 
 /// The expired certificate is appended to the chain. The node's own certificate stays valid, so
 /// that the test can still connect.
 #[test]
 fn expiring_certificate_is_reported_after_a_reload() {
-    run("monitoring::expiring_certificate", async |scenario| {
+    run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let node = cluster.node_mut(0)?;
         let series = format!(
@@ -32,9 +32,9 @@ fn expiring_certificate_is_reported_after_a_reload() {
 
         let mut params = CertificateParams::default();
         params.not_after = date_time_ymd(2001, 1, 1);
-        let expired = params.self_signed(&KeyPair::generate().map_err(text)?);
-        let chain = fs::read_to_string(node.dir.join("server.crt")).map_err(text)?;
-        reload_chain(node, &(chain.clone() + &expired.map_err(text)?.pem()))?;
+        let expired = params.self_signed(&KeyPair::generate()?);
+        let chain = fs::read_to_string(node.dir.join("server.crt"))?;
+        reload_chain(node, &(chain.clone() + &expired?.pem()))?;
         wait_ready_with_problem(node, "certificate_expiring", "has expired").await?;
         wait_for_metric(node, &series, Some(978_307_200)).await?;
 
@@ -44,8 +44,8 @@ fn expiring_certificate_is_reported_after_a_reload() {
     });
 }
 
-fn reload_chain(node: &mut ServerNode, chain: &str) -> Outcome<()> {
-    fs::write(node.dir.join("server.crt"), chain).map_err(text)?;
+fn reload_chain(node: &mut ServerNode, chain: &str) -> TestResult {
+    fs::write(node.dir.join("server.crt"), chain)?;
     node.process()?.hang_up();
     Ok(())
 }
@@ -53,7 +53,7 @@ fn reload_chain(node: &mut ServerNode, chain: &str) -> Outcome<()> {
 /// Also covers the record counts across a failover, and on a node that catches up.
 #[test]
 fn dead_voter_is_reported_until_it_returns() {
-    run("monitoring::dead_voter", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let dead = cluster.wait_active().await?;
         let tolerance = "tenure_raft_failure_tolerance";
@@ -84,21 +84,21 @@ fn dead_voter_is_reported_until_it_returns() {
 
 #[test]
 fn failing_auto_unseal_is_reported() {
-    run("monitoring::failing_auto_unseal", async |scenario| {
+    run(async |scenario| {
         let options = static_seal_options(scenario.dir(), 1)?;
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         init_auto_unsealed(&mut cluster).await?;
         let series = "tenure_seal_provider_failures_total{operation=\"unseal\"}";
         wait_for_metric(cluster.node(0)?, series, Some(0)).await?;
         let file = scenario.dir().join("unseal.key");
-        let key = fs::read(&file).map_err(text)?;
-        fs::write(&file, [9; 32]).map_err(text)?;
+        let key = fs::read(&file)?;
+        fs::write(&file, [9; 32])?;
         cluster.restart(0).await?;
         let node = cluster.node(0)?;
         wait_for_problem(node, "seal_provider_failing", "(unseal)").await?;
         let failures = metric(node, series).await?;
-        ensure(failures >= Some(3), || format!("{series} is {failures:?}"))?;
-        fs::write(&file, key).map_err(text)?;
+        ensure!(failures >= Some(3), "{series} is {failures:?}");
+        fs::write(&file, key)?;
         wait_until_resolved(node, "seal_provider_failing").await
     });
 }
@@ -106,7 +106,7 @@ fn failing_auto_unseal_is_reported() {
 #[test]
 fn damaged_state_is_reported() {
     const SECRETS: usize = 32;
-    run("monitoring::damaged_state", async |scenario| {
+    run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let mounted = http.request("POST", "sys/mounts/kv", r#"{"type":"kv"}"#);
@@ -123,10 +123,10 @@ fn damaged_state_is_reported() {
         node.process()?.terminate();
         node.process()?.wait_exit(WAIT_TIMEOUT)?;
         let table = largest_table(&node.data.join("state/gen-1"))?;
-        let mut bytes = fs::read(&table).map_err(text)?;
+        let mut bytes = fs::read(&table)?;
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
-        fs::write(&table, bytes).map_err(text)?;
+        fs::write(&table, bytes)?;
 
         cluster.restart(0).await?;
         cluster.unseal(0).await?;
@@ -139,15 +139,16 @@ fn damaged_state_is_reported() {
         }
         let node = cluster.node(0)?;
         let counted = metric(node, "tenure_storage_read_errors_total").await?;
-        ensure(failed > 0 && counted >= Some(failed), || {
-            format!("{failed} reads failed, and {counted:?} were counted")
-        })?;
+        ensure!(
+            failed > 0 && counted >= Some(failed),
+            "{failed} reads failed, and {counted:?} were counted"
+        );
         wait_ready_with_problem(node, "storage_read_error", "may be damaged").await
     });
 }
 
-fn largest_table(state: &Path) -> Outcome<PathBuf> {
-    let files = fs::read_dir(state).map_err(text)?.flatten();
+fn largest_table(state: &Path) -> TestResult<PathBuf> {
+    let files = fs::read_dir(state)?.flatten();
     let tables = files.filter(|file| file.path().extension().is_some_and(|end| end == "sst"));
     let largest = tables.max_by_key(|file| file.metadata().map_or(0, |meta| meta.len()));
     Ok(largest.ok_or("the state has no table file")?.path())

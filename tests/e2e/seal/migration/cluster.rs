@@ -2,18 +2,16 @@
 //! configuration.
 
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
-use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
-};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use super::{approve, disabled, expect_reason, expect_seal, expect_unseals_with, restart_with};
 use crate::operations::backup::seals::static_seal;
 use crate::seal::auto_unseal::init_auto_unsealed;
 use crate::seal::transit::TransitServer;
-use crate::{ensure, other_nodes_of, run, text, three_nodes};
+use crate::{TestResult, other_nodes_of, run, three_nodes};
 
 /// Replaces the cluster's shares.
-pub async fn rekey(cluster: &mut ServerCluster, target: RekeyTarget) -> Outcome<()> {
+pub async fn rekey(cluster: &mut ServerCluster, target: RekeyTarget) -> TestResult {
     let client = cluster.client()?;
     let plan = StartRekeyRequest {
         target: target.into(),
@@ -21,11 +19,11 @@ pub async fn rekey(cluster: &mut ServerCluster, target: RekeyTarget) -> Outcome<
         threshold: 2,
         ..StartRekeyRequest::default()
     };
-    let nonce = client.start_rekey(plan).await.map_err(text)?.nonce;
+    let nonce = client.start_rekey(plan).await?.nonce;
     let mut keys = cluster.keys()?.clone();
     for share in cluster.keys()?.quorum() {
         let updated = client.update_rekey(target, &nonce, share).await;
-        keys.shares = updated.map_err(text)?.shares;
+        keys.shares = updated?.shares;
     }
     keys.threshold = 2;
     cluster.keys = Some(keys);
@@ -33,39 +31,44 @@ pub async fn rekey(cluster: &mut ServerCluster, target: RekeyTarget) -> Outcome<
 }
 
 /// Steps down other nodes until this one is active.
-async fn make_active(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+async fn make_active(cluster: &mut ServerCluster, index: usize) -> TestResult {
     wait_until("the node is active", WAIT_TIMEOUT, async || {
         if cluster.wait_active().await? == index {
             return Ok(());
         }
-        cluster.client()?.step_down().await.map_err(text)?;
-        Err("another node was active".to_owned())
+        cluster.client()?.step_down().await?;
+        Err(failure!("another node was active"))
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 /// Keeps a node active until it has committed the migration.
-async fn commit_on(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+async fn commit_on(cluster: &mut ServerCluster, index: usize) -> TestResult {
     wait_until("the migration is committed", WAIT_TIMEOUT, async || {
         make_active(cluster, index).await?;
-        let status = cluster.node(index)?.status().await.map_err(text)?;
-        ensure(!status.migration, || format!("{status:?}"))
+        let status = cluster.node(index)?.status().await?;
+        ensure!(!status.migration, "{status:?}");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
-async fn expect_mismatch_problem(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn expect_mismatch_problem(cluster: &ServerCluster, index: usize) -> TestResult {
     wait_until("the problem is reported", WAIT_TIMEOUT, async || {
-        let problems = cluster.node(index)?.status().await.map_err(text)?.problems;
+        let problems = cluster.node(index)?.status().await?.problems;
         let is_reported = problems.iter().any(|found| found.kind == "seal_mismatch");
-        ensure(is_reported, || format!("{problems:?}"))
+        ensure!(is_reported, "{problems:?}");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 #[test]
 fn a_standby_that_was_down_unseals_after_each_migration() {
-    run("seal_migration::standby_was_down", async |scenario| {
+    run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let stanza = static_seal(1, None);
         let old = cluster.wait_active().await?;
@@ -116,7 +119,7 @@ fn a_standby_that_was_down_unseals_after_each_migration() {
 /// and rewrap it with the old seal.
 #[test]
 fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
-    run("seal_migration::old_configuration", async |scenario| {
+    run(async |scenario| {
         let server = TransitServer::start(scenario).await?;
         server.issue_token(true).await?;
         server.rotate().await?;
@@ -140,10 +143,9 @@ fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
         wait_until("the old node rejects a rekey", WAIT_TIMEOUT, async || {
             make_active(&mut cluster, old).await?;
             let client = cluster.root_at(old)?;
-            let cancelled = client.cancel_rekey(RekeyTarget::Root, "").await;
-            cancelled.map_err(text)?;
+            client.cancel_rekey(RekeyTarget::Root, "").await?;
             let started = client.start_rekey(StartRekeyRequest::default()).await;
-            let (nonce, mut last) = (started.map_err(text)?.nonce, Ok(()));
+            let (nonce, mut last) = (started?.nonce, Ok(()));
             for share in cluster.keys()?.quorum() {
                 let updated = client.update_rekey(RekeyTarget::Root, &nonce, share).await;
                 last = updated.map(drop);

@@ -1,16 +1,16 @@
 //! The node dies at each step of a seal migration: from key shares to an auto seal, between auto
 //! seals, and back to key shares.
 
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT};
 
 use super::{
     approve, disabled, expect_seal, expect_unseals_with, restart_with, seal_type, submit_shares,
 };
 use crate::operations::backup::seals::static_seal;
-use crate::{ensure, run, single_node};
+use crate::{TestResult, run, single_node};
 
 /// Starts a migration, which aborts the process at a failpoint.
-async fn crash_at(cluster: &mut ServerCluster, failpoint: &str, seals: &str) -> Outcome<()> {
+async fn crash_at(cluster: &mut ServerCluster, failpoint: &str, seals: &str) -> TestResult {
     let action = format!("seal_migration::{failpoint}=return");
     let environment = &mut cluster.node_mut(0)?.environment;
     environment.push(("FAILPOINTS".to_owned(), action));
@@ -20,12 +20,13 @@ async fn crash_at(cluster: &mut ServerCluster, failpoint: &str, seals: &str) -> 
     let submitted = submit_shares(cluster, 0).await;
     let exit = cluster.node_mut(0)?.process()?.wait_exit(WAIT_TIMEOUT);
     let exit = exit.map_err(|error| format!("{failpoint}: {error}: {submitted:?}"))?;
-    ensure(exit.code().is_none(), || format!("{failpoint}: {exit}"))
+    ensure!(exit.code().is_none(), "{failpoint}: {exit}");
+    Ok(())
 }
 
 #[test]
 fn the_same_shares_unseal_after_a_crash_at_any_step() {
-    run("seal_migration::crashes", async |scenario| {
+    run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let (first, second) = (static_seal(1, None), static_seal(2, None));
         let (first, second) = (first.as_str(), second.as_str());

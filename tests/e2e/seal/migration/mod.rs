@@ -6,9 +6,9 @@ mod single_node;
 
 use tenure_client::proto::SealStatus;
 use tenure_client::{Error, Health};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use crate::{ensure, text};
+use crate::TestResult;
 
 /// Returns a seal stanza with `disabled = true` added.
 pub fn disabled(stanza: &str) -> String {
@@ -16,9 +16,10 @@ pub fn disabled(stanza: &str) -> String {
 }
 
 /// Kills a node and starts it with these seal stanzas.
-pub async fn restart_with(cluster: &mut ServerCluster, index: usize, seals: &str) -> Outcome<()> {
+pub async fn restart_with(cluster: &mut ServerCluster, index: usize, seals: &str) -> TestResult {
     cluster.options.extra_config = seals.to_owned();
-    cluster.restart(index).await
+    cluster.restart(index).await?;
+    Ok(())
 }
 
 /// Submits a quorum of shares with `migrate`, and returns the last status.
@@ -31,25 +32,29 @@ pub async fn submit_shares(cluster: &ServerCluster, index: usize) -> Result<Seal
 }
 
 /// Unseals a node with `migrate`, unless an election has already let another node migrate.
-pub async fn approve(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+pub async fn approve(cluster: &ServerCluster, index: usize) -> TestResult {
     wait_until("the node is unsealed", WAIT_TIMEOUT, async || {
-        let status = submit_shares(cluster, index).await.map_err(text)?;
-        ensure(!status.sealed, || format!("{status:?}"))
+        let status = submit_shares(cluster, index).await?;
+        ensure!(!status.sealed, "{status:?}");
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 /// Waits until a node reports this seal type with no migration pending, and serves requests.
-async fn expect_seal(cluster: &ServerCluster, index: usize, kind: &str) -> Outcome<()> {
+async fn expect_seal(cluster: &ServerCluster, index: usize, kind: &str) -> TestResult {
     let node = cluster.node(index)?;
     wait_until(&format!("the seal is {kind}"), WAIT_TIMEOUT, async || {
-        let status = node.status().await.map_err(text)?;
+        let status = node.status().await?;
         let has_seal = status.r#type == kind && status.recovery_seal == (kind != "shamir");
-        ensure(has_seal && !status.migration, || format!("{status:?}"))
+        ensure!(has_seal && !status.migration, "{status:?}");
+        Ok(())
     })
     .await?;
     node.wait_health("tenure.ready", Health::Serving).await?;
-    node.ensure_accepts(&cluster.root()).await
+    node.ensure_accepts(&cluster.root()).await?;
+    Ok(())
 }
 
 /// Checks that a node unseals with only this stanza.
@@ -57,7 +62,7 @@ async fn expect_unseals_with(
     cluster: &mut ServerCluster,
     index: usize,
     stanza: &str,
-) -> Outcome<()> {
+) -> TestResult {
     restart_with(cluster, index, stanza).await?;
     if stanza.is_empty() {
         cluster.unseal(index).await?;
@@ -70,15 +75,15 @@ fn seal_type(stanza: &str) -> &str {
 }
 
 /// Migrates a single node between two stanzas. An empty stanza means key shares.
-pub async fn migrate(cluster: &mut ServerCluster, old: &str, new: &str) -> Outcome<()> {
+pub async fn migrate(cluster: &mut ServerCluster, old: &str, new: &str) -> TestResult {
     restart_with(cluster, 0, &(disabled(old) + new)).await?;
     approve(cluster, 0).await?;
     expect_seal(cluster, 0, seal_type(new)).await?;
     expect_unseals_with(cluster, 0, new).await
 }
 
-fn expect_reason<T>(result: Result<T, Error>, reason: &str) -> Outcome<String> {
+fn expect_reason<T>(result: Result<T, Error>, reason: &str) -> TestResult<String> {
     let error = result.err().ok_or(format!("expected {reason}"))?;
-    ensure(error.reason() == Some(reason), || text(&error))?;
-    Ok(text(error))
+    ensure!(error.reason() == Some(reason), "{error}");
+    Ok(error.to_string())
 }

@@ -4,7 +4,7 @@
 use serde_json::json;
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
+    ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 
 use super::{
@@ -14,11 +14,11 @@ use crate::http_client::Http;
 use crate::operations::backup::seals::static_seal;
 use crate::operations::backup::{restore, save};
 use crate::seal::transit::TransitServer;
-use crate::{ensure, run, run_with_input, start, text};
+use crate::{TestResult, run, run_with_input, start};
 
 #[test]
 fn from_key_shares_through_two_providers_and_back() {
-    run("seal_migration::through_two_providers", async |scenario| {
+    run(async |scenario| {
         let server = TransitServer::start(scenario).await?;
         server.issue_token(true).await?;
         let (key_file, transit) = (static_seal(1, None), server.stanza("unseal")?);
@@ -45,8 +45,7 @@ fn from_key_shares_through_two_providers_and_back() {
         expect_unseals_with(&mut cluster, 0, &transit).await?;
 
         scenario.log("a snapshot of the old provider is restored under the new one");
-        let restored = restore(&cluster.client()?, &static_snapshot, true).await;
-        restored.map_err(text)?;
+        restore(&cluster.client()?, &static_snapshot, true).await?;
         expect_unseals_with(&mut cluster, 0, &transit).await?;
 
         scenario.log("transit to key shares, with the recovery keys of a rekey");
@@ -62,7 +61,7 @@ fn from_key_shares_through_two_providers_and_back() {
     });
 }
 
-fn migrate_with_cli(cluster: &ServerCluster) -> Outcome<()> {
+fn migrate_with_cli(cluster: &ServerCluster) -> TestResult {
     for (number, share) in (1..).zip(cluster.keys()?.quorum()) {
         let mut command = tenure_tests::command(tenure_binary()?);
         command.env("TENURE_ADDR", cluster.node(0)?.url());
@@ -71,19 +70,19 @@ fn migrate_with_cli(cluster: &ServerCluster) -> Outcome<()> {
         let table = String::from_utf8_lossy(&output.stdout);
         let shows_progress =
             table.contains("Seal Migration in Progress") && table.contains(&format!("{number}/3"));
-        ensure(
+        ensure!(
             output.status.success() && (shows_progress || number == 3),
-            || format!("{output:?}"),
-        )?;
+            "{output:?}"
+        );
     }
     Ok(())
 }
 
-async fn migrate_over_http(cluster: &ServerCluster) -> Outcome<()> {
+async fn migrate_over_http(cluster: &ServerCluster) -> TestResult {
     let mut http = Http::plain(cluster.node(0)?.api, "").await?;
     let status = http.request("GET", "sys/seal-status", "").await?.json();
     let is_pending = status["migration"] == true && status["sealed"] == true;
-    ensure(is_pending && status["type"] == "static", || text(&status))?;
+    ensure!(is_pending && status["type"] == "static", "{status}");
     for share in cluster.keys()?.quorum() {
         for (migrate, code) in [(false, 400), (true, 200)] {
             let body = json!({"key": hex::encode(share), "migrate": migrate}).to_string();
@@ -97,45 +96,42 @@ async fn migrate_over_http(cluster: &ServerCluster) -> Outcome<()> {
 
 #[test]
 fn mistakes_change_nothing() {
-    run(
-        "seal_migration::mistakes_change_nothing",
-        async |scenario| {
-            let mut cluster = crate::single_node(scenario).await?;
-            let (client, share) = (cluster.node(0)?.client(), cluster.keys()?.shares[0].clone());
-            let missing_file = |id: &str| {
-                let path = scenario.dir().join("missing.key");
-                format!(
-                    "seal \"static\" {{\n  current_key_id = \"{id}\"\n  current_key = \"file://{}\"\n}}\n",
-                    path.display()
-                )
-            };
+    run(async |scenario| {
+        let mut cluster = crate::single_node(scenario).await?;
+        let (client, share) = (cluster.node(0)?.client(), cluster.keys()?.shares[0].clone());
+        let missing_file = |id: &str| {
+            let path = scenario.dir().join("missing.key");
+            format!(
+                "seal \"static\" {{\n  current_key_id = \"{id}\"\n  current_key = \"file://{}\"\n}}\n",
+                path.display()
+            )
+        };
 
-            scenario.log("-migrate without a new seal");
-            restart_with(&mut cluster, 0, "").await?;
-            expect_reason(submit_shares(&cluster, 0).await, "NO_SEAL_MIGRATION")?;
+        scenario.log("-migrate without a new seal");
+        restart_with(&mut cluster, 0, "").await?;
+        expect_reason(submit_shares(&cluster, 0).await, "NO_SEAL_MIGRATION")?;
 
-            scenario.log("no -migrate, a foreign share, and a new seal that does not work");
-            restart_with(&mut cluster, 0, &missing_file("new")).await?;
-            client.seal_status().await.map_err(text)?;
-            expect_reason(client.unseal(&share).await, "SEAL_MIGRATION_PENDING")?;
-            // Until the restarted node has a leader, it cannot rule out that an unknown share comes
-            // from a rekey that it has not applied yet.
-            wait_until("the foreign share is rejected", WAIT_TIMEOUT, async || {
-                expect_reason(client.unseal_for_migration(&[7; 33]).await, "INVALID_SHARE")
-            })
-            .await?;
-            let error = expect_reason(submit_shares(&cluster, 0).await, "SEAL_PROVIDER")?;
-            ensure(error.contains("the new seal failed"), || error)?;
-            expect_unseals_with(&mut cluster, 0, "").await?;
+        scenario.log("no -migrate, a foreign share, and a new seal that does not work");
+        restart_with(&mut cluster, 0, &missing_file("new")).await?;
+        client.seal_status().await?;
+        expect_reason(client.unseal(&share).await, "SEAL_MIGRATION_PENDING")?;
+        // Until the restarted node has a leader, it cannot rule out that an unknown share comes
+        // from a rekey that it has not applied yet.
+        wait_until("the foreign share is rejected", WAIT_TIMEOUT, async || {
+            expect_reason(client.unseal_for_migration(&[7; 33]).await, "INVALID_SHARE")
+        })
+        .await?;
+        let error = expect_reason(submit_shares(&cluster, 0).await, "SEAL_PROVIDER")?;
+        ensure!(error.contains("the new seal failed"), "{error}");
+        expect_unseals_with(&mut cluster, 0, "").await?;
 
-            scenario.log("recovery keys cannot replace the old provider");
-            let stanza = static_seal(1, None);
-            migrate(&mut cluster, "", &stanza).await?;
-            restart_with(&mut cluster, 0, &disabled(&missing_file("key-1"))).await?;
-            client.seal_status().await.map_err(text)?;
-            let error = expect_reason(submit_shares(&cluster, 0).await, "SEAL_PROVIDER")?;
-            ensure(error.contains("the old seal failed"), || error)?;
-            expect_unseals_with(&mut cluster, 0, &stanza).await
-        },
-    );
+        scenario.log("recovery keys cannot replace the old provider");
+        let stanza = static_seal(1, None);
+        migrate(&mut cluster, "", &stanza).await?;
+        restart_with(&mut cluster, 0, &disabled(&missing_file("key-1"))).await?;
+        client.seal_status().await?;
+        let error = expect_reason(submit_shares(&cluster, 0).await, "SEAL_PROVIDER")?;
+        ensure!(error.contains("the old seal failed"), "{error}");
+        expect_unseals_with(&mut cluster, 0, &stanza).await
+    });
 }

@@ -3,28 +3,26 @@
 use tenure_tests::server_cluster::TestCa;
 
 use super::*;
+use crate::TestResult;
 
 #[test]
 fn connections_and_passwords_work() {
-    run(
-        "database::mysql::connections::connections",
-        async |scenario| {
-            let mut db = Fixture::start(scenario).await?;
-            sessions_are_closed_cleanly(&mut db).await?;
-            connection_strings_are_understood(&mut db).await?;
-            variants_have_their_name_lengths(&mut db).await?;
-            sessions_always_use_autocommit(&mut db).await?;
-            a_new_admin_must_be_able_to_revoke(&mut db).await?;
-            a_read_only_server_is_not_used(&mut db).await?;
-            passwords::check(&mut db).await?;
-            tls_is_verified(&mut db, scenario).await
-        },
-    );
+    run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        sessions_are_closed_cleanly(&mut db).await?;
+        connection_strings_are_understood(&mut db).await?;
+        variants_have_their_name_lengths(&mut db).await?;
+        sessions_always_use_autocommit(&mut db).await?;
+        a_new_admin_must_be_able_to_revoke(&mut db).await?;
+        a_read_only_server_is_not_used(&mut db).await?;
+        passwords::check(&mut db).await?;
+        tls_is_verified(&mut db, scenario).await
+    });
 }
 
 /// A session that has run a role's statements is closed. So is the one that verifies a connection,
 /// and a reset closes the idle ones.
-async fn sessions_are_closed_cleanly(db: &mut Fixture) -> Outcome<()> {
+async fn sessions_are_closed_cleanly(db: &mut Fixture) -> TestResult {
     let user = db.issue("app").await?;
     db.revoke(&user).await?.must_be(204)?;
     db.post("reset/admin", json!({})).await?;
@@ -39,7 +37,7 @@ async fn sessions_are_closed_cleanly(db: &mut Fixture) -> Outcome<()> {
     )
 }
 
-async fn connection_strings_are_understood(db: &mut Fixture) -> Outcome<()> {
+async fn connection_strings_are_understood(db: &mut Fixture) -> TestResult {
     let password = "p@ss/w:rd#%41";
     db.database
         .sql(&format!("CREATE USER odd IDENTIFIED BY '{password}'"))?;
@@ -52,7 +50,7 @@ async fn connection_strings_are_understood(db: &mut Fixture) -> Outcome<()> {
         let fields = json!({"connection_url": url, "username": "odd", "password": password});
         db.connect("odd", fields).await?.must_be(204)?;
         let read = db.get("config/odd").await?.must_be(200)?;
-        ensure(!read.body.contains("w:rd"), || read.body.clone())?;
+        ensure!(!read.body.contains("w:rd"), "{}", read.body);
     }
     expect_error(
         db.connect("new", json!({"password": "wrong"})).await?,
@@ -70,22 +68,20 @@ async fn connection_strings_are_understood(db: &mut Fixture) -> Outcome<()> {
     db.get("config/new").await?.must_be(404).map(drop)
 }
 
-async fn variants_have_their_name_lengths(db: &mut Fixture) -> Outcome<()> {
+async fn variants_have_their_name_lengths(db: &mut Fixture) -> TestResult {
     db.write_role("a-long-role-name", "variant", (CREATE_USER, ""))
         .await?;
     for (variant, length) in [("", 32), ("-aurora", 16), ("-rds", 16), ("-legacy", 16)] {
         let fields = json!({"plugin_name": format!("mysql{variant}-database-plugin")});
         db.connect("variant", fields).await?.must_be(204)?;
         let user = db.issue("a-long-role-name").await?;
-        ensure(user.name.len() == length, || {
-            format!("{variant}: {}", user.name)
-        })?;
+        ensure!(user.name.len() == length, "{variant}: {}", user.name);
         db.expect_login(&user.name, &user.password, true)?;
     }
     Ok(())
 }
 
-async fn sessions_always_use_autocommit(db: &mut Fixture) -> Outcome<()> {
+async fn sessions_always_use_autocommit(db: &mut Fixture) -> TestResult {
     let fields = json!({"connection_url": url(&db.database, "tls=false&autocommit=0")});
     db.connect("manual", fields).await?.must_be(204)?;
     let creation = format!("{CREATE_USER} INSERT INTO shop.orders VALUES (@@autocommit)");
@@ -93,7 +89,7 @@ async fn sessions_always_use_autocommit(db: &mut Fixture) -> Outcome<()> {
     db.expect_query("SELECT id FROM shop.orders", "1")
 }
 
-async fn a_new_admin_must_be_able_to_revoke(db: &mut Fixture) -> Outcome<()> {
+async fn a_new_admin_must_be_able_to_revoke(db: &mut Fixture) -> TestResult {
     db.database
         .sql("CREATE USER powerless IDENTIFIED BY 'admin-pw'")?;
     let changed = db
@@ -106,7 +102,7 @@ async fn a_new_admin_must_be_able_to_revoke(db: &mut Fixture) -> Outcome<()> {
 
 /// The admin's privileges let it write even to a read-only replica. Dropping a user there would
 /// leave it on the primary, so Tenure must reject such a server.
-async fn a_read_only_server_is_not_used(db: &mut Fixture) -> Outcome<()> {
+async fn a_read_only_server_is_not_used(db: &mut Fixture) -> TestResult {
     let user = db.issue("app").await?;
     db.database.sql("SET GLOBAL read_only = ON")?;
     expect_error(db.revoke(&user).await?, "read-only")?;
@@ -115,14 +111,14 @@ async fn a_read_only_server_is_not_used(db: &mut Fixture) -> Outcome<()> {
     db.revoke_leaving(&user, "").await
 }
 
-async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> Outcome<()> {
+async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> TestResult {
     // This address is only the name in the certificate. Nothing connects to it.
     let (ca, other_ca, name) = (TestCa::new()?, TestCa::new()?, "127.0.0.2");
-    let ip = name.parse().map_err(text)?;
+    let ip = name.parse()?;
     db.database.enable_tls(&ca, ip)?;
     db.database.sql("ALTER USER admin REQUIRE X509")?;
     let (certificate, key) = ca.issue_server_certificate(&scenario.dir().join("client"), ip)?;
-    let read = |path| std::fs::read_to_string(path).map_err(text);
+    let read = |path| std::fs::read_to_string(path);
     let valid = json!({
         "connection_url": url(&db.database, ""),
         "tls_ca": ca.pem(),

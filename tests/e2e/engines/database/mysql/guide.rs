@@ -14,7 +14,7 @@ fn blocks(page: &str, language: &str) -> String {
 
 #[test]
 fn mysql_guide_works() {
-    run("database::mysql::guide::mysql_guide", async |scenario| {
+    run(async |scenario| {
         let (mut database, cluster) = (
             Mysql::start(&scenario.logs())?,
             single_node(scenario).await?,
@@ -33,7 +33,7 @@ fn mysql_guide_works() {
         let page = tenure_tests::redirect(GUIDE, &replacements)?;
         database.sql(&blocks(&page, "sql"))?;
         let ca_file = scenario.dir().join("mysql-ca.pem");
-        std::fs::write(&ca_file, cluster.ca.pem()).map_err(text)?;
+        std::fs::write(&ca_file, cluster.ca.pem())?;
 
         let program = tenure_binary()?;
         let programs = program
@@ -46,21 +46,21 @@ fn mysql_guide_works() {
             .env("TENURE_CACERT", ca_file);
         shell.env("PATH", format!("{}:/usr/bin:/bin", programs.display()));
         shell.env("TENURE_ADDR", cluster.node(0)?.url());
-        let output = shell.env("TENURE_TOKEN", cluster.root().expose()).output();
-        let output = output.map_err(text)?;
+        let output = shell
+            .env("TENURE_TOKEN", cluster.root().expose())
+            .output()?;
         let printed = String::from_utf8_lossy(&output.stdout);
-        ensure(
+        ensure!(
             output.status.success() && printed.contains("v-root-orders-"),
-            || format!("{output:?}"),
-        )?;
+            "{output:?}"
+        );
 
-        ensure(database.users()?.is_empty(), || {
-            "the user was not dropped".into()
-        })?;
+        ensure!(database.users()?.is_empty(), "the user was not dropped");
         for user in ["tenure", "report"] {
-            ensure(!database.can_log_in(user, "change-me"), || {
-                format!("{user} was not rotated")
-            })?;
+            ensure!(
+                !database.can_log_in(user, "change-me"),
+                "{user} was not rotated"
+            );
         }
         Ok(())
     });

@@ -1,6 +1,7 @@
 //! Runs the tests of interruptions against MariaDB.
 
 use super::*;
+use crate::TestResult;
 use crate::engines::database::{interrupted, rotation, server::TestDatabase};
 
 /// A single session cannot be paused from outside, so the stored procedure `pause` keeps waiting
@@ -36,7 +37,7 @@ impl TestDatabase for Mysql {
     const SLOW_REVOCATION: &str = "CALL shop.pause(4); DROP USER '{{name}}'";
     const SLOW_ROTATION: &str = "CALL shop.rotate_slowly('{{name}}', '{{password}}')";
 
-    fn launch(scenario: &Scenario) -> Outcome<Self> {
+    fn launch(scenario: &Scenario) -> TestResult<Self> {
         let database = Mysql::start(&scenario.logs())?;
         database.sql(SETUP_SQL)?;
         database.sql(&PROCEDURES.replace("STALLED", STALLED))?;
@@ -47,7 +48,7 @@ impl TestDatabase for Mysql {
         json!({"plugin_name": "mysql-database-plugin", "connection_url": url(self, "tls=false")})
     }
 
-    fn prepare_rotations(&self) -> Outcome<Value> {
+    fn prepare_rotations(&self) -> TestResult<Value> {
         self.sql(
             "CREATE USER report IDENTIFIED BY 'first';
             CREATE TABLE shop.rotations (id SERIAL, secret TEXT)",
@@ -55,28 +56,29 @@ impl TestDatabase for Mysql {
         Ok(json!({}))
     }
 
-    fn last_rotated_password(&self) -> Outcome<String> {
-        self.sql("SELECT secret FROM shop.rotations ORDER BY id DESC LIMIT 1")
+    fn last_rotated_password(&self) -> TestResult<String> {
+        Ok(self.sql("SELECT secret FROM shop.rotations ORDER BY id DESC LIMIT 1")?)
     }
 
-    fn slow_sessions(&self) -> Outcome<Vec<String>> {
+    fn slow_sessions(&self) -> TestResult<Vec<String>> {
         let query = "SELECT ID FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'";
         Ok(self.sql(query)?.lines().map(str::to_owned).collect())
     }
 
-    fn set_stalled(&self, _session: &str, is_stalled: bool) -> Outcome<()> {
+    fn set_stalled(&self, _session: &str, is_stalled: bool) -> TestResult {
         let assignment = match is_stalled {
             true => STALLED,
             false => "max_error_count = DEFAULT",
         };
-        self.sql(&format!("SET GLOBAL {assignment}")).map(drop)
+        self.sql(&format!("SET GLOBAL {assignment}"))?;
+        Ok(())
     }
 
-    fn terminate(&self, session: &str) -> Outcome<()> {
+    fn terminate(&self, session: &str) -> TestResult {
         match self.sql(&format!("KILL {session}")) {
             // Tenure itself kills a session that holds a user's lock for too long.
             Err(error) if error.contains("Unknown thread") => Ok(()),
-            result => result.map(drop),
+            result => Ok(result.map(drop)?),
         }
     }
 
@@ -84,117 +86,90 @@ impl TestDatabase for Mysql {
         Mysql::can_log_in(self, user, password)
     }
 
-    fn users(&self) -> Outcome<Vec<String>> {
-        Mysql::users(self)
+    fn users(&self) -> TestResult<Vec<String>> {
+        Ok(Mysql::users(self)?)
     }
 }
 
 #[test]
 fn abandoned_request_leaves_no_user() {
-    run(
-        "database::mysql::interrupted::abandoned_request_leaves",
-        interrupted::check_abandoned_request_leaves_no_user::<Mysql>,
-    );
+    run(interrupted::check_abandoned_request_leaves_no_user::<Mysql>);
 }
 
 #[test]
 fn late_creation_never_takes_effect() {
-    run(
-        "database::mysql::interrupted::late_creation_never_takes",
-        interrupted::check_late_creation_never_takes_effect::<Mysql>,
-    );
+    run(interrupted::check_late_creation_never_takes_effect::<Mysql>);
 }
 
 #[test]
 fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
-    run(
-        "database::mysql::interrupted::a_request_that_is",
-        interrupted::check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Mysql>,
-    );
+    run(interrupted::check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Mysql>);
 }
 
 #[test]
 fn unmount_revokes_a_user_that_is_being_created() {
-    run(
-        "database::mysql::interrupted::unmount_revokes_a_user_that",
-        interrupted::check_unmount_revokes_a_user_that_is_being_created::<Mysql>,
-    );
+    run(interrupted::check_unmount_revokes_a_user_that_is_being_created::<Mysql>);
 }
 
 #[test]
 fn interrupted_renewal_leaves_no_user() {
-    run(
-        "database::mysql::interrupted::interrupted_renewal_leaves",
-        interrupted::check_interrupted_renewal_leaves_no_user::<Mysql>,
-    );
+    run(interrupted::check_interrupted_renewal_leaves_no_user::<Mysql>);
 }
 
 #[test]
 fn interrupted_revocation_is_finished_after_failover() {
-    run(
-        "database::mysql::interrupted::interrupted_revocation_is",
-        interrupted::check_interrupted_revocation_is_finished_after_failover::<Mysql>,
-    );
+    run(interrupted::check_interrupted_revocation_is_finished_after_failover::<Mysql>);
 }
 
 #[test]
 fn no_admin_password_is_lost() {
-    run(
-        "database::mysql::interrupted::no_admin_password",
-        rotation::check_no_admin_password_is_lost::<Mysql>,
-    );
+    run(rotation::check_no_admin_password_is_lost::<Mysql>);
 }
 
 #[test]
 fn static_role_password_rotates_periodically() {
-    run(
-        "database::mysql::interrupted::static_role_password_rotates",
-        rotation::check_static_role_password_rotates_periodically::<Mysql>,
-    );
+    run(rotation::check_static_role_password_rotates_periodically::<Mysql>);
 }
 
 /// A session that never finishes must not delay the revocation forever, nor create an account
 /// later.
 #[test]
 fn a_stalled_creation_is_killed() {
-    run(
-        "database::mysql::interrupted::a_stalled",
-        async |scenario| {
-            let (_cluster, database, mut http) =
-                with_stable_server::<Mysql>(scenario, ("1h", "1h")).await?;
-            database.set_stalled("", true)?;
-            http.request("GET", "db/creds/slow", "")
-                .await?
-                .must_be(503)?;
-            wait_for_no_leases(&mut http).await?;
-            let running = "SELECT COUNT(*) FROM information_schema.PROCESSLIST \
+    run(async |scenario| {
+        let (_cluster, database, mut http) =
+            with_stable_server::<Mysql>(scenario, ("1h", "1h")).await?;
+        database.set_stalled("", true)?;
+        http.request("GET", "db/creds/slow", "")
+            .await?
+            .must_be(503)?;
+        wait_for_no_leases(&mut http).await?;
+        let running = "SELECT COUNT(*) FROM information_schema.PROCESSLIST \
             WHERE USER = 'admin' AND COMMAND = 'Query' AND INFO LIKE '%SLEEP%'";
-            ensure(database.sql(running)? == "0", || {
-                "the statement is still running".into()
-            })?;
-            ensure(database.users()?.is_empty(), || {
-                "the user has outlived its lease".into()
-            })
-        },
-    );
+        ensure!(
+            database.sql(running)? == "0",
+            "the statement is still running"
+        );
+        ensure!(
+            database.users()?.is_empty(),
+            "the user has outlived its lease"
+        );
+        Ok(())
+    });
 }
 
 #[test]
 fn users_are_revoked_after_a_database_outage() {
-    run(
-        "database::mysql::interrupted::users_are",
-        async |scenario| {
-            let mut db = Fixture::start(scenario).await?;
-            let user = db.issue("app").await?;
-            db.database.stop()?;
-            db.http
-                .request("GET", "db/creds/app", "")
-                .await?
-                .must_be(503)?;
-            expect_error(db.revoke(&user).await?, "have not been removed")?;
-            db.database.resume()?;
-            wait_for_no_leases(&mut db.http).await?;
-            db.expect_hosts(&user.name, "")
-        },
-    );
+    run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        let user = db.issue("app").await?;
+        db.database.stop()?;
+        db.http
+            .request("GET", "db/creds/app", "")
+            .await?
+            .must_be(503)?;
+        expect_error(db.revoke(&user).await?, "have not been removed")?;
+        db.database.resume()?;
+        wait_for_no_leases(&mut db.http).await?;
+        db.expect_hosts(&user.name, "")
+    });
 }

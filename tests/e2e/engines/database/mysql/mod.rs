@@ -1,5 +1,5 @@
 //! Dynamic users, static roles and root rotation in a real MariaDB, or in MySQL with
-//! `make test-mysql-8`. Starting a server takes seconds, so each test runs several checks.
+//! `make suite S=mysql-8`. Starting a server takes seconds, so each test runs several checks.
 
 mod connections;
 mod guide;
@@ -12,12 +12,12 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use tenure_tests::mysql::Mysql;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
+use tenure_tests::server_cluster::{ServerCluster, wait_until};
 use tenure_tests::{Process, Scenario};
 
 use super::{DB_TIMEOUT, User, fixture::expect_error, wait_for_no_leases, with_stable_server};
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, run, single_node, text};
+use crate::{TestResult, run, single_node};
 
 /// Creates a table, the connection's admin, and an admin with the fewest privileges that can issue
 /// users.
@@ -43,7 +43,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start(scenario: &Scenario) -> Outcome<Self> {
+    async fn start(scenario: &Scenario) -> TestResult<Self> {
         let database = Mysql::start(&scenario.logs())?;
         database.sql(SETUP_SQL)?;
         let cluster = single_node(scenario).await?;
@@ -64,17 +64,17 @@ impl Fixture {
         Ok(db)
     }
 
-    async fn post(&mut self, path: &str, fields: Value) -> Outcome<HttpResponse> {
+    async fn post(&mut self, path: &str, fields: Value) -> TestResult<HttpResponse> {
         let (path, fields) = (format!("db/{path}"), fields.to_string());
         self.http.request("POST", &path, &fields).await
     }
 
-    async fn get(&mut self, path: &str) -> Outcome<HttpResponse> {
+    async fn get(&mut self, path: &str) -> TestResult<HttpResponse> {
         self.http.request("GET", &format!("db/{path}"), "").await
     }
 
     /// Writes a connection. Omitted fields default to logging in as `admin` without TLS.
-    async fn connect(&mut self, name: &str, mut fields: Value) -> Outcome<HttpResponse> {
+    async fn connect(&mut self, name: &str, mut fields: Value) -> TestResult<HttpResponse> {
         for (field, default) in [
             ("plugin_name", "mysql-database-plugin"),
             ("connection_url", url(&self.database, "tls=false").as_str()),
@@ -94,7 +94,7 @@ impl Fixture {
         name: &str,
         connection: &str,
         (creation, revocation): (&str, &str),
-    ) -> Outcome<()> {
+    ) -> TestResult {
         let fields = json!({
             "db_name": connection,
             "creation_statements": creation,
@@ -104,24 +104,24 @@ impl Fixture {
         written.must_be(204).map(drop)
     }
 
-    async fn issue(&mut self, role: &str) -> Outcome<User> {
+    async fn issue(&mut self, role: &str) -> TestResult<User> {
         User::from_response(&self.get(&format!("creds/{role}")).await?.must_be(200)?)
     }
 
     /// Issues a user of a role with these creation and revocation statements.
-    async fn issue_with(&mut self, connection: &str, statements: (&str, &str)) -> Outcome<User> {
+    async fn issue_with(&mut self, connection: &str, statements: (&str, &str)) -> TestResult<User> {
         self.write_role("custom", connection, statements).await?;
         self.issue("custom").await
     }
 
-    async fn revoke(&mut self, user: &User) -> Outcome<HttpResponse> {
+    async fn revoke(&mut self, user: &User) -> TestResult<HttpResponse> {
         let lease = json!({"lease_id": user.lease}).to_string();
         self.http.request("POST", "sys/leases/revoke", &lease).await
     }
 
     /// Revokes a user, and checks that once the call succeeds, the user has no session and has
     /// accounts only for `hosts` (one per line).
-    async fn revoke_leaving(&mut self, user: &User, hosts: &str) -> Outcome<()> {
+    async fn revoke_leaving(&mut self, user: &User, hosts: &str) -> TestResult {
         let revoke = async || self.revoke(user).await?.must_be(204);
         wait_until("the user is revoked", DB_TIMEOUT, revoke).await?;
         self.expect_query(&count_sessions_sql(&user.name), "0")?;
@@ -130,33 +130,37 @@ impl Fixture {
     }
 
     /// Opens a session that stays open in a transaction.
-    async fn open_session(&self, name: &str, password: &str) -> Outcome<Process> {
+    async fn open_session(&self, name: &str, password: &str) -> TestResult<Process> {
         let statements = "USE shop; BEGIN; SELECT * FROM orders; DO SLEEP(600)";
         let client = self.database.as_user(name, password, statements);
-        let session = Process::spawn(client, &self.logs, name).map_err(text)?;
+        let session = Process::spawn(client, &self.logs, name)?;
         let sleeping = format!("{} AND STATE = 'User sleep'", count_sessions_sql(name));
         let is_open = async || self.expect_query(&sleeping, "1");
         wait_until("the session is open", DB_TIMEOUT, is_open).await?;
         Ok(session)
     }
 
-    fn expect_query(&self, query: &str, expected: &str) -> Outcome<()> {
+    fn expect_query(&self, query: &str, expected: &str) -> TestResult {
         let found = self.database.sql(query)?;
-        ensure(found == expected, || {
-            format!("{query}: got {found:?}, expected {expected:?}")
-        })
+        ensure!(
+            found == expected,
+            "{query}: got {found:?}, expected {expected:?}"
+        );
+        Ok(())
     }
 
     /// Checks the hosts of a user's accounts, which are given one per line.
-    fn expect_hosts(&self, name: &str, hosts: &str) -> Outcome<()> {
+    fn expect_hosts(&self, name: &str, hosts: &str) -> TestResult {
         let query = format!("SELECT Host FROM mysql.user WHERE User = '{name}' ORDER BY 1");
         self.expect_query(&query, hosts)
     }
 
-    fn expect_login(&self, name: &str, password: &str, succeeds: bool) -> Outcome<()> {
-        ensure(self.database.can_log_in(name, password) == succeeds, || {
-            format!("the login of {name} should have succeeded: {succeeds}")
-        })
+    fn expect_login(&self, name: &str, password: &str, succeeds: bool) -> TestResult {
+        ensure!(
+            self.database.can_log_in(name, password) == succeeds,
+            "the login of {name} should have succeeded: {succeeds}"
+        );
+        Ok(())
     }
 }
 

@@ -1,8 +1,9 @@
 //! Static roles and root rotation.
 
 use super::*;
+use crate::TestResult;
 
-pub(super) async fn check(db: &mut Fixture) -> Outcome<()> {
+pub(super) async fn check(db: &mut Fixture) -> TestResult {
     static_roles_find_their_account(db).await?;
     a_password_survives_a_later_failed_statement(db).await?;
     a_password_survives_a_partly_applied_statement(db).await?;
@@ -14,7 +15,7 @@ async fn write_static_role(
     db: &mut Fixture,
     user: &str,
     statements: &str,
-) -> Outcome<HttpResponse> {
+) -> TestResult<HttpResponse> {
     let fields = json!({
         "db_name": "admin",
         "username": user,
@@ -25,7 +26,7 @@ async fn write_static_role(
 }
 
 /// Checks that a static role's password works and the initial one does not.
-async fn expect_rotated(db: &mut Fixture, user: &str) -> Outcome<String> {
+async fn expect_rotated(db: &mut Fixture, user: &str) -> TestResult<String> {
     let response = db.get(&format!("static-creds/{user}")).await?;
     let password = response.must_be(200)?.text("/data/password")?;
     db.expect_login(user, "first", false)?;
@@ -33,7 +34,7 @@ async fn expect_rotated(db: &mut Fixture, user: &str) -> Outcome<String> {
     Ok(password)
 }
 
-async fn static_roles_find_their_account(db: &mut Fixture) -> Outcome<()> {
+async fn static_roles_find_their_account(db: &mut Fixture) -> TestResult {
     db.database
         .sql("CREATE USER report@'127.%' IDENTIFIED BY 'first'")?;
     write_static_role(db, "report", "").await?.must_be(204)?;
@@ -58,7 +59,7 @@ async fn static_roles_find_their_account(db: &mut Fixture) -> Outcome<()> {
     db.expect_login("admin", "admin-pw", true)
 }
 
-async fn a_password_survives_a_later_failed_statement(db: &mut Fixture) -> Outcome<()> {
+async fn a_password_survives_a_later_failed_statement(db: &mut Fixture) -> TestResult {
     db.database
         .sql("CREATE USER partly IDENTIFIED BY 'first'")?;
     let statements = "ALTER USER '{{name}}' IDENTIFIED BY '{{password}}'; DELETE FROM shop.missing";
@@ -70,7 +71,7 @@ async fn a_password_survives_a_later_failed_statement(db: &mut Fixture) -> Outco
 }
 
 /// MariaDB changes the first account although the second is missing.
-async fn a_password_survives_a_partly_applied_statement(db: &mut Fixture) -> Outcome<()> {
+async fn a_password_survives_a_partly_applied_statement(db: &mut Fixture) -> TestResult {
     db.database.sql("CREATE USER half IDENTIFIED BY 'first'")?;
     let statement = "ALTER USER '{{name}}' IDENTIFIED BY '{{password}}', \
         '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
@@ -80,7 +81,7 @@ async fn a_password_survives_a_partly_applied_statement(db: &mut Fixture) -> Out
     expect_error(db.get("static-creds/half").await?, "in progress")
 }
 
-async fn any_password_stays_text(db: &mut Fixture) -> Outcome<()> {
+async fn any_password_stays_text(db: &mut Fixture) -> TestResult {
     let rules = [r"\\", "'", "\\\"", "`", ";"]
         .map(|charset| format!("rule \"charset\" {{ charset = \"{charset}\" min-chars = 2 }}\n"));
     let policy = json!({"policy": format!("length = 20\n{}", rules.concat())}).to_string();
@@ -100,7 +101,7 @@ async fn any_password_stays_text(db: &mut Fixture) -> Outcome<()> {
     Ok(())
 }
 
-async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> Outcome<()> {
+async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> TestResult {
     db.database.sql("RENAME USER limited TO limited@'127.%'")?;
     if db.database.is_mariadb() {
         db.database.sql(
@@ -116,6 +117,6 @@ async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> Outcome<(
     db.expect_login("limited", "limited-pw", false)?;
     let account = db.database.sql("SHOW CREATE USER limited@'127.%'")?;
     let has_both_methods = account.contains("OR unix_socket");
-    ensure(has_both_methods || !db.database.is_mariadb(), || account)?;
+    ensure!(has_both_methods || !db.database.is_mariadb(), "{account}");
     db.revoke_leaving(&user, "").await
 }

@@ -1,11 +1,12 @@
 //! Users whose leases are lost in a snapshot restore. A quorum recovery starts the same search.
 
 use super::*;
+use crate::TestResult;
 use crate::operations::backup::{restore, save};
 
 #[test]
 fn only_users_without_a_lease_are_dropped() {
-    run("database::mysql::restored::only_users", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         db.write_role("limited", "limited", (CREATE_USER, ""))
             .await?;
@@ -27,9 +28,9 @@ fn only_users_without_a_lease_are_dropped() {
             lost.name, adopted.name
         ))?;
 
-        restore(&root, &snapshot, false).await.map_err(text)?;
+        restore(&root, &snapshot, false).await?;
         db.cluster.wait_active().await?;
-        root.resume_expiration().await.map_err(text)?;
+        root.resume_expiration().await?;
         // The limited admin cannot list accounts.
         wait_for_problem(&mut db, true).await?;
         db.expect_hosts(&lost_by_limited.name, "%")?;
@@ -52,13 +53,15 @@ fn only_users_without_a_lease_are_dropped() {
     });
 }
 
-async fn wait_for_problem(db: &mut Fixture, is_expected: bool) -> Outcome<()> {
+async fn wait_for_problem(db: &mut Fixture, is_expected: bool) -> TestResult {
     wait_until("the problem has changed", 2 * DB_TIMEOUT, async || {
         let health = db.http.request("GET", "sys/health", "").await?.body;
-        ensure(
+        ensure!(
             health.contains("unleased_database_users") == is_expected,
-            || health.clone(),
-        )
+            "{health}"
+        );
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }

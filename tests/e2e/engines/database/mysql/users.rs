@@ -1,10 +1,11 @@
 //! Dynamic users: no account or session outlives its lease, and no other account is touched.
 
 use super::*;
+use crate::TestResult;
 
 #[test]
 fn no_account_or_session_outlives_its_lease() {
-    run("database::mysql::users::no_account", async |scenario| {
+    run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         for connection in ["admin", "limited"] {
             scenario.log(format!("connected as {connection}"));
@@ -25,7 +26,7 @@ fn no_account_or_session_outlives_its_lease() {
     });
 }
 
-async fn revocation_closes_sessions(db: &mut Fixture, connection: &str) -> Outcome<()> {
+async fn revocation_closes_sessions(db: &mut Fixture, connection: &str) -> TestResult {
     let one_session =
         format!("{CREATE_USER} ALTER USER '{{{{name}}}}' WITH MAX_USER_CONNECTIONS 1");
     let user = db.issue_with(connection, (&one_session, "")).await?;
@@ -37,7 +38,7 @@ async fn revocation_closes_sessions(db: &mut Fixture, connection: &str) -> Outco
     db.revoke_leaving(&other, "").await
 }
 
-async fn revocation_finds_every_host(db: &mut Fixture, connection: &str) -> Outcome<()> {
+async fn revocation_finds_every_host(db: &mut Fixture, connection: &str) -> TestResult {
     let creation =
         "CREATE USER '{{name}}'@'127.%' IDENTIFIED BY '{{password}}'; -- don't split; here
         CREATE USER `{{username}}`@`App.Example` IDENTIFIED BY \"{{password}}\"";
@@ -47,7 +48,7 @@ async fn revocation_finds_every_host(db: &mut Fixture, connection: &str) -> Outc
     db.revoke_leaving(&user, "").await
 }
 
-async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -> Outcome<()> {
+async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -> TestResult {
     let create = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
     for (statement, expected) in [
         (
@@ -79,7 +80,7 @@ async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -
     wait_for_no_leases(&mut db.http).await
 }
 
-async fn revocation_statements_are_completed(db: &mut Fixture, connection: &str) -> Outcome<()> {
+async fn revocation_statements_are_completed(db: &mut Fixture, connection: &str) -> TestResult {
     for (revocation, remaining_hosts) in [
         // The grant is missing, as it is when a revocation is repeated.
         (
@@ -100,7 +101,7 @@ async fn revocation_statements_are_completed(db: &mut Fixture, connection: &str)
 
 /// The third statement fails while a child row exists. By then the account and the first table are
 /// gone, which must neither hide that failure nor block the retry.
-async fn a_failed_statement_is_retried_after_the_user_is_gone(db: &mut Fixture) -> Outcome<()> {
+async fn a_failed_statement_is_retried_after_the_user_is_gone(db: &mut Fixture) -> TestResult {
     db.database.sql(
         "USE shop; CREATE TABLE scratch (id INT); CREATE TABLE parent (id INT PRIMARY KEY);
         CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES parent (id));
@@ -118,7 +119,7 @@ async fn a_failed_statement_is_retried_after_the_user_is_gone(db: &mut Fixture) 
 }
 
 /// MySQL, unlike MariaDB, needs a privilege to drop the definer of a view.
-async fn a_definer_is_dropped_or_the_remedy_is_named(db: &mut Fixture) -> Outcome<()> {
+async fn a_definer_is_dropped_or_the_remedy_is_named(db: &mut Fixture) -> TestResult {
     let user = db.issue_with("limited", (CREATE_USER, "")).await?;
     let view = format!(
         "CREATE DEFINER = '{}' VIEW shop.report AS SELECT 1",
@@ -133,7 +134,7 @@ async fn a_definer_is_dropped_or_the_remedy_is_named(db: &mut Fixture) -> Outcom
     db.revoke_leaving(&user, "").await
 }
 
-async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> Outcome<()> {
+async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> TestResult {
     // The template passes validation, but gives the role `taken` a fixed name.
     let template = r#"{{if eq .RoleName "taken"}}taken{{else}}v-{{random 20}}{{end}}"#;
     let fields = json!({"username_template": template});
@@ -154,7 +155,7 @@ async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> Outcome
 
 /// The statements rename an account to the host `%`, for which they created none. A revocation
 /// would treat that account as someone else's and leave it usable, so the creation must fail.
-async fn an_unrecognized_account_fails_the_creation(db: &mut Fixture) -> Outcome<()> {
+async fn an_unrecognized_account_fails_the_creation(db: &mut Fixture) -> TestResult {
     let creation = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}', '{{name}}'@'11.%';
         RENAME USER '{{name}}'@'10.%' TO '{{name}}'";
     db.write_role("failing", "admin", (creation, "")).await?;
@@ -162,7 +163,7 @@ async fn an_unrecognized_account_fails_the_creation(db: &mut Fixture) -> Outcome
     db.expect_query("SELECT User FROM mysql.user WHERE User LIKE 'v-%'", "")
 }
 
-async fn other_accounts_are_never_dropped(db: &mut Fixture) -> Outcome<()> {
+async fn other_accounts_are_never_dropped(db: &mut Fixture) -> TestResult {
     let user = db.issue("app").await?;
     db.database
         .sql(&format!("CREATE USER '{}'@'10.%'", user.name))?;
@@ -180,7 +181,7 @@ async fn other_accounts_are_never_dropped(db: &mut Fixture) -> Outcome<()> {
 
 /// The limited admin can close sessions only by logging in as the user, which it cannot do because
 /// the account accepts only hosts in `10.%`.
-async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> Outcome<()> {
+async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> TestResult {
     let creation = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
     let user = db.issue_with("limited", (creation, "")).await?;
     expect_error(db.revoke(&user).await?, "grant PROCESS")?;
@@ -191,7 +192,7 @@ async fn sessions_that_remain_fail_the_revocation(db: &mut Fixture) -> Outcome<(
     revocation_closes_sessions(db, "limited").await
 }
 
-async fn renewal_runs_its_statements(db: &mut Fixture) -> Outcome<()> {
+async fn renewal_runs_its_statements(db: &mut Fixture) -> TestResult {
     let renewal = "START TRANSACTION; INSERT INTO shop.orders VALUES (LENGTH('{{expiration}}'))";
     let fields = json!({"renew_statements": renewal});
     db.post("roles/app", fields).await?.must_be(204)?;
