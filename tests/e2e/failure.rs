@@ -19,10 +19,7 @@ pub struct Failure {
 impl<E: Into<Box<dyn Error>>> From<E> for Failure {
     #[track_caller]
     fn from(error: E) -> Self {
-        Self {
-            message: error.into().to_string(),
-            location: Location::caller(),
-        }
+        Self { message: error.into().to_string(), location: Location::caller() }
     }
 }
 

@@ -57,10 +57,7 @@ fn test_name() -> String {
 /// is set, as it is when CI runs as root.
 fn report_skipped(reason: &str) {
     let report = format!("{}: SKIPPED: {reason}", test_name());
-    assert!(
-        std::env::var_os("TENURE_TEST_SKIP_NOTHING").is_none(),
-        "{report}"
-    );
+    assert!(std::env::var_os("TENURE_TEST_SKIP_NOTHING").is_none(), "{report}");
     // Write directly, because the test harness captures `eprintln!`.
     let _ = writeln!(std::io::stderr(), "{report}");
 }
@@ -68,10 +65,8 @@ fn report_skipped(reason: &str) {
 /// Runs one test in a new scenario, which is named after the test.
 fn run(body: impl AsyncFnOnce(&Scenario) -> TestResult) {
     let scenario = Scenario::new(&test_name());
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let result = runtime
         .unwrap()
         .block_on(async { tokio::time::timeout(TEST_TIMEOUT, body(&scenario)).await });
@@ -105,10 +100,7 @@ async fn start(scenario: &Scenario, options: ServerOptions) -> TestResult<Server
 }
 
 async fn write_service_policy(cluster: &ServerCluster) -> TestResult {
-    cluster
-        .client()?
-        .write_policy("service", SERVICE_POLICY)
-        .await?;
+    cluster.client()?.write_policy("service", SERVICE_POLICY).await?;
     Ok(())
 }
 

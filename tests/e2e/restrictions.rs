@@ -37,16 +37,8 @@ const TABLE: &[(&str, &str, &str)] = &[
         "TOKEN bind_secret_id secret_id_bound_cidrs bound_cidr_list secret_id_num_uses \
          secret_id_ttl",
     ),
-    (
-        "!auth/approle/role/fixed/secret-id",
-        "{}",
-        "cidr_list token_bound_cidrs num_uses ttl",
-    ),
-    (
-        "auth/aws/config/client",
-        "{}",
-        "iam_server_id_header_value ?allowed_sts_header_values",
-    ),
+    ("!auth/approle/role/fixed/secret-id", "{}", "cidr_list token_bound_cidrs num_uses ttl"),
+    ("auth/aws/config/client", "{}", "iam_server_id_header_value ?allowed_sts_header_values"),
     (
         "auth/aws/role/NAME",
         r#"{"bound_iam_principal_arn":"arn:aws:iam::123456789012:*"}"#,
@@ -61,11 +53,7 @@ const TABLE: &[(&str, &str, &str)] = &[
          ?allowed_metadata_extensions ocsp_enabled ocsp_servers_override ocsp_ca_certificates \
          ocsp_query_all_servers ocsp_this_update_max_age",
     ),
-    (
-        "auth/github/config",
-        r#"{"organization":"o","organization_id":1}"#,
-        "TOKEN organization",
-    ),
+    ("auth/github/config", r#"{"organization":"o","organization_id":1}"#, "TOKEN organization"),
     (
         "auth/jwt/config",
         r#"{"jwt_validation_pubkeys":[CERT]}"#,
@@ -94,11 +82,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         r#"{"credential_type":"assumed_role","role_arns":"arn:aws:iam::123456789012:role/a"}"#,
         "role_arns policy_arns policy_document max_sts_ttl",
     ),
-    (
-        "aws/roles/NAME",
-        r#"{"credential_type":"iam_user"}"#,
-        "permissions_boundary_arn",
-    ),
+    ("aws/roles/NAME", r#"{"credential_type":"iam_user"}"#, "permissions_boundary_arn"),
     (
         "database/config/NAME",
         r#"{"plugin_name":"postgresql-database-plugin","verify_connection":false,
@@ -143,39 +127,19 @@ const NOT_RESTRICTING: &str = "allowed_response_headers";
 
 /// Values that no restriction consists of.
 fn blank_or_mistyped() -> Vec<Value> {
-    let values = json!([
-        " ",
-        "\n",
-        "\u{a0}",
-        ",",
-        [""],
-        [" ", ""],
-        [null],
-        [[]],
-        [{}]
-    ]);
+    let values = json!([" ", "\n", "\u{a0}", ",", [""], [" ", ""], [null], [[]], [{}]]);
     values.as_array().cloned().unwrap_or_default()
 }
 
 /// Values that are valid for some fields, and malformed or too large for others.
 fn malformed() -> Vec<Value> {
-    let values = json!([
-        -2,
-        4_294_967_296_u64,
-        "18446744073709551616",
-        "1ms",
-        "10.0.0.0/33"
-    ]);
+    let values = json!([-2, 4_294_967_296_u64, "18446744073709551616", "1ms", "10.0.0.0/33"]);
     values.as_array().cloned().unwrap_or_default()
 }
 
 fn fields_of(row: &'static str) -> impl Iterator<Item = &'static str> {
     let expand = |field| {
-        if field == "TOKEN" {
-            TOKEN_FIELDS
-        } else {
-            field
-        }
+        if field == "TOKEN" { TOKEN_FIELDS } else { field }
     };
     let fields = row.split_whitespace().map(expand);
     fields.flat_map(str::split_whitespace)
@@ -205,10 +169,8 @@ async fn prepare(server: &mut DevServer) -> TestResult<Value> {
     ] {
         server.grpc_write(path, &body).await?;
     }
-    let (path, body) = (
-        "pki/root/generate/internal",
-        json!({ "common_name": "CA", "key_type": "ec" }),
-    );
+    let (path, body) =
+        ("pki/root/generate/internal", json!({ "common_name": "CA", "key_type": "ec" }));
     Ok(server.expect(200, "POST", path, body).await?["data"]["certificate"].take())
 }
 
@@ -292,14 +254,10 @@ fn documented_restrictions(document: &Value) -> BTreeSet<(String, String)> {
     for (path, item) in document["paths"].as_object().into_iter().flatten() {
         let schema = &item["post"]["requestBody"]["content"]["application/json"]["schema"];
         let pointer = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#'));
-        let schema = pointer
-            .and_then(|to| document.pointer(to))
-            .unwrap_or(schema);
+        let schema = pointer.and_then(|to| document.pointer(to)).unwrap_or(schema);
         let fields = schema["properties"].as_object().into_iter();
         let mount = mount_of(path.trim_start_matches("/v1").trim_start_matches('/'));
-        let names = fields
-            .flat_map(|fields| fields.keys())
-            .filter(is_restricting);
+        let names = fields.flat_map(|fields| fields.keys()).filter(is_restricting);
         found.extend(names.map(|name| (mount.clone(), name.clone())));
     }
     found
@@ -336,11 +294,7 @@ fn no_restriction_is_lost_in_parsing() {
                 }
             }
         }
-        faults.extend(
-            unlisted
-                .iter()
-                .map(|(mount, name)| format!("{mount}: add {name} to TABLE")),
-        );
+        faults.extend(unlisted.iter().map(|(mount, name)| format!("{mount}: add {name} to TABLE")));
         ensure!(faults.is_empty(), "{}", faults.join("\n"));
         Ok(())
     });
@@ -368,9 +322,7 @@ fn blank_entries_are_rejected_only_where_they_would_widen_access() {
 
         let blank = WriteTokenRoleRequest {
             name: "a".to_owned(),
-            bound_cidrs: Some(Texts {
-                values: vec![String::new()],
-            }),
+            bound_cidrs: Some(Texts { values: vec![String::new()] }),
             ..Default::default()
         };
         let written = server.grpc.write_token_role(blank).await;
@@ -391,13 +343,7 @@ fn blank_entries_are_rejected_only_where_they_would_widen_access() {
 fn a_denied_list_entry_is_denied_in_every_spelling() {
     run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
-        (server.expect(
-            204,
-            "POST",
-            "sys/auth/approle",
-            json!({ "type": "approle" }),
-        ))
-        .await?;
+        (server.expect(204, "POST", "sys/auth/approle", json!({ "type": "approle" }))).await?;
         let rule = r#"path "auth/approle/role/*" {
             policy = "write"
             denied_parameters = { token_policies = ["admin"] token_bound_cidrs = ["0.0.0.0/0"] }

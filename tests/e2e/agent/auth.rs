@@ -19,17 +19,12 @@ pub(super) async fn setup_approle(
     role: serde_json::Value,
 ) -> TestResult<Http> {
     let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
-    for (path, data) in [
-        ("sys/auth/approle", json!({"type": "approle"})),
-        ("auth/approle/role/app", role),
-    ] {
-        http.request("POST", path, &data.to_string())
-            .await?
-            .must_be(204)?;
+    for (path, data) in
+        [("sys/auth/approle", json!({"type": "approle"})), ("auth/approle/role/app", role)]
+    {
+        http.request("POST", path, &data.to_string()).await?.must_be(204)?;
     }
-    let role_id = http
-        .request("GET", "auth/approle/role/app/role-id", "")
-        .await?;
+    let role_id = http.request("GET", "auth/approle/role/app/role-id", "").await?;
     let role_id = role_id.must_be(200)?.text("/data/role_id")?;
     std::fs::write(dir.join("role-id"), role_id)?;
     write_secret_id(&mut http, dir).await?;
@@ -40,10 +35,7 @@ async fn write_secret_id(http: &mut Http, dir: &std::path::Path) -> TestResult {
     let path = "auth/approle/role/app/secret-id";
     let created = http.request("POST", path, "{}").await?.must_be(200)?;
     let secret_id = created.text("/data/secret_id")?;
-    Ok(std::fs::write(
-        dir.join("secret-id"),
-        format!("{secret_id}\n"),
-    )?)
+    Ok(std::fs::write(dir.join("secret-id"), format!("{secret_id}\n"))?)
 }
 
 pub(super) const APPROLE: &str = r#"
@@ -92,10 +84,7 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
         cluster.node_mut(active)?.kill();
         agent.wait_for_log("renewed auth token", 4).await?;
         let current_token = std::fs::read_to_string(&sink)?;
-        ensure!(
-            current_token == token,
-            "the token was replaced after a failover"
-        );
+        ensure!(current_token == token, "the token was replaced after a failover");
         cluster.restart(active).await?;
 
         // If the token is revoked, the agent logs in again.
@@ -105,10 +94,7 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
         let found = root.lookup_token(&Secret::new(new_token)).await?;
         ensure!(found.path == "auth/approle/login", "{found:?}");
         agent.stop()?;
-        ensure!(
-            !dir.join("pidfile").exists(),
-            "the pid file was not removed"
-        );
+        ensure!(!dir.join("pidfile").exists(), "the pid file was not removed");
         Ok(())
     });
 }
@@ -124,9 +110,7 @@ fn token_file_is_polled_with_backoff_until_it_changes() {
         let mut write_token = async |ttl: &str| {
             let request_body =
                 json!({"ttl": ttl, "renewable": false, "policies": ["default"]}).to_string();
-            let created = http
-                .request("POST", "auth/token/create", &request_body)
-                .await?;
+            let created = http.request("POST", "auth/token/create", &request_body).await?;
             let token = created.text("/auth/client_token")?;
             std::fs::write(&file, &token)?;
             TestResult::Ok(token)
@@ -170,11 +154,7 @@ async fn login_path(
     );
     let mut agent = Agent::start(scenario, cluster, name, &config)?;
     let exit = agent.wait_exit()?;
-    ensure!(
-        exit.success(),
-        "{name}: {exit}\n{}",
-        agent.process().log_tail(20)
-    );
+    ensure!(exit.success(), "{name}: {exit}\n{}", agent.process().log_tail(20));
     let token = std::fs::read_to_string(scenario.dir().join(format!("{name}-token")));
     let token = Secret::new(token?);
     let found = cluster.client()?.lookup_token(&token).await?;
@@ -205,15 +185,11 @@ fn an_agent_logs_in_by_each_method() {
             ("auth/k8s/config", kubernetes),
             ("auth/k8s/role/shop", role),
         ] {
-            http.request("POST", path, &data.to_string())
-                .await?
-                .must_be(204)?;
+            http.request("POST", path, &data.to_string()).await?.must_be(204)?;
         }
         let github_api = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
         github::enable_github_auth(&mut http, &github_api.config(&cluster.ca)).await?;
-        let existing_token = http
-            .request("POST", "auth/token/create", r#"{"ttl": "1h"}"#)
-            .await?;
+        let existing_token = http.request("POST", "auth/token/create", r#"{"ttl": "1h"}"#).await?;
         let existing_token = existing_token.must_be(200)?.text("/auth/client_token")?;
         for (name, content) in [
             ("password", "pAssw0rd\n".to_owned()),
@@ -248,10 +224,7 @@ fn an_agent_logs_in_by_each_method() {
             let found = login_path(scenario, &cluster, name, method).await?;
             ensure!(found == path, "{name}: the token was created at {found}");
         }
-        ensure!(
-            !dir.join("password").exists(),
-            "the password file was not removed"
-        );
+        ensure!(!dir.join("password").exists(), "the password file was not removed");
 
         // With `exit_on_err`, a failed login makes the agent exit with an error.
         std::fs::write(dir.join("password"), "guessed")?;
@@ -292,9 +265,7 @@ fn agent_logs_in_with_aws_credentials() {
             ("auth/aws/config/client", client),
             ("auth/aws/role/app-role", role),
         ] {
-            http.request("POST", path, &data.to_string())
-                .await?
-                .must_be(204)?;
+            http.request("POST", path, &data.to_string()).await?.must_be(204)?;
         }
         let config = r#"
 auto_auth {
@@ -310,10 +281,8 @@ auto_auth {
   sink "file" { config = { path = "token" } }
 }
 "#;
-        let (credentials_file, sink) = (
-            scenario.dir().join("credentials"),
-            scenario.dir().join("token"),
-        );
+        let (credentials_file, sink) =
+            (scenario.dir().join("credentials"), scenario.dir().join("token"));
         let write_credentials = |AwsKey { id, secret, token }: &AwsKey| {
             let lines = format!(
                 "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
@@ -348,13 +317,8 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
         let mut http = setup_approle(&cluster, dir, role).await?;
         let path = "auth/approle/role/app/secret-id";
         let root = cluster.root();
-        let headers = format!(
-            "x-vault-token: {}\r\nx-vault-wrap-ttl: 5m\r\n",
-            root.expose()
-        );
-        let created = http
-            .send("POST", &format!("/v1/{path}"), &headers, "{}")
-            .await?;
+        let headers = format!("x-vault-token: {}\r\nx-vault-wrap-ttl: 5m\r\n", root.expose());
+        let created = http.send("POST", &format!("/v1/{path}"), &headers, "{}").await?;
         let created = created.must_be(200)?;
         let wrapping = created.text("/wrap_info/token")?;
         let config = |path: &str| {
@@ -378,9 +342,7 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
         let token = wait_for_new_content(&dir.join("token"), "").await?;
         agent.stop()?;
         let agent = Agent::start(scenario, &cluster, "second", &config(path))?;
-        agent
-            .wait_for_log("reusing the token from the previous run", 1)
-            .await?;
+        agent.wait_for_log("reusing the token from the previous run", 1).await?;
         agent.wait_for_log("renewed auth token", 1).await?;
         let current_token = std::fs::read_to_string(dir.join("token"))?;
         ensure!(current_token == token, "the token was replaced");

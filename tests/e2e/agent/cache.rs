@@ -42,13 +42,7 @@ impl AgentFixture {
         let proxy = PROXY.replace("ADDRESS", &tcp_address.to_string());
         let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{proxy}"))?;
         let token = wait_for_new_content(&dir.join("token"), "").await?;
-        Ok(Self {
-            cluster,
-            agent,
-            token,
-            socket: dir.join("agent.sock"),
-            tcp_address,
-        })
+        Ok(Self { cluster, agent, token, socket: dir.join("agent.sock"), tcp_address })
     }
 
     pub async fn http(&self, token: &str) -> TestResult<Http> {
@@ -81,18 +75,13 @@ fn leased_responses_are_cached() {
         );
         let remaining_ttl = again["lease_duration"].as_i64().unwrap_or_default();
         ensure!((1..=50).contains(&remaining_ttl), "{again}");
-        let other = expect_cache(
-            "miss",
-            http.request("POST", grant, r#"{"ttl":"49s"}"#).await?,
-        )?;
+        let other = expect_cache("miss", http.request("POST", grant, r#"{"ttl":"49s"}"#).await?)?;
         ensure!(first["lease_id"] != other["lease_id"], "{other}");
 
         // Identical concurrent requests are coalesced.
         let requests = (0..20).map(|_| async {
             let mut http = fixture.http("").await?;
-            http.request("POST", "sys/leases/grant/many", "{}")
-                .await?
-                .must_be(200)
+            http.request("POST", "sys/leases/grant/many", "{}").await?.must_be(200)
         });
         for response in join_all(requests).await {
             response?;
@@ -119,20 +108,12 @@ fn leased_responses_are_cached() {
         let child = child.as_str().unwrap_or_default().to_owned();
         http.with_token(&child);
         let child_lease = expect_cache("miss", http.request("POST", grant, request).await?)?;
-        ensure!(
-            child_lease["lease_id"] != second["lease_id"],
-            "two tokens shared a cached lease"
-        );
+        ensure!(child_lease["lease_id"] != second["lease_id"], "two tokens shared a cached lease");
         expect_cache("hit", http.request("POST", grant, request).await?)?;
         let body = json!({ "token": child }).to_string();
-        let revoke = http
-            .with_token(&root)
-            .request("POST", "auth/token/revoke", &body);
+        let revoke = http.with_token(&root).request("POST", "auth/token/revoke", &body);
         revoke.await?.must_be(204)?;
-        let gone = http
-            .with_token(&child)
-            .request("POST", grant, request)
-            .await?;
+        let gone = http.with_token(&child).request("POST", grant, request).await?;
         gone.must_be(403)?;
 
         // A revocation that bypasses the agent also evicts the entry.
@@ -141,11 +122,7 @@ fn leased_responses_are_cached() {
         http.with_token("");
         wait_until("the agent evicts the lease", WAIT_TIMEOUT, async || {
             let mut http = fixture.http("").await?;
-            let now = http
-                .request("POST", grant, request)
-                .await?
-                .must_be(200)?
-                .json();
+            let now = http.request("POST", grant, request).await?.must_be(200)?.json();
             ensure!(now["lease_id"] != second["lease_id"], "{now}");
             Ok(())
         })
@@ -154,9 +131,7 @@ fn leased_responses_are_cached() {
 
         // Clear the entry explicitly.
         let clear = json!({"type": "lease", "value": second["lease_id"]}).to_string();
-        let cleared = http
-            .with_token("")
-            .send("POST", "/agent/v1/cache-clear", "", &clear);
+        let cleared = http.with_token("").send("POST", "/agent/v1/cache-clear", "", &clear);
         cleared.await?.must_be(200)?;
         expect_cache("miss", http.request("POST", grant, request).await?)?;
 
@@ -197,27 +172,19 @@ fn programs_call_the_cluster_through_the_agent() {
         let mut http = Http::plain(fixture.tcp_address, "").await?;
         let rejected = http.send("GET", health, "", "").await?.must_be(412)?;
         let message = "missing 'x-vault-request' header";
-        ensure!(
-            rejected.body.to_lowercase().contains(message),
-            "{}",
-            rejected.body
-        );
+        ensure!(rejected.body.to_lowercase().contains(message), "{}", rejected.body);
         let header = "x-vault-request: true\r\n";
         http.send("GET", health, header, "").await?.must_be(200)?;
 
         // gRPC calls use the agent's token, which is never revealed.
-        let client = Client::builder()
-            .address(format!("http://{}", fixture.tcp_address))
-            .build()?;
+        let client =
+            Client::builder().address(format!("http://{}", fixture.tcp_address)).build()?;
         let token_info = client.lookup_self().await?;
         ensure!(
             token_info.id.is_empty() && token_info.path == "auth/approle/login",
             "{token_info:?}"
         );
-        let request = || proto::GrantLeaseRequest {
-            path: "rpc".into(),
-            ..Default::default()
-        };
+        let request = || proto::GrantLeaseRequest { path: "rpc".into(), ..Default::default() };
         let one = client.grant_lease(request()).await?;
         let same = client.grant_lease(request()).await?;
         ensure!(one.lease_id == same.lease_id, "{one:?} {same:?}");
@@ -261,9 +228,7 @@ fn programs_call_the_cluster_through_the_agent() {
         let active = fixture.cluster.wait_active().await?;
         fixture.cluster.node_mut(active)?.kill();
         let mut http = fixture.http("").await?;
-        let created = http
-            .request("POST", "sys/leases/grant/survivor", "{}")
-            .await?;
+        let created = http.request("POST", "sys/leases/grant/survivor", "{}").await?;
         expect_cache("miss", created)?;
         let live = fixture.cluster.client()?;
         let created = live.count_leases("survivor").await?;

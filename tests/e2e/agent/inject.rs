@@ -30,9 +30,7 @@ const POD_MOUNT_SCRIPT: &str =
 fn pod_command(directory: &Path, container: &Value, args: &Value) -> TestResult<Command> {
     let mut command = tenure_tests::command("unshare");
     let script = POD_MOUNT_SCRIPT.replace("{dir}", &directory.display().to_string());
-    command
-        .args(["-m", "sh", "-c", &script])
-        .arg(tenure_binary()?);
+    command.args(["-m", "sh", "-c", &script]).arg(tenure_binary()?);
     let args = args.as_array().ok_or("no arguments")?.iter();
     command.args(args.filter_map(Value::as_str));
     command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
@@ -53,9 +51,7 @@ fn find_container<'p>(pod: &'p Value, kind: &str, name: &str) -> TestResult<&'p 
 /// Sends the review to the webhook, and returns the pod with its patch applied.
 async fn inject_pod(scenario: &Scenario, cluster: &ServerCluster) -> TestResult<Value> {
     let address = ports::free_address();
-    let (certificate, key) = cluster
-        .ca
-        .issue_server_certificate(scenario.dir(), address.ip())?;
+    let (certificate, key) = cluster.ca.issue_server_certificate(scenario.dir(), address.ip())?;
     let urls: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
     let mut command = tenure_tests::command(tenure_binary()?);
     command.args(["agent-inject", "-vault-image=tenure"]);
@@ -91,9 +87,7 @@ async fn inject_pod(scenario: &Scenario, cluster: &ServerCluster) -> TestResult<
         pod["metadata"]["annotations"][format!("vault.hashicorp.com/{name}")] = value.into();
     }
     let json = "content-type: application/json\r\n";
-    let response = http
-        .send("POST", "/mutate", json, &review.to_string())
-        .await?;
+    let response = http.send("POST", "/mutate", json, &review.to_string()).await?;
     let response = response.must_be(200)?;
     let patch = STANDARD.decode(response.text("/response/patch")?)?;
     let patch: json_patch::Patch = serde_json::from_slice(&patch)?;
@@ -133,20 +127,14 @@ fn pods_find_their_secrets_as_files() {
             ("kv/orders/database", json!({ "password": "s3cr3t" })),
             ("sys/policies/acl/orders", policy),
         ] {
-            admin
-                .request("POST", path, &body.to_string())
-                .await?
-                .must_be(204)?;
+            admin.request("POST", path, &body.to_string()).await?.must_be(204)?;
         }
 
         let pod = inject_pod(scenario, &cluster).await?;
         let directory = scenario.dir().join("pod");
         let account = directory.join("run/secrets/kubernetes.io/serviceaccount");
-        for directory in [
-            &account,
-            &directory.join("home/vault"),
-            &directory.join("home/secrets"),
-        ] {
+        for directory in [&account, &directory.join("home/vault"), &directory.join("home/secrets")]
+        {
             std::fs::create_dir_all(directory)?;
         }
         std::fs::write(account.join("token"), pod_token("shop", "orders"))?;
@@ -158,10 +146,8 @@ fn pods_find_their_secrets_as_files() {
             Process::spawn(container_command(init_container)?, &scenario.logs(), "init")?;
         let exit = agent.wait_exit(WAIT_TIMEOUT)?;
         ensure!(exit.success(), "{exit}: {}", agent.log_tail(20));
-        let (file, token) = (
-            directory.join("home/secrets/db"),
-            directory.join("home/secrets/token"),
-        );
+        let (file, token) =
+            (directory.join("home/secrets/db"), directory.join("home/secrets/token"));
         let written = std::fs::read_to_string(&file)?;
         ensure!(written == "password: s3cr3t\n", "{written}");
 
@@ -179,10 +165,7 @@ fn pods_find_their_secrets_as_files() {
         ensure!(program == "/usr/local/bin/tenure", "{program}");
         let hook_output = pod_command(&directory, sidecar, &hook)?.output()?;
         ensure!(hook_output.status.success(), "{hook_output:?}");
-        ensure!(
-            root.lookup_token(&token).await.is_err(),
-            "the token is still valid"
-        );
+        ensure!(root.lookup_token(&token).await.is_err(), "the token is still valid");
         agent.terminate();
         let exit = agent.wait_exit(WAIT_TIMEOUT)?;
         ensure!(exit.success(), "{exit}: {}", agent.log_tail(20));

@@ -68,15 +68,11 @@ impl Agent {
 
     /// Waits until the log contains `message` at least `times` times.
     pub async fn wait_for_log(&self, message: &str, times: usize) -> TestResult {
-        wait_until(
-            &format!("the agent logs {message:?}"),
-            WAIT_TIMEOUT,
-            async || {
-                let log = self.log()?;
-                ensure!(log.matches(message).count() >= times, "{log}");
-                Ok(())
-            },
-        )
+        wait_until(&format!("the agent logs {message:?}"), WAIT_TIMEOUT, async || {
+            let log = self.log()?;
+            ensure!(log.matches(message).count() >= times, "{log}");
+            Ok(())
+        })
         .await?;
         Ok(())
     }
@@ -90,11 +86,7 @@ impl Agent {
     pub fn stop(mut self) -> TestResult {
         self.process.terminate();
         let exit = self.process.wait_exit(WAIT_TIMEOUT)?;
-        ensure!(
-            exit.success(),
-            "the agent exited with {exit}\n{}",
-            self.process.log_tail(20)
-        );
+        ensure!(exit.success(), "the agent exited with {exit}\n{}", self.process.log_tail(20));
         Ok(())
     }
 }
@@ -105,26 +97,17 @@ pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> TestResult<S
     std::fs::write(&ca_path, cluster.ca.pem())?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
     let (addresses, ca_path) = (addresses.join(","), ca_path.display());
-    Ok(format!(
-        "vault {{\n  address = \"{addresses}\"\n  ca_cert = \"{ca_path}\"\n}}\n"
-    ))
+    Ok(format!("vault {{\n  address = \"{addresses}\"\n  ca_cert = \"{ca_path}\"\n}}\n"))
 }
 
 /// Waits until a file is non-empty and differs from `old`, and returns its contents.
 pub async fn wait_for_new_content(path: &Path, old: &str) -> TestResult<String> {
-    Ok(wait_until(
-        &format!("{} is written", path.display()),
-        WAIT_TIMEOUT,
-        async || {
-            let found = std::fs::read_to_string(path)?;
-            match found.is_empty() || found == old {
-                true => Err(failure!(
-                    "the file is empty or unchanged ({} bytes)",
-                    found.len()
-                )),
-                false => Ok(found),
-            }
-        },
-    )
+    Ok(wait_until(&format!("{} is written", path.display()), WAIT_TIMEOUT, async || {
+        let found = std::fs::read_to_string(path)?;
+        match found.is_empty() || found == old {
+            true => Err(failure!("the file is empty or unchanged ({} bytes)", found.len())),
+            false => Ok(found),
+        }
+    })
     .await?)
 }

@@ -17,9 +17,7 @@ const BACKGROUND_COMMANDS: [&str; 2] = ["tenure server ", "tenure agent "];
 /// Returns a shell command that runs in `directory`, with `tenure` on its `PATH`.
 fn shell(directory: &Path, script: &str) -> TestResult<Command> {
     let program = tenure_binary()?;
-    let programs = program
-        .parent()
-        .ok_or("the binary has no parent directory")?;
+    let programs = program.parent().ok_or("the binary has no parent directory")?;
     let mut command = tenure_tests::command("bash");
     command.args(["-euc", script]).current_dir(directory);
     let path = format!("{}:/usr/bin:/bin", programs.display());
@@ -45,14 +43,8 @@ async fn run_guide(scenario: &Scenario, postgres: &Postgres) -> TestResult {
         &[
             ("127.0.0.1:8200", &server.to_string()),
             ("127.0.0.1:5432", &database.to_string()),
-            (
-                "server -dev",
-                &format!("server -dev -dev-listen-address={server}"),
-            ),
-            (
-                "-h 127.0.0.1 -p 5432",
-                &format!("-h {} -p {}", database.ip(), database.port()),
-            ),
+            ("server -dev", &format!("server -dev -dev-listen-address={server}")),
+            ("-h 127.0.0.1 -p 5432", &format!("-h {} -p {}", database.ip(), database.port())),
         ],
     )?;
     let file = directory.join("database.env");
@@ -61,10 +53,7 @@ async fn run_guide(scenario: &Scenario, postgres: &Postgres) -> TestResult {
     ensure!(blocks.len() > 7, "the page has no blocks");
     for block in blocks {
         let script = block.split("```").next().unwrap_or_default();
-        if BACKGROUND_COMMANDS
-            .iter()
-            .any(|start| script.starts_with(start))
-        {
+        if BACKGROUND_COMMANDS.iter().any(|start| script.starts_with(start)) {
             let name = format!("terminal-{}", processes.len());
             let command = shell(directory, &format!("exec {script}"))?;
             processes.push(Process::spawn(command, &scenario.logs(), &name)?);
@@ -83,22 +72,13 @@ async fn run_guide(scenario: &Scenario, postgres: &Postgres) -> TestResult {
     }
     // The last block revokes the database user.
     let new_credentials = wait_for_new_content(&file, &old_credentials).await?;
-    ensure!(
-        can_log_in(postgres, &new_credentials)?,
-        "the new user can't log in"
-    );
+    ensure!(can_log_in(postgres, &new_credentials)?, "the new user can't log in");
     wait_until("the old user is rejected", WAIT_TIMEOUT, async || {
-        ensure!(
-            !can_log_in(postgres, &old_credentials)?,
-            "the revoked user can still log in"
-        );
+        ensure!(!can_log_in(postgres, &old_credentials)?, "the revoked user can still log in");
         Ok(())
     })
     .await?;
-    ensure!(
-        !directory.join("secret-id").exists(),
-        "the secret ID file was not removed"
-    );
+    ensure!(!directory.join("secret-id").exists(), "the secret ID file was not removed");
     for process in processes.iter_mut().rev() {
         process.terminate();
         let exit = process.wait_exit(WAIT_TIMEOUT)?;
@@ -114,10 +94,7 @@ fn agent_quick_start_works() {
     }
     run(async |scenario| {
         let postgres = Postgres::start(&scenario.logs())?;
-        let statements = PAGE
-            .split("```sql\n")
-            .nth(1)
-            .and_then(|rest| rest.split("```").next());
+        let statements = PAGE.split("```sql\n").nth(1).and_then(|rest| rest.split("```").next());
         postgres.sql(statements.ok_or("no statements")?)?;
         run_guide(scenario, &postgres).await
     });

@@ -63,25 +63,16 @@ fn leases_survive_failover() {
         scenario.log(format!("granted {count} leases in {:?}", started.elapsed()));
         // Each lease is renewed once at the start. The active node is killed when the second
         // round of renewals begins.
-        wait_until(
-            "the second round of renewals has started",
-            ttl,
-            async || {
-                ensure!(
-                    fixture.agent.log()?.matches("secret renewed").count() > count,
-                    "not yet"
-                );
-                Ok(())
-            },
-        )
+        wait_until("the second round of renewals has started", ttl, async || {
+            ensure!(fixture.agent.log()?.matches("secret renewed").count() > count, "not yet");
+            Ok(())
+        })
         .await?;
         let active = fixture.cluster.wait_active().await?;
         fixture.cluster.node_mut(active)?.kill();
         check_leases_outlive_ttl(&fixture, count, ttl).await?;
         let after = request_leases(&fixture, count, ttl, "hit").await?;
-        scenario.log(format!(
-            "all {count} have outlived the active node and their TTL"
-        ));
+        scenario.log(format!("all {count} have outlived the active node and their TTL"));
         ensure!(before == after, "the agent returned different leases");
         Ok(())
     });
@@ -90,10 +81,7 @@ fn leases_survive_failover() {
 /// Opens watches until the node's stream limit for this token is reached.
 async fn exhaust_stream_limit(client: Client) -> TestResult<Vec<Watch>> {
     let accessor = client.lookup_self().await?.accessor;
-    let request = WatchRequest {
-        accessor,
-        ..WatchRequest::default()
-    };
+    let request = WatchRequest { accessor, ..WatchRequest::default() };
     // A rejected watch is retried until its deadline, so keep that short.
     let client = client.with_deadline(Duration::from_secs(1));
     let mut watches = Vec::new();
@@ -114,23 +102,16 @@ fn leases_are_renewed_when_no_stream_is_available() {
         let fixture = AgentFixture::new(scenario).await?;
         let token = Secret::new(fixture.token.as_str());
         let mut http = fixture.http("").await?;
-        let child = http
-            .request("POST", "auth/token/create", r#"{"ttl":12}"#)
-            .await?;
+        let child = http.request("POST", "auth/token/create", r#"{"ttl":12}"#).await?;
         let child = Secret::new(child.text("/auth/client_token")?);
         // The agent reopens its watch whenever it caches a new token. If that happened after
         // the test had reached the limit on open streams, closing the old watch would make room
         // for another stream. So revoke a newer token and wait for the agent to log it, which
         // shows that the watch has been reopened.
-        let newer_token = http
-            .request("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
-            .await?;
+        let newer_token = http.request("POST", "auth/token/create", r#"{"ttl":"1h"}"#).await?;
         let newer_token = Secret::new(newer_token.text("/auth/client_token")?);
         fixture.cluster.client()?.revoke_token(&newer_token).await?;
-        fixture
-            .agent
-            .wait_for_log("expired or revoked in the cluster", 1)
-            .await?;
+        fixture.agent.wait_for_log("expired or revoked in the cluster", 1).await?;
         // Reach the stream limit on all nodes concurrently, so that this finishes before the
         // first renewal is due.
         let nodes = fixture.cluster.nodes.iter();
@@ -150,9 +131,8 @@ fn services_sharing_an_agent_do_not_affect_each_other() {
     run(async |scenario| {
         let fixture = AgentFixture::new(scenario).await?;
         let mut http = fixture.http("").await?;
-        let limited = http
-            .request("POST", "auth/token/create", r#"{"ttl":"1h","num_uses":5}"#)
-            .await?;
+        let limited =
+            http.request("POST", "auth/token/create", r#"{"ttl":"1h","num_uses":5}"#).await?;
         let limited = limited.text("/auth/client_token")?;
         http.with_token(&limited)
             .request("POST", "sys/leases/grant/own", "{}")
@@ -162,23 +142,15 @@ fn services_sharing_an_agent_do_not_affect_each_other() {
         // Without `sudo`, revoking a prefix affects only the caller's own leases.
         let ttl = Duration::from_secs(8);
         request_leases(&fixture, 3, ttl, "miss").await?;
-        http.request("POST", "sys/leases/revoke-prefix/app", "")
-            .await?
-            .must_be(200)?;
+        http.request("POST", "sys/leases/revoke-prefix/app", "").await?.must_be(200)?;
         check_leases_outlive_ttl(&fixture, 3, ttl).await?;
 
         let root = fixture.cluster.client()?;
         let remaining_uses = root.lookup_token(&Secret::new(limited)).await?.num_uses;
-        ensure!(
-            remaining_uses == Some(3),
-            "{remaining_uses:?} of 5 uses remain after two calls"
-        );
+        ensure!(remaining_uses == Some(3), "{remaining_uses:?} of 5 uses remain after two calls");
 
         // The entries are evicted once the leases are really revoked.
         root.revoke_prefix("app").await?;
-        fixture
-            .agent
-            .wait_for_log("evicting index from cache", 3)
-            .await
+        fixture.agent.wait_for_log("evicting index from cache", 3).await
     });
 }

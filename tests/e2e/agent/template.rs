@@ -23,10 +23,7 @@ async fn start_cluster_with_secret(scenario: &Scenario) -> TestResult<(ServerClu
     let mut http = setup_approle(&cluster, scenario.dir(), role).await?;
     let policy = json!({ "policy": POLICY }).to_string();
     let kv = r#"{"type": "kv", "options": {"version": "2"}}"#;
-    for (path, body) in [
-        ("sys/policies/acl/templates", policy.as_str()),
-        ("sys/mounts/kv", kv),
-    ] {
+    for (path, body) in [("sys/policies/acl/templates", policy.as_str()), ("sys/mounts/kv", kv)] {
         http.request("POST", path, body).await?.must_be(204)?;
     }
     write_password(&mut http, "one").await?;
@@ -61,27 +58,19 @@ fn files_follow_their_secrets() {
     run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
         let dir = scenario.dir();
-        let agent = Agent::start(
-            scenario,
-            &cluster,
-            "agent",
-            &format!("{APPROLE}{FILE_TEMPLATES}"),
-        )?;
+        let agent =
+            Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{FILE_TEMPLATES}"))?;
         let (static_file, leased_file) = (dir.join("out/static"), dir.join("out/leased"));
         let first = wait_for_new_content(&static_file, "").await?;
         ensure!(first == "one", "{first}");
         write_password(&mut http, "two").await?;
         let second = wait_for_new_content(&static_file, "one").await?;
         ensure!(second == "two", "{second}");
-        wait_until(
-            "the command has run once for each change",
-            WAIT_TIMEOUT,
-            async || {
-                let seen = std::fs::read_to_string(dir.join("seen"))?;
-                ensure!(seen == "onetwo", "{seen}");
-                Ok(())
-            },
-        )
+        wait_until("the command has run once for each change", WAIT_TIMEOUT, async || {
+            let seen = std::fs::read_to_string(dir.join("seen"))?;
+            ensure!(seen == "onetwo", "{seen}");
+            Ok(())
+        })
         .await?;
 
         // Revoking a lease re-renders its file immediately, not after its one-hour TTL.
@@ -165,21 +154,14 @@ template {
 fn external_revocation_rerenders_files() {
     run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
-        let agent = Agent::start(
-            scenario,
-            &cluster,
-            "agent",
-            &format!("{APPROLE}{REVOCABLE_TEMPLATES}"),
-        )?;
-        for (file, path, field) in [
-            ("child", "auth/token/revoke", "token"),
-            ("fixed", "sys/leases/revoke", "lease_id"),
-        ] {
+        let agent =
+            Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{REVOCABLE_TEMPLATES}"))?;
+        for (file, path, field) in
+            [("child", "auth/token/revoke", "token"), ("fixed", "sys/leases/revoke", "lease_id")]
+        {
             let file = scenario.dir().join(file);
             let old = wait_for_new_content(&file, "").await?;
-            http.request("POST", path, &json!({ field: old }).to_string())
-                .await?
-                .must_be(204)?;
+            http.request("POST", path, &json!({ field: old }).to_string()).await?.must_be(204)?;
             wait_for_new_content(&file, &old).await?;
         }
         agent.stop()
@@ -212,15 +194,8 @@ fn sighup_reloads_templates_and_keeps_their_leases() {
         ensure!(second == format!("id={lease}"), "{second}");
 
         reload("{{ if }}")?;
-        agent
-            .wait_for_log(
-                "failed to reload the templates; keeping the previous ones",
-                1,
-            )
-            .await?;
-        http.request("POST", &format!("sys/leases/revoke/{lease}"), "")
-            .await?
-            .must_be(204)?;
+        agent.wait_for_log("failed to reload the templates; keeping the previous ones", 1).await?;
+        http.request("POST", &format!("sys/leases/revoke/{lease}"), "").await?.must_be(204)?;
         let third = wait_for_new_content(&file, &second).await?;
         ensure!(third.starts_with("id=app/"), "{third}");
         agent.stop()

@@ -34,10 +34,7 @@ fn tutorial_works_with_the_openbao_cli() {
 
 async fn run_tutorial(scenario: &Scenario, program: &Path) -> TestResult {
     let moto = Moto::start(&scenario.logs())?;
-    let options = ServerOptions {
-        tls: false,
-        ..ServerOptions::new(3)?
-    };
+    let options = ServerOptions { tls: false, ..ServerOptions::new(3)? };
     let mut cluster = start(scenario, options).await?;
     let standby = cluster.standby().await?;
     let address = cluster.node(standby)?.url();
@@ -52,14 +49,8 @@ async fn run_tutorial(scenario: &Scenario, program: &Path) -> TestResult {
     let token = client.request_tokens().await?;
     scenario.log("step 4: credentials and tokens are cached");
     client.evict(&lease, &token).await?;
-    cluster
-        .node(standby)?
-        .ensure_rejects(&Secret::new(token))
-        .await?;
-    ensure!(
-        moto.grants_read_access(&key)?,
-        "clearing the cache revoked a key"
-    );
+    cluster.node(standby)?.ensure_rejects(&Secret::new(token)).await?;
+    ensure!(moto.grants_read_access(&key)?, "clearing the cache revoked a key");
     scenario.log("step 5: cache entries are evicted");
 
     let cached_lease = table_value(&client.run_line(READ_CREDENTIALS)?, "lease_id")?;
@@ -94,9 +85,8 @@ fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Tes
     server.export("CLIENT_ROLE_ARN", &moto.role);
     server.export("READER_POLICY_ARN", &moto.policy);
     server.run_line(&format!("vault login {}", cluster.root().expose()))?;
-    let printed = server.run_line(&format!(
-        "'{FIXTURES}/aws_auth.sh'; '{FIXTURES}/aws_secrets.sh'"
-    ))?;
+    let printed =
+        server.run_line(&format!("'{FIXTURES}/aws_auth.sh'; '{FIXTURES}/aws_secrets.sh'"))?;
     let expected = [
         "Success! Enabled the kv secrets engine at: kv/",
         "Success! Uploaded policy: myapp",
@@ -119,10 +109,7 @@ async fn check_request_header_is_required(scenario: &Scenario, terminal: Termina
     let config = CONFIG.replace("tls_disable", "require_request_header");
     let mut client = AgentHost::start(scenario, terminal, "guarded", &config).await?;
     let rejected = client.run_line("curl $VAULT_AGENT_ADDR/v1/aws/creds/readonly")?;
-    ensure!(
-        rejected.contains("missing 'X-Vault-Request' header"),
-        "{rejected}"
-    );
+    ensure!(rejected.contains("missing 'X-Vault-Request' header"), "{rejected}");
     let line = r#"curl --header "X-Vault-Request: true" $VAULT_AGENT_ADDR/v1/aws/creds/readonly"#;
     let response = client.run_line(line)?;
     ensure!(response.contains("access_key"), "{response}");
@@ -190,20 +177,14 @@ impl AgentHost {
         config: &str,
     ) -> TestResult<Self> {
         let (address, home) = (ports::free_address(), terminal.variables["HOME"].clone());
-        let config = config
-            .replace("<home>", &home)
-            .replace("<agent>", &address.to_string());
+        let config = config.replace("<home>", &home).replace("<agent>", &address.to_string());
         let config = config.replace("<server>", &terminal.variables["VAULT_ADDR"]);
         std::fs::write(terminal.home.join("vault-agent.hcl"), config)?;
         let mut command = terminal.command(tenure_binary()?);
         command.args(["agent", "-config=vault-agent.hcl", "-log-level=debug"]);
         let process = Process::spawn(command, &scenario.logs(), name)?;
         terminal.variables.remove("VAULT_AGENT_ADDR");
-        let mut client = Self {
-            terminal,
-            agent: Agent { process },
-            log_offset: 0,
-        };
+        let mut client = Self { terminal, agent: Agent { process }, log_offset: 0 };
         client
             .wait_for_logs(&[
                 "[INFO]  sink.file: creating file sink",
@@ -224,13 +205,8 @@ impl AgentHost {
             .await?;
         let output =
             client.run_line(r#"VAULT_TOKEN="$(cat vault-token-via-agent)" vault token lookup"#)?;
-        ensure_rows(
-            &output,
-            &[("path", "auth/aws/login"), ("policies", "[default myapp]")],
-        )?;
-        client
-            .terminal
-            .export("VAULT_AGENT_ADDR", &format!("http://{address}"));
+        ensure_rows(&output, &[("path", "auth/aws/login"), ("policies", "[default myapp]")])?;
+        client.terminal.export("VAULT_AGENT_ADDR", &format!("http://{address}"));
         Ok(client)
     }
 
@@ -239,11 +215,7 @@ impl AgentHost {
         let output = self.run_line(READ_CREDENTIALS)?;
         ensure_rows(
             &output,
-            &[
-                ("lease_duration", "1h"),
-                ("lease_renewable", "true"),
-                ("security_token", "<nil>"),
-            ],
+            &[("lease_duration", "1h"), ("lease_renewable", "true"), ("security_token", "<nil>")],
         )?;
         let key = AwsKey {
             id: table_value(&output, "access_key")?,
@@ -278,15 +250,11 @@ impl AgentHost {
             .run_line(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
         ensure_rows(
             &output,
-            &[
-                ("token_duration", "48h"),
-                ("token_policies", r#"["default" "myapp"]"#),
-            ],
+            &[("token_duration", "48h"), ("token_policies", r#"["default" "myapp"]"#)],
         )?;
         self.wait_for_cache_miss_logs("path=/v1/auth/userpass/login/student method=POST", "auth")
             .await?;
-        self.terminal
-            .export("VAULT_TOKEN", &table_value(&output, "token")?);
+        self.terminal.export("VAULT_TOKEN", &table_value(&output, "token")?);
 
         let output = self.run_line(CREATE_TOKEN)?;
         ensure_rows(&output, &[("token_duration", "12m")])?;
@@ -323,8 +291,7 @@ impl AgentHost {
             &format!("[DEBUG] cache.leasecache: received cache-clear request: type=lease namespace= value={lease}"),
             "[DEBUG] cache.leasecache: canceling context of index attached to accessor",
         ]).await?;
-        self.wait_for_eviction_logs("/v1/aws/creds/readonly")
-            .await?;
+        self.wait_for_eviction_logs("/v1/aws/creds/readonly").await?;
 
         let by_curl = post(r#"{"token": "TOKEN"}"#, "v1/auth/token/revoke");
         let mut token = token.to_owned();
@@ -340,8 +307,7 @@ impl AgentHost {
         }
 
         self.run_line(&post(r#"{ "type": "all" }"#, "agent/v1/cache-clear"))?;
-        self.wait_for_eviction_logs("/v1/auth/userpass/login/student")
-            .await?;
+        self.wait_for_eviction_logs("/v1/auth/userpass/login/student").await?;
         self.expect_new_token(&token)?;
         // The student's token is no longer cached, so switch back to the agent's token.
         self.terminal.variables.remove("VAULT_TOKEN");
@@ -361,16 +327,12 @@ impl AgentHost {
 
     /// Waits until the agent has logged all of `expected` since the last command.
     async fn wait_for_logs(&self, expected: &[&str]) -> TestResult {
-        wait_until(
-            "the agent logs what the tutorial shows",
-            WAIT_TIMEOUT,
-            async || {
-                // OpenBao's CLI uses both PUT and POST for writes.
-                let log = self.agent.log()?[self.log_offset..].replace("method=PUT", "method=POST");
-                let missing = expected.iter().find(|line| !log.contains(**line));
-                missing.map_or(Ok(()), |line| Err(failure!("{line:?} isn't in\n{log}")))
-            },
-        )
+        wait_until("the agent logs what the tutorial shows", WAIT_TIMEOUT, async || {
+            // OpenBao's CLI uses both PUT and POST for writes.
+            let log = self.agent.log()?[self.log_offset..].replace("method=PUT", "method=POST");
+            let missing = expected.iter().find(|line| !log.contains(**line));
+            missing.map_or(Ok(()), |line| Err(failure!("{line:?} isn't in\n{log}")))
+        })
         .await?;
         Ok(())
     }
@@ -407,10 +369,7 @@ fn table_value(table: &str, key: &str) -> TestResult<String> {
 
 fn ensure_rows(table: &str, rows: &[(&str, &str)]) -> TestResult {
     rows.iter().try_for_each(|(key, value)| {
-        ensure!(
-            table_value(table, key)? == *value,
-            "{key} isn't {value} in\n{table}"
-        );
+        ensure!(table_value(table, key)? == *value, "{key} isn't {value} in\n{table}");
         Ok(())
     })
 }

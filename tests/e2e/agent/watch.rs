@@ -62,15 +62,11 @@ async fn put(client: &Client, mount: &str, value: &str) -> TestResult {
 }
 
 async fn wait_for_content(path: &Path, expected: &str) -> TestResult {
-    wait_until(
-        &format!("the file contains {expected:?}"),
-        WAIT_TIMEOUT,
-        async || {
-            let found = std::fs::read_to_string(path)?;
-            ensure!(found == expected, "{found}");
-            Ok(())
-        },
-    )
+    wait_until(&format!("the file contains {expected:?}"), WAIT_TIMEOUT, async || {
+        let found = std::fs::read_to_string(path)?;
+        ensure!(found == expected, "{found}");
+        Ok(())
+    })
     .await?;
     Ok(())
 }
@@ -112,11 +108,7 @@ fn changes_arrive_across_a_login_and_a_restore() {
 
         let token = wait_for_new_content(&dir.join("token"), "").await?;
         wait_for_content(&dir.join("own-token"), &token).await?;
-        post(
-            &mut http,
-            &[("auth/token/revoke", json!({ "token": token }))],
-        )
-        .await?;
+        post(&mut http, &[("auth/token/revoke", json!({ "token": token }))]).await?;
         let token = wait_for_new_content(&dir.join("token"), &token).await?;
         wait_for_content(&dir.join("own-token"), &token).await?;
         agent.wait_for_log(WATCHING, 4).await?;
@@ -140,20 +132,12 @@ fn changes_arrive_after_a_failover() {
         let mut http = setup_approle(&cluster, dir, role()).await?;
         post(
             &mut http,
-            &[
-                ("sys/policies/acl/app", policy(&["kv/data/*"])),
-                ("sys/mounts/kv", kv2()),
-            ],
+            &[("sys/policies/acl/app", policy(&["kv/data/*"])), ("sys/mounts/kv", kv2())],
         )
         .await?;
         let root = cluster.client()?;
         put(&root, "kv", "one").await?;
-        let config = [
-            APPROLE,
-            NO_POLLING,
-            &template("file", "kv/app", "data.value"),
-        ]
-        .concat();
+        let config = [APPROLE, NO_POLLING, &template("file", "kv/app", "data.value")].concat();
         let agent = Agent::start(scenario, &cluster, "agent", &config)?;
         agent.wait_for_log(WATCHING, 1).await?;
         // The agent connects to the first address.
@@ -172,21 +156,14 @@ fn rejected_watch_falls_back_to_polling() {
         // A watch needs permission to read the data.
         post(
             &mut http,
-            &[
-                ("sys/policies/acl/app", policy(&["kv/metadata/*"])),
-                ("sys/mounts/kv", kv2()),
-            ],
+            &[("sys/policies/acl/app", policy(&["kv/metadata/*"])), ("sys/mounts/kv", kv2())],
         )
         .await?;
         let root = cluster.client()?;
         put(&root, "kv", "one").await?;
         let polling = NO_POLLING.replace("24h", "1s");
-        let config = [
-            APPROLE,
-            &polling,
-            &template("file", "kv/metadata/app", "versions | len"),
-        ]
-        .concat();
+        let config =
+            [APPROLE, &polling, &template("file", "kv/metadata/app", "versions | len")].concat();
         let agent = Agent::start(scenario, &cluster, "agent", &config)?;
         agent.wait_for_log("cannot watch the secret", 1).await?;
         wait_for_content(&dir.join("file"), "1").await?;
@@ -251,14 +228,9 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
         agent.wait_for_log(WATCHING, 1).await?;
         post(&mut http, &[("database/rotate-role/ledger", json!({}))]).await?;
         let new = wait_for_new_content(&dir.join("file"), &old).await?;
-        ensure!(
-            database.can_log_in("ledger", &new),
-            "the rendered password does not work"
-        );
+        ensure!(database.can_log_in("ledger", &new), "the rendered password does not work");
 
-        let service = Client::builder()
-            .address(format!("http://{address}"))
-            .build()?;
+        let service = Client::builder().address(format!("http://{address}")).build()?;
         check_secrets_are_not_cached(&service, &cluster.client()?).await?;
         check_credentials_are_cached_until_revoked(&service, &mut http, dir).await?;
         agent.stop()
@@ -277,20 +249,14 @@ async fn check_secrets_are_not_cached(service: &Client, root: &Client) -> TestRe
         let secret = service.get_secret("kv", "app").await?;
         wait_until("the watch delivers the value", WAIT_TIMEOUT, async || {
             let events = watch.next().await?.events;
-            let data = events
-                .into_iter()
-                .filter_map(|event| event.data)
-                .next_back()
-                .unwrap_or_default();
+            let data =
+                events.into_iter().filter_map(|event| event.data).next_back().unwrap_or_default();
             let data = String::from_utf8_lossy(&data);
             ensure!(data.contains(&format!("\"{value}\"")), "{data}");
             Ok(())
         })
         .await?;
-        ensure!(
-            secret.data.values().eq([value]),
-            "the read did not return {value}"
-        );
+        ensure!(secret.data.values().eq([value]), "the read did not return {value}");
     }
     Ok(())
 }
@@ -308,31 +274,20 @@ async fn check_credentials_are_cached_until_revoked(
     };
     let obtain = async |field: &str| -> TestResult<String> {
         Ok(match field {
-            "token" => {
-                service
-                    .login_approle(request.clone())
-                    .await?
-                    .auth
-                    .client_token
-            }
+            "token" => service.login_approle(request.clone()).await?.auth.client_token,
             _ => {
                 let issued = service.issue_database_credential("database", "app").await;
                 issued?.lease.unwrap_or_default().lease_id
             }
         })
     };
-    for (field, revoke_path) in [
-        ("token", "auth/token/revoke"),
-        ("lease_id", "sys/leases/revoke"),
-    ] {
+    for (field, revoke_path) in [("token", "auth/token/revoke"), ("lease_id", "sys/leases/revoke")]
+    {
         let first = obtain(field).await?;
         ensure!(obtain(field).await? == first, "the {field} was not cached");
         post(root, &[(revoke_path, json!({ field: first }))]).await?;
         wait_until("the revoked entry is evicted", WAIT_TIMEOUT, async || {
-            ensure!(
-                obtain(field).await? != first,
-                "the revoked {field} is served"
-            );
+            ensure!(obtain(field).await? != first, "the revoked {field} is served");
             Ok(())
         })
         .await?;

@@ -35,14 +35,9 @@ fn gzip_is_supported_within_size_limits() {
             allow_wildcards_in_identity_templates: false,
         };
         client.write_policy(authorized(&bearer, written)?).await?;
-        let read = ReadPolicyRequest {
-            name: "squeezed".to_owned(),
-        };
+        let read = ReadPolicyRequest { name: "squeezed".to_owned() };
         let read = client.read_policy(authorized(&bearer, read)?).await?;
-        ensure!(
-            read.get_ref().policy == rule.repeat(100),
-            "the policy read back differs"
-        );
+        ensure!(read.get_ref().policy == rule.repeat(100), "the policy read back differs");
         let list = ListPoliciesRequest::default();
         let list = client.list_policies(authorized(&bearer, list)?).await?;
         let names = &list.get_ref().names;

@@ -131,10 +131,7 @@ fn check_denied(
     root: &Result<Bytes, Status>,
     unprivileged: &Result<Bytes, Status>,
 ) -> TestResult {
-    if UNRESTRICTED_METHODS
-        .iter()
-        .any(|name| path.ends_with(&format!("/{name}")))
-    {
+    if UNRESTRICTED_METHODS.iter().any(|name| path.ends_with(&format!("/{name}"))) {
         return Ok(());
     }
     let code = |result: &Result<Bytes, Status>| result.as_ref().err().map(Status::code);
@@ -207,10 +204,7 @@ fn extreme_field_values(field: &FieldDescriptor) -> Vec<(String, Value)> {
             .into_iter()
             .filter_map(|(name, key)| Some((format!("key {name}"), pair(key, plain.clone()?)?)));
         let bad_values = values.into_iter().filter_map(|(name, value)| {
-            Some((
-                format!("value {name}"),
-                pair(Value::String("k".to_owned()), value)?,
-            ))
+            Some((format!("value {name}"), pair(Value::String("k".to_owned()), value)?))
         });
         return bad_keys.chain(bad_values).collect();
     }
@@ -218,12 +212,9 @@ fn extreme_field_values(field: &FieldDescriptor) -> Vec<(String, Value)> {
     if !field.is_list() {
         return values;
     }
-    let many = values.first().map(|(_, value)| {
-        (
-            "10,000 times".to_owned(),
-            Value::List(vec![value.clone(); 10_000]),
-        )
-    });
+    let many = values
+        .first()
+        .map(|(_, value)| ("10,000 times".to_owned(), Value::List(vec![value.clone(); 10_000])));
     let single =
         (values.into_iter()).map(|(name, value)| (name, Value::List(vec![value.clone(), value])));
     single.chain(many).collect()
@@ -234,31 +225,20 @@ fn extreme_values(kind: &Kind) -> Vec<(String, Value)> {
     match kind {
         Kind::String => extreme_strings(),
         Kind::Bytes => [0, 1, 1 << 20]
-            .map(|size| {
-                (
-                    format!("{size} bytes"),
-                    Value::Bytes(vec![0xff; size].into()),
-                )
-            })
+            .map(|size| (format!("{size} bytes"), Value::Bytes(vec![0xff; size].into())))
             .into(),
         Kind::Bool => vec![named(Value::Bool(true))],
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => [0, 1, -1, i32::MIN, i32::MAX]
-            .map(|n| named(Value::I32(n)))
-            .into(),
-        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => [0, 1, -1, i64::MIN, i64::MAX]
-            .map(|n| named(Value::I64(n)))
-            .into(),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+            [0, 1, -1, i32::MIN, i32::MAX].map(|n| named(Value::I32(n))).into()
+        }
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => {
+            [0, 1, -1, i64::MIN, i64::MAX].map(|n| named(Value::I64(n))).into()
+        }
         Kind::Uint32 | Kind::Fixed32 => [0, 1, u32::MAX].map(|n| named(Value::U32(n))).into(),
         Kind::Uint64 | Kind::Fixed64 => [0, 1, u64::MAX].map(|n| named(Value::U64(n))).into(),
-        Kind::Float => [f32::NAN, f32::INFINITY, -1.0]
-            .map(|n| named(Value::F32(n)))
-            .into(),
-        Kind::Double => [f64::NAN, f64::INFINITY, -1.0]
-            .map(|n| named(Value::F64(n)))
-            .into(),
-        Kind::Enum(_) => [0, 1, -1, i32::MAX]
-            .map(|n| named(Value::EnumNumber(n)))
-            .into(),
+        Kind::Float => [f32::NAN, f32::INFINITY, -1.0].map(|n| named(Value::F32(n))).into(),
+        Kind::Double => [f64::NAN, f64::INFINITY, -1.0].map(|n| named(Value::F64(n))).into(),
+        Kind::Enum(_) => [0, 1, -1, i32::MAX].map(|n| named(Value::EnumNumber(n))).into(),
         Kind::Message(inner) => (messages(inner).into_iter())
             .filter(|(name, _)| !name.contains("among others"))
             .map(|(name, message)| (name, Value::Message(message)))

@@ -51,9 +51,7 @@ fn health_follows_the_node_lifecycle() {
             ensure!(status == expected, "watch: {status}, not {expected}");
         }
         // The last node has lost its quorum, and reports that it is not ready.
-        let survivor = (0..3)
-            .find(|index| *index != next && *index != last)
-            .unwrap();
+        let survivor = (0..3).find(|index| *index != next && *index != last).unwrap();
         cluster.node_mut(last)?.kill();
         expect_health(&cluster, survivor, [true, false, false]).await
     });
@@ -63,19 +61,13 @@ fn health_follows_the_node_lifecycle() {
 async fn expect_health(cluster: &ServerCluster, index: usize, expected: [bool; 3]) -> TestResult {
     let node = cluster.node(index)?;
     for (service, expected) in SERVICES.into_iter().zip(expected) {
-        let expected = if expected {
-            Health::Serving
-        } else {
-            Health::NotServing
-        };
+        let expected = if expected { Health::Serving } else { Health::NotServing };
         node.wait_health(service, expected).await?;
         let label = format!("{}: {service:?} over TLS", node.name);
-        wait_until(&label, WAIT_TIMEOUT, async || {
-            match node.client().health(service).await {
-                Ok(health) if health == expected => Ok(()),
-                Ok(health) => Err(failure!("{health:?}")),
-                Err(error) => Ok(Err(error.to_string())?),
-            }
+        wait_until(&label, WAIT_TIMEOUT, async || match node.client().health(service).await {
+            Ok(health) if health == expected => Ok(()),
+            Ok(health) => Err(failure!("{health:?}")),
+            Err(error) => Ok(Err(error.to_string())?),
         })
         .await?;
     }
@@ -92,9 +84,7 @@ async fn watch(
     service: &str,
 ) -> TestResult<tonic::Streaming<HealthCheckResponse>> {
     let mut client = HealthClient::new(raw_grpc::channel(cluster, index)?);
-    let request = HealthCheckRequest {
-        service: service.to_owned(),
-    };
+    let request = HealthCheckRequest { service: service.to_owned() };
     Ok(client.watch(request).await?.into_inner())
 }
 
@@ -123,10 +113,7 @@ fn plaintext_listener_serves_only_health() {
         let reflection = ServerReflectionClient::new(plain)
             .server_reflection_info(tokio_stream::once(Default::default()))
             .await;
-        ensure!(
-            reflection.is_err(),
-            "the plaintext listener serves reflection"
-        );
+        ensure!(reflection.is_err(), "the plaintext listener serves reflection");
         // The TLS client port does not accept plaintext.
         let api = cluster.node(0)?.api;
         let plain = Endpoint::from_shared(format!("http://{api}"))?.connect_lazy();

@@ -23,11 +23,7 @@ fn a_generic_client_uses_reflection() {
         let Some(MessageResponse::ListServicesResponse(list)) = services.message_response else {
             bail!("no list of services");
         };
-        let names: Vec<String> = list
-            .service
-            .into_iter()
-            .map(|service| service.name)
-            .collect();
+        let names: Vec<String> = list.service.into_iter().map(|service| service.name).collect();
         for name in [
             "AuthService",
             "TokenService",
@@ -38,10 +34,7 @@ fn a_generic_client_uses_reflection() {
         ] {
             ensure!(names.contains(&format!("tenure.v1.{name}")), "{names:?}");
         }
-        ensure!(
-            names.contains(&"grpc.health.v1.Health".to_owned()),
-            "{names:?}"
-        );
+        ensure!(names.contains(&"grpc.health.v1.Health".to_owned()), "{names:?}");
 
         let mut pool = DescriptorPool::new();
         fetch_descriptors(&channel, &mut pool, "tenure.v1.TokenService").await?;
@@ -50,9 +43,7 @@ fn a_generic_client_uses_reflection() {
             pool.get_message_by_name("google.rpc.RetryInfo").is_some(),
             "reflection lacks the error details"
         );
-        let service = pool
-            .get_service_by_name("tenure.v1.TokenService")
-            .ok_or("no service")?;
+        let service = pool.get_service_by_name("tenure.v1.TokenService").ok_or("no service")?;
         let method = |name: &str| {
             let found = service.methods().find(|method| method.name() == name);
             found.ok_or_else(|| format!("no method {name}"))
@@ -60,29 +51,16 @@ fn a_generic_client_uses_reflection() {
         let create = method("CreateToken")?;
         let mut message = DynamicMessage::new(create.input());
         message.set_field_by_name("display_name", Value::String("generic".into()));
-        message.set_field_by_name(
-            "policies",
-            Value::List(vec![Value::String("default".into())]),
-        );
+        message.set_field_by_name("policies", Value::List(vec![Value::String("default".into())]));
         let root = cluster.root();
         let path = format!("{TOKEN_SERVICE}CreateToken");
-        let result = raw_grpc::call(
-            &channel,
-            &path,
-            message.encode_to_vec(),
-            Some(root.expose()),
-        )
-        .await;
+        let result =
+            raw_grpc::call(&channel, &path, message.encode_to_vec(), Some(root.expose())).await;
         let created = DynamicMessage::decode(create.output(), result?)?;
         let auth = created.get_field_by_name("auth").ok_or("no auth")?;
         let auth = auth.as_message().ok_or("auth is not a message")?;
-        let token = auth
-            .get_field_by_name("client_token")
-            .ok_or("no client_token")?;
-        let token = token
-            .as_str()
-            .ok_or("client_token is not a string")?
-            .to_owned();
+        let token = auth.get_field_by_name("client_token").ok_or("no client_token")?;
+        let token = token.as_str().ok_or("client_token is not a string")?.to_owned();
 
         let lookup = method("LookupSelf")?;
         let path = format!("{TOKEN_SERVICE}LookupSelf");
@@ -90,9 +68,7 @@ fn a_generic_client_uses_reflection() {
         let found = DynamicMessage::decode(lookup.output(), result)?;
         let info = found.get_field_by_name("token").ok_or("no token")?;
         let info = info.as_message().ok_or("token is not a message")?;
-        let name = info
-            .get_field_by_name("display_name")
-            .ok_or("no display_name")?;
+        let name = info.get_field_by_name("display_name").ok_or("no display_name")?;
         ensure!(name.as_str() == Some("token-generic"), "{name:?}");
         Ok(())
     });
@@ -102,14 +78,9 @@ async fn reflect(
     channel: &tonic::transport::Channel,
     request: MessageRequest,
 ) -> TestResult<ServerReflectionResponse> {
-    let request = ServerReflectionRequest {
-        host: String::new(),
-        message_request: Some(request),
-    };
+    let request = ServerReflectionRequest { host: String::new(), message_request: Some(request) };
     let mut client = ServerReflectionClient::new(channel.clone());
-    let responses = client
-        .server_reflection_info(tokio_stream::once(request))
-        .await;
+    let responses = client.server_reflection_info(tokio_stream::once(request)).await;
     let next = responses?.into_inner().message().await?;
     Ok(next.ok_or_else(|| "reflection sent no response".to_owned())?)
 }
@@ -161,12 +132,8 @@ async fn fetch_descriptors(
             if files.iter().any(|known| known.name == file.name) {
                 continue;
             }
-            pending_requests.extend(
-                file.dependency
-                    .iter()
-                    .cloned()
-                    .map(MessageRequest::FileByFilename),
-            );
+            pending_requests
+                .extend(file.dependency.iter().cloned().map(MessageRequest::FileByFilename));
             files.push(file);
         }
     }

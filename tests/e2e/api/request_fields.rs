@@ -34,22 +34,14 @@ impl DevServer {
         let process = Process::spawn(command, &scenario.logs(), "dev")?;
         let http = wait_until("secret/ is mounted", WAIT_TIMEOUT, async || {
             let mut http = Http::plain(socket, ROOT).await?;
-            http.request("GET", "sys/mounts/secret", "")
-                .await?
-                .must_be(200)?;
+            http.request("GET", "sys/mounts/secret", "").await?.must_be(200)?;
             TestResult::Ok(http)
         })
         .await?;
         let address = format!("http://{socket}");
         let grpc = Client::builder().addresses([address.as_str()]);
         let grpc = grpc.token(Secret::new(ROOT.to_owned())).build()?;
-        Ok(Self {
-            _process: process,
-            address,
-            home,
-            http,
-            grpc,
-        })
+        Ok(Self { _process: process, address, home, http, grpc })
     }
 
     /// Sends a request over HTTP, checks its status and returns its body.
@@ -60,16 +52,9 @@ impl DevServer {
         path: &str,
         body: Value,
     ) -> TestResult<Value> {
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
+        let body = if body.is_null() { String::new() } else { body.to_string() };
         let response = self.http.request(method, path, &body).await?;
-        Ok(response
-            .must_be(status)
-            .map_err(|error| format!("{method} {path}: {error}"))?
-            .json())
+        Ok(response.must_be(status).map_err(|error| format!("{method} {path}: {error}"))?.json())
     }
 
     pub async fn grpc_write(
@@ -89,14 +74,8 @@ impl DevServer {
     pub fn cli_as(&self, token: &str, code: i32, line: &str) -> TestResult<(String, String)> {
         let mut command = tenure_tests::command(tenure_binary()?);
         command.args(line.split(' ')).env("HOME", &self.home);
-        command
-            .env("TENURE_ADDR", &self.address)
-            .env("TENURE_TOKEN", token);
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = command.output()?;
+        command.env("TENURE_ADDR", &self.address).env("TENURE_TOKEN", token);
+        let Output { status, stdout, stderr } = command.output()?;
         let [out, err] = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         ensure!(status.code() == Some(code), "{line}: {status}: {out} {err}");
         Ok((out, err))
@@ -137,31 +116,10 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
         // Each case lists: the path to write, the path to read if it differs, a valid body, the
         // unsupported field, a value that is rejected, and the default value, which is accepted.
         for (path, read, mut body, field, value, default) in [
-            (
-                "sys/policies/acl/a",
-                None,
-                policy.clone(),
-                "ttl",
-                json!("1h"),
-                json!(0),
-            ),
+            ("sys/policies/acl/a", None, policy.clone(), "ttl", json!("1h"), json!(0)),
             ("sys/policy/b", None, policy, "cas", json!(0), Value::Null),
-            (
-                "sys/quotas/rate-limit/q",
-                None,
-                quota,
-                "group_by",
-                json!("none"),
-                json!("ip"),
-            ),
-            (
-                "auth/aws/role/r",
-                None,
-                role,
-                "bound_vpc_id",
-                json!("vpc-1"),
-                json!([]),
-            ),
+            ("sys/quotas/rate-limit/q", None, quota, "group_by", json!("none"), json!("ip")),
+            ("auth/aws/role/r", None, role, "bound_vpc_id", json!("vpc-1"), json!([])),
             (
                 "auth/userpass/users/v",
                 None,
@@ -181,15 +139,10 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
         ] {
             let message = format!("{field}: not supported");
             body[field] = value;
-            ensure_contains(
-                server.expect(400, "POST", path, body.clone()).await?,
-                &message,
-            )?;
+            ensure_contains(server.expect(400, "POST", path, body.clone()).await?, &message)?;
             let error = server.grpc_write(path, &body).await.err();
             ensure_contains(error.ok_or(format!("gRPC accepted {field}"))?, &message)?;
-            server
-                .expect(404, "GET", read.unwrap_or(path), Value::Null)
-                .await?;
+            server.expect(404, "GET", read.unwrap_or(path), Value::Null).await?;
             body[field] = default;
             let written = server.grpc_write(path, &body).await?;
             ensure_equal(&json!(written.warnings), &json!([]))?;
@@ -203,41 +156,18 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
                 "password_hash",
             ),
             ("POST", "transit/encrypt/k", in_batch, "nonce"),
-            (
-                "POST",
-                "sys/leases/revoke/a/b",
-                json!({ "lease_id": "a/c" }),
-                "lease_id",
-            ),
+            ("POST", "sys/leases/revoke/a/b", json!({ "lease_id": "a/c" }), "lease_id"),
             (
                 "POST",
                 "secret/data/a?recover_snapshot_id=1",
                 json!({ "data": {} }),
                 "recover_snapshot_id",
             ),
-            (
-                "GET",
-                "secret/data/a?read_snapshot_id=1",
-                Value::Null,
-                "read_snapshot_id",
-            ),
-            (
-                "GET",
-                "transit/export/hmac-key/k?version=1",
-                Value::Null,
-                "version",
-            ),
-            (
-                "LIST",
-                "secret/metadata?exclude_deleted=true",
-                Value::Null,
-                "exclude_deleted",
-            ),
+            ("GET", "secret/data/a?read_snapshot_id=1", Value::Null, "read_snapshot_id"),
+            ("GET", "transit/export/hmac-key/k?version=1", Value::Null, "version"),
+            ("LIST", "secret/metadata?exclude_deleted=true", Value::Null, "exclude_deleted"),
         ] {
-            ensure_contains(
-                server.expect(400, method, path, body).await?,
-                &format!("{field}: "),
-            )?;
+            ensure_contains(server.expect(400, method, path, body).await?, &format!("{field}: "))?;
         }
         Ok(())
     });
@@ -267,10 +197,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
                 "POST",
                 "auth/token/create?ttl=1m",
                 json!({ "tll": 1 }),
-                vec![
-                    "fields were ignored: tll",
-                    "query parameters were ignored: ttl",
-                ],
+                vec!["fields were ignored: tll", "query parameters were ignored: ttl"],
             ),
             (
                 "GET",
@@ -278,12 +205,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
                 Value::Null,
                 vec![r#"query parameters were ignored: "a\n""#],
             ),
-            (
-                "GET",
-                "secret/data/a?verison=1",
-                Value::Null,
-                vec!["fields were ignored: verison"],
-            ),
+            ("GET", "secret/data/a?verison=1", Value::Null, vec!["fields were ignored: verison"]),
             (
                 "LIST",
                 "secret/metadata?limit=1&aftr=a",
@@ -312,10 +234,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
                 ],
             ),
         ] {
-            let expected: Vec<_> = expected
-                .iter()
-                .map(|rest| format!("these {rest}"))
-                .collect();
+            let expected: Vec<_> = expected.iter().map(|rest| format!("these {rest}")).collect();
             ensure_equal(
                 &server.expect(200, method, path, body).await?["warnings"],
                 &json!(expected),
@@ -324,26 +243,17 @@ fn ignored_fields_are_named_and_aliases_are_used() {
 
         let backup = server.cli("read -field=backup transit/backup/k")?.0;
         server
-            .expect(
-                204,
-                "POST",
-                "transit/restore",
-                json!({ "backup": backup, "name": "copy" }),
-            )
+            .expect(204, "POST", "transit/restore", json!({ "backup": backup, "name": "copy" }))
             .await?;
         server.cli("read transit/keys/copy")?;
 
         let entity = server.cli("write -field=id identity/entity name=e")?.0;
         let accessor = server.cli("read -field=accessor sys/auth/approle")?.0;
         let alias = json!({ "name": "a", "entity_id": entity, "mount_accessor": accessor });
-        let alias = server
-            .expect(200, "POST", "identity/entity-alias", alias)
-            .await?;
+        let alias = server.expect(200, "POST", "identity/entity-alias", alias).await?;
         ensure_equal(&alias["data"]["canonical_id"], &json!(entity))?;
 
-        let token = server
-            .cli("token create -wrap-ttl=1m -field=wrapping_token")?
-            .0;
+        let token = server.cli("token create -wrap-ttl=1m -field=wrapping_token")?.0;
         let path = format!("sys/wrapping/lookup?token={token}");
         let found = server.expect(200, "GET", &path, Value::Null).await?;
         ensure_equal(&found["data"]["creation_path"], &json!("auth/token/create"))
@@ -363,15 +273,12 @@ fn settings_read_back_as_they_were_written() {
             "passthrough_request_headers": ["X-A"],
             "allowed_response_headers": ["X-B"],
         });
-        for (group, path, kind) in [
-            ("secrets", "sys/mounts", "generic"),
-            ("auth", "sys/auth", "approle"),
-        ] {
+        for (group, path, kind) in
+            [("secrets", "sys/mounts", "generic"), ("auth", "sys/auth", "approle")]
+        {
             let mut body = json!({ "type": kind, "config": config });
             flags.iter().for_each(|flag| body[*flag] = json!(true));
-            server
-                .expect(204, "POST", &format!("{path}/http"), body)
-                .await?;
+            server.expect(204, "POST", &format!("{path}/http"), body).await?;
             server.cli(&format!(
                 "{group} enable -path=cli -seal-wrap -local -external-entropy-access -force-no-cache \
                  -listing-visibility=unauth -passthrough-request-headers=X-A -allowed-response-headers=X-B {kind}"
@@ -380,28 +287,19 @@ fn settings_read_back_as_they_were_written() {
             let over_grpc = server.cli(&format!("{group} list -format=json"))?.0;
             let over_grpc: Value = serde_json::from_str(&over_grpc)?;
             ensure_equal(&over_http["http/"]["type"], &json!(kind))?;
-            for mount in [
-                &over_http["http/"],
-                &over_http["cli/"],
-                &over_grpc["http/"],
-                &over_grpc["cli/"],
-            ] {
-                flags
-                    .iter()
-                    .try_for_each(|flag| ensure_equal(&mount[*flag], &json!(true)))?;
+            for mount in
+                [&over_http["http/"], &over_http["cli/"], &over_grpc["http/"], &over_grpc["cli/"]]
+            {
+                flags.iter().try_for_each(|flag| ensure_equal(&mount[*flag], &json!(true)))?;
                 for (name, value) in config.as_object().into_iter().flatten() {
                     ensure_equal(&mount["config"][name], value)?;
                 }
             }
             // Terraform clears a list by sending one empty string.
             let tune = json!({ "passthrough_request_headers": [""], "force_no_cache": false });
-            server
-                .expect(204, "POST", &format!("{path}/cli/tune"), tune)
-                .await?;
+            server.expect(204, "POST", &format!("{path}/cli/tune"), tune).await?;
             server.cli(&format!("{group} tune -local=false cli"))?;
-            let tuned = server
-                .expect(200, "GET", &format!("{path}/cli"), Value::Null)
-                .await?;
+            let tuned = server.expect(200, "GET", &format!("{path}/cli"), Value::Null).await?;
             let config = &tuned["config"];
             ensure_equal(
                 &json!([
@@ -436,19 +334,13 @@ fn identity_options_apply_over_http_and_grpc() {
         let body = json!({ "policy": rule, SLASHES: true });
         (server.expect(204, "PUT", "sys/policies/acl/http", body)).await?;
         let read = server.grpc.get_policy("http").await?;
-        ensure_equal(
-            &json!(read.allow_slashes_in_identity_templates),
-            &json!(true),
-        )?;
+        ensure_equal(&json!(read.allow_slashes_in_identity_templates), &json!(true))?;
         let file = server.home.join("policy.hcl");
         std::fs::write(&file, rule)?;
         let flag = "-allow-wildcards-in-identity-templates";
         server.cli(&format!("policy write {flag} cli {}", file.display()))?;
         let read = (server.expect(200, "GET", "sys/policy/cli", Value::Null)).await?;
-        ensure_equal(
-            &json!([read[SLASHES], read[WILDCARDS]]),
-            &json!([false, true]),
-        )?;
+        ensure_equal(&json!([read[SLASHES], read[WILDCARDS]]), &json!([false, true]))?;
 
         let config = json!({ "case_insensitive_aliases": true });
         let body = json!({ "type": "kv", "config": config });
@@ -490,9 +382,8 @@ fn identity_options_apply_over_http_and_grpc() {
 fn the_cli_prints_every_part_of_a_response() {
     run(async |scenario| {
         let server = DevServer::start(scenario).await?;
-        let mut token = server
-            .cli("write -wrap-ttl=1m -field=wrapping_token sys/wrapping/wrap k=kept")?
-            .0;
+        let mut token =
+            server.cli("write -wrap-ttl=1m -field=wrapping_token sys/wrapping/wrap k=kept")?.0;
         // Each rewrap spends the token, so the next one works only if the new token was printed.
         for flag in [
             "-format=table",
@@ -501,16 +392,11 @@ fn the_cli_prints_every_part_of_a_response() {
             "-field=wrapping_token",
             "-wrap-ttl=1m",
         ] {
-            let (out, err) = server.cli(&format!(
-                "write {flag} sys/wrapping/rewrap token={token} extra=1"
-            ))?;
+            let (out, err) =
+                server.cli(&format!("write {flag} sys/wrapping/rewrap token={token} extra=1"))?;
             ensure_contains(format!("{out}{err}"), "were ignored: extra")?;
-            let printed = out
-                .split([' ', '"', '\n'])
-                .find(|word| word.starts_with("hvs."));
-            token = printed
-                .ok_or(format!("{flag} printed no token: {out}"))?
-                .to_owned();
+            let printed = out.split([' ', '"', '\n']).find(|word| word.starts_with("hvs."));
+            token = printed.ok_or(format!("{flag} printed no token: {out}"))?.to_owned();
         }
         ensure_contains(server.cli(&format!("unwrap -field=k {token}"))?.0, "kept")?;
 
@@ -542,10 +428,7 @@ fn the_cli_prints_every_part_of_a_response() {
         ensure_contains(err, "ignored: extra")?;
 
         let batch = server.home.join("batch.json");
-        std::fs::write(
-            &batch,
-            r#"{"batch_input":[{"plaintext":"YQ=="},{"plaintext":"!"}]}"#,
-        )?;
+        std::fs::write(&batch, r#"{"batch_input":[{"plaintext":"YQ=="},{"plaintext":"!"}]}"#)?;
         let line = format!("write transit/encrypt/k @{}", batch.display());
         let (out, err) = server.cli_as(ROOT, 2, &line)?;
         ensure_contains(out, "vault:v1:")?;
@@ -557,28 +440,18 @@ fn the_cli_prints_every_part_of_a_response() {
 fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
     run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
-        server
-            .grpc
-            .write_policy("service", crate::SERVICE_POLICY)
-            .await?;
+        server.grpc.write_policy("service", crate::SERVICE_POLICY).await?;
         let token = server.cli("token create -policy=service -field=token")?.0;
         let grant = "write -field=lease_id sys/leases/grant/app ttl=1h";
         let other = server.cli(grant)?.0;
         let own_lease = server.cli_as(&token, 0, grant)?.0;
 
-        ensure_contains(
-            server.cli_as(&token, 0, "lease list app")?.1,
-            "own leases were listed",
-        )?;
-        ensure_contains(
-            server.cli_as(&token, 0, "lease count app")?.1,
-            "own leases were counted",
-        )?;
+        ensure_contains(server.cli_as(&token, 0, "lease list app")?.1, "own leases were listed")?;
+        ensure_contains(server.cli_as(&token, 0, "lease count app")?.1, "own leases were counted")?;
         server.http.with_token(&token);
-        for (method, path, verb) in [
-            ("LIST", "sys/leases/lookup/app", "listed"),
-            ("GET", "sys/leases/count", "counted"),
-        ] {
+        for (method, path, verb) in
+            [("LIST", "sys/leases/lookup/app", "listed"), ("GET", "sys/leases/count", "counted")]
+        {
             let response = server.expect(200, method, path, Value::Null).await?;
             ensure_contains(&response["warnings"], &format!("own leases were {verb}"))?;
         }
@@ -600,10 +473,7 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
         server.http.with_token(ROOT);
         server.expect(204, "POST", path, Value::Null).await?;
         let root_response = server.grpc.revoke_prefix_with_response("app").await?;
-        ensure!(
-            root_response == proto::RevokePrefixResponse::default(),
-            "{root_response:?}"
-        );
+        ensure!(root_response == proto::RevokePrefixResponse::default(), "{root_response:?}");
         Ok(())
     });
 }

@@ -48,9 +48,7 @@ fn duplicates_are_applied_once_across_failover() {
             let clients = (0..CLIENTS).map(|number| {
                 let order = [number, number + 1, number + 2].map(|index| index % 3);
                 let client = cluster.client_for_nodes(&order)?;
-                Ok(client
-                    .with_deadline(WAIT_TIMEOUT)
-                    .with_retry_window(WAIT_TIMEOUT))
+                Ok(client.with_deadline(WAIT_TIMEOUT).with_retry_window(WAIT_TIMEOUT))
             });
             let senders = DuplicateSenders::start(clients.collect::<TestResult<_>>()?, round);
             senders.wait_in_progress().await?;
@@ -96,11 +94,7 @@ impl DuplicateSenders {
                 Ok(ids)
             });
         }
-        Self {
-            round,
-            clients: tasks,
-            in_progress,
-        }
+        Self { round, clients: tasks, in_progress }
     }
 
     async fn wait_in_progress(&self) -> TestResult {
@@ -123,16 +117,10 @@ impl DuplicateSenders {
         }
         let client = cluster.client()?.with_retry_window(WAIT_TIMEOUT);
         let leases = client.count_leases(&lease_path(round)).await?;
-        ensure!(
-            leases == REQUESTS as u64 / 2,
-            "round {round}: {leases} leases"
-        );
+        ensure!(leases == REQUESTS as u64 / 2, "round {round}: {leases} leases");
         // The root token, plus the tokens from all rounds so far.
         let (tokens, expected) = (count_tokens(&client).await?, 1 + (round + 1) * REQUESTS / 2);
-        ensure!(
-            tokens == expected,
-            "round {round}: {tokens} tokens, not {expected}"
-        );
+        ensure!(tokens == expected, "round {round}: {tokens} tokens, not {expected}");
         Ok(())
     }
 }
@@ -145,10 +133,8 @@ fn lease_path(round: usize) -> String {
 async fn send(client: &Client, round: usize, number: usize) -> Result<String, Error> {
     let request_id = format!("storm-{round}-{number}");
     if number.is_multiple_of(2) {
-        let request = tenure_client::proto::CreateTokenRequest {
-            request_id,
-            ..token_request("storm")
-        };
+        let request =
+            tenure_client::proto::CreateTokenRequest { request_id, ..token_request("storm") };
         let auth = client.create_token(request).await?;
         return Ok(auth.client_token);
     }
@@ -184,16 +170,11 @@ fn saved_response_is_authorized_by_current_policies() {
         let root = cluster.client()?;
         let (token, _) = create_token(&root, token_request("caller")).await?;
         let client = cluster.node(0)?.client_with_token(&token);
-        let request = CreateTokenRequest {
-            request_id: "create-1".to_owned(),
-            ..token_request("child")
-        };
+        let request =
+            CreateTokenRequest { request_id: "create-1".to_owned(), ..token_request("child") };
         let (child, _) = create_token(&client, request.clone()).await?;
         let (again, _) = create_token(&client, request.clone()).await?;
-        ensure!(
-            child.expose() == again.expose(),
-            "the request was applied twice"
-        );
+        ensure!(child.expose() == again.expose(), "the request was applied twice");
         let deny_policy = r#"path "none" { capabilities = ["deny"] }"#;
         root.write_policy("service", deny_policy).await?;
         match client.create_token(request).await {

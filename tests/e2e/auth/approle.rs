@@ -45,9 +45,7 @@ fn secret_id_uses_are_exact_across_nodes_and_failover() {
         let enabled = admin.request("POST", "sys/auth/approle", enable).await?;
         enabled.must_be(204)?;
         let role = json!({ "role_id": "app", "secret_id_num_uses": SECRET_ID_USES }).to_string();
-        let created = admin
-            .request("POST", "auth/approle/role/app", &role)
-            .await?;
+        let created = admin.request("POST", "auth/approle/role/app", &role).await?;
         created.must_be(204)?;
         let issue = "auth/approle/role/app/secret-id";
         let created = admin.request("POST", issue, "").await?.must_be(200)?;
@@ -57,16 +55,13 @@ fn secret_id_uses_are_exact_across_nodes_and_failover() {
         let credentials = json!({ "role_id": "app", "secret_id": secret_id }).to_string();
         let mut clients = JoinSet::new();
         for index in 0..6 {
-            let (mut http, credentials) = (
-                Http::connect(&cluster, index % 3, "").await?,
-                credentials.clone(),
-            );
+            let (mut http, credentials) =
+                (Http::connect(&cluster, index % 3, "").await?, credentials.clone());
             clients.spawn(async move {
                 let mut tokens = 0;
                 // Log in until the node dies or the secret ID is used up.
-                while let Ok(response) = http
-                    .request("POST", "auth/approle/login", &credentials)
-                    .await
+                while let Ok(response) =
+                    http.request("POST", "auth/approle/login", &credentials).await
                 {
                     match response.status {
                         200 => tokens += 1,

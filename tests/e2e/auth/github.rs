@@ -47,18 +47,12 @@ impl FakeGitHub {
         let (current_members, count) = (Arc::clone(&members), Arc::clone(&request_count));
         let handler = move |head: &str, _: &str| {
             count.fetch_add(1, Ordering::Relaxed);
-            let current_members = current_members
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let current_members = current_members.lock().unwrap_or_else(PoisonError::into_inner);
             api_response(head, &current_members)
         };
         let dir = scenario.dir().join("github");
         let stub = HttpsStub::start(&cluster.ca, &dir, handler).await?;
-        Ok(Self {
-            stub,
-            members,
-            request_count,
-        })
+        Ok(Self { stub, members, request_count })
     }
 
     fn url(&self) -> String {
@@ -83,10 +77,7 @@ impl FakeGitHub {
 
     fn ensure_request_count(&self, expected: u64) -> TestResult {
         let actual = self.request_count.load(Ordering::Relaxed);
-        ensure!(
-            actual == expected,
-            "received {actual} requests, expected {expected}"
-        );
+        ensure!(actual == expected, "received {actual} requests, expected {expected}");
         Ok(())
     }
 }
@@ -114,26 +105,20 @@ fn api_response(head: &str, members: &BTreeSet<String>) -> (&'static str, Value)
         false => ("200 OK", json!([])),
     };
     match path {
-        _ if header(head, "user-agent").is_empty() => (
-            "403 Forbidden",
-            json!("Request forbidden by administrative rules"),
-        ),
-        "user" if name == "nobody" => (
-            "401 Unauthorized",
-            json!({ "message": "Bad credentials", "status": "401" }),
-        ),
-        "user" => (
-            "200 OK",
-            json!({ "login": name, "id": 7, "type": "User", "site_admin": false }),
-        ),
+        _ if header(head, "user-agent").is_empty() => {
+            ("403 Forbidden", json!("Request forbidden by administrative rules"))
+        }
+        "user" if name == "nobody" => {
+            ("401 Unauthorized", json!({ "message": "Bad credentials", "status": "401" }))
+        }
+        "user" => {
+            ("200 OK", json!({ "login": name, "id": 7, "type": "User", "site_admin": false }))
+        }
         "user/orgs" => list(org),
         "user/teams" => list(json!({
             "id": 1, "name": "Orders", "slug": "orders", "privacy": "closed", "parent": null, "organization": org,
         })),
-        _ => (
-            "404 Not Found",
-            json!({ "message": "Not Found", "status": "404" }),
-        ),
+        _ => ("404 Not Found", json!({ "message": "Not Found", "status": "404" })),
     }
 }
 
@@ -150,9 +135,7 @@ pub async fn enable_github_auth(admin: &mut Http, config: &str) -> TestResult {
 
 async fn log_in(http: &mut Http, user: &str) -> TestResult<HttpResponse> {
     let credentials = json!({ "token": format!("ghp_{user}") }).to_string();
-    http.with_token("")
-        .request("POST", LOGIN, &credentials)
-        .await
+    http.with_token("").request("POST", LOGIN, &credentials).await
 }
 
 /// See "logins through external services", "github" and "github renewal" in docs/semantics.md.
@@ -161,10 +144,7 @@ async fn log_in(http: &mut Http, user: &str) -> TestResult<HttpResponse> {
 #[test]
 fn members_log_in_through_any_node() {
     run(async |scenario| {
-        let options = ServerOptions {
-            log_level: "trace".to_owned(),
-            ..ServerOptions::new(3)?
-        };
+        let options = ServerOptions { log_level: "trace".to_owned(), ..ServerOptions::new(3)? };
         let mut cluster = start(scenario, options).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["QZJXKannVWPTGH"]).await?;
         let ann = "QZJXKannVWPTGH";
@@ -180,25 +160,16 @@ fn members_log_in_through_any_node() {
         admin.request("POST", CONFIG, &config).await?.must_be(204)?;
         let bad_credentials = log_in(&mut http, "nobody").await?.must_be(403)?;
         let non_member = log_in(&mut http, "stranger").await?.must_be(403)?;
-        ensure!(
-            bad_credentials.body == non_member.body,
-            "{bad_credentials:?} {non_member:?}"
-        );
+        ensure!(bad_credentials.body == non_member.body, "{bad_credentials:?} {non_member:?}");
         // Valid credentials from a disallowed address get the same response.
         let other_network = r#"{"token_bound_cidrs":"192.0.2.0/24"}"#;
-        admin
-            .request("POST", CONFIG, other_network)
-            .await?
-            .must_be(204)?;
+        admin.request("POST", CONFIG, other_network).await?.must_be(204)?;
         let wrong_address = log_in(&mut http, ann).await?.must_be(403)?;
         ensure!(
             bad_credentials.body == wrong_address.body,
             "{bad_credentials:?} {wrong_address:?}"
         );
-        admin
-            .request("POST", CONFIG, r#"{"token_bound_cidrs":""}"#)
-            .await?
-            .must_be(204)?;
+        admin.request("POST", CONFIG, r#"{"token_bound_cidrs":""}"#).await?.must_be(204)?;
 
         github.request_count.store(0, Ordering::Relaxed);
         // Every login tries to create the user's entity. One commit wins, and the others are
@@ -226,10 +197,7 @@ fn members_log_in_through_any_node() {
         github.ensure_request_count(CLIENTS as u64 * REQUESTS_PER_LOGIN)?;
         github.stub.respond_in_batches(1);
 
-        http.with_token(&token)
-            .request("POST", RENEW, "{}")
-            .await?
-            .must_be(200)?;
+        http.with_token(&token).request("POST", RENEW, "{}").await?.must_be(200)?;
         github.ensure_request_count((CLIENTS as u64 + 1) * REQUESTS_PER_LOGIN)?;
         github.stub.set_unavailable(true);
         http.request("POST", RENEW, "{}").await?.must_be(503)?;
@@ -255,14 +223,9 @@ fn all_github_tokens_are_revoked_at_once() {
         let mut admin = Http::connect(&cluster, active, root.expose()).await?;
         enable_github_auth(&mut admin, &github.config(&cluster.ca)).await?;
         let userpass_mount = r#"{"type":"userpass"}"#;
-        admin
-            .request("POST", "sys/auth/github2", userpass_mount)
-            .await?
-            .must_be(204)?;
+        admin.request("POST", "sys/auth/github2", userpass_mount).await?.must_be(204)?;
         let user = r#"{"password":"pw"}"#;
-        let created = admin
-            .request("POST", "auth/github2/users/ann", user)
-            .await?;
+        let created = admin.request("POST", "auth/github2/users/ann", user).await?;
         created.must_be(204)?;
         let mut http = Http::connect(&cluster, active, "").await?;
         let userpass_token = http.request("POST", "auth/github2/login/ann", user).await?;
@@ -273,9 +236,7 @@ fn all_github_tokens_are_revoked_at_once() {
                 let mut http = Http::connect(&cluster, index, "").await?;
                 let response = log_in(&mut http, user).await?.must_be(200)?;
                 let token = response.text("/auth/client_token")?;
-                let child = http
-                    .with_token(&token)
-                    .request("POST", "auth/token/create", "{}");
+                let child = http.with_token(&token).request("POST", "auth/token/create", "{}");
                 tokens.push(child.await?.must_be(200)?.text("/auth/client_token")?);
                 tokens.push(token);
             }
@@ -287,15 +248,9 @@ fn all_github_tokens_are_revoked_at_once() {
         for index in ALL_NODES {
             let mut http = Http::connect(&cluster, index, "").await?;
             for token in &tokens {
-                http.with_token(token)
-                    .request("GET", LOOKUP_SELF, "")
-                    .await?
-                    .must_be(403)?;
+                http.with_token(token).request("GET", LOOKUP_SELF, "").await?.must_be(403)?;
             }
-            http.with_token(&userpass_token)
-                .request("GET", LOOKUP_SELF, "")
-                .await?
-                .must_be(200)?;
+            http.with_token(&userpass_token).request("GET", LOOKUP_SELF, "").await?.must_be(200)?;
         }
         github.stub.set_unavailable(false);
         log_in(&mut http, "ann").await?.must_be(200).map(drop)

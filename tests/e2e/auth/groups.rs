@@ -33,10 +33,8 @@ fn losing_a_group_ends_reads_and_watches_on_a_standby() {
         let user = &mut Http::connect(&cluster, standby, root.expose()).await?;
         let alias = json!({"entity_alias": "app-1"});
         let created = post(user, "auth/token/create/apps", alias, 200).await?;
-        let (token, entity) = (
-            created.text("/auth/client_token")?,
-            created.text("/auth/entity_id")?,
-        );
+        let (token, entity) =
+            (created.text("/auth/client_token")?, created.text("/auth/entity_id")?);
         user.with_token(&token);
         let client = cluster.root_at(standby)?.with_token(Secret::new(token))?;
         let team = post(admin, "identity/group/name/team", json!({}), 200).await?;
@@ -55,23 +53,9 @@ fn losing_a_group_ends_reads_and_watches_on_a_standby() {
             post(admin, "identity/group/name/top", grant, 204).await?;
             user.request("GET", SECRET, "").await?.must_be(200)?;
             let own = user.request("GET", "auth/token/lookup-self", "").await?;
-            ensure!(
-                own.json()["data"]["identity_policies"] == json!(["watcher"]),
-                "{}",
-                own.body
-            );
-            let asked = post(
-                user,
-                "sys/capabilities-self",
-                json!({ "path": SECRET }),
-                200,
-            )
-            .await?;
-            ensure!(
-                asked.json()["data"]["capabilities"] == json!(["read"]),
-                "{}",
-                asked.body
-            );
+            ensure!(own.json()["data"]["identity_policies"] == json!(["watcher"]), "{}", own.body);
+            let asked = post(user, "sys/capabilities-self", json!({ "path": SECRET }), 200).await?;
+            ensure!(asked.json()["data"]["capabilities"] == json!(["read"]), "{}", asked.body);
             let (mut watch, _) = open(&client, "kv", "app/").await?;
 
             let path = format!("identity/group/name/{group}");

@@ -194,17 +194,10 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
         log_in(&mut http, &third).await?.must_be(200)?;
 
         // A known user's login for a batch token writes nothing, and can be wrapped all the same.
-        write(
-            &cluster,
-            "auth/oidc/role/ci",
-            json!({"token_type": "batch"}),
-        )
-        .await?;
+        write(&cluster, "auth/oidc/role/ci", json!({"token_type": "batch"})).await?;
         let data = json!({"role": "ci", "jwt": third}).to_string();
         let wrap = "X-Vault-Wrap-TTL: 60\r\n";
-        let wrapped = http
-            .send("POST", "/v1/auth/oidc/login", wrap, &data)
-            .await?;
+        let wrapped = http.send("POST", "/v1/auth/oidc/login", wrap, &data).await?;
         wrapped.must_be(200)?.text("/wrap_info/token")?;
 
         let mut shell = Shell::new(&cluster, 0, scenario.dir())?;
@@ -338,10 +331,7 @@ fn cli_receives_the_response_on_a_local_port() {
                 (format!("/oidc/callback?{}", approve(&url)), 200),
             ] {
                 let mut browser = Http::plain(address, "").await?;
-                browser
-                    .send("GET", &target, "", "")
-                    .await?
-                    .must_be(status)?;
+                browser.send("GET", &target, "", "").await?.must_be(status)?;
             }
             TestResult::Ok(())
         };

@@ -30,9 +30,7 @@ impl FakeKubernetes {
         let reviewer = Arc::new(Mutex::new("reviewer-1".to_owned()));
         let current_reviewer = Arc::clone(&reviewer);
         let handler = move |head: &str, body: &str| {
-            let current_reviewer = current_reviewer
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let current_reviewer = current_reviewer.lock().unwrap_or_else(PoisonError::into_inner);
             api_response(head, body, &current_reviewer)
         };
         let dir = scenario.dir().join("kubernetes");
@@ -61,9 +59,7 @@ fn api_response(head: &str, body: &str, reviewer: &str) -> (&'static str, Value)
     }
     let mut review: Value = serde_json::from_str(body).unwrap_or_default();
     let token = review["spec"]["token"].as_str().unwrap_or_default();
-    let claims = token
-        .strip_suffix(".c2lnbmVk")
-        .and_then(|rest| rest.split('.').nth(1));
+    let claims = token.strip_suffix(".c2lnbmVk").and_then(|rest| rest.split('.').nth(1));
     let claims = claims.and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     let claims: Option<Value> = claims.and_then(|claims| serde_json::from_slice(&claims).ok());
     review["status"] = match claims {
@@ -96,11 +92,7 @@ pub fn pod_token(namespace: &str, name: &str) -> String {
     });
     let encode = |text: String| URL_SAFE_NO_PAD.encode(text);
     let header = json!({ "alg": "RS256", "kid": "1" });
-    format!(
-        "{}.{}.c2lnbmVk",
-        encode(header.to_string()),
-        encode(claims.to_string())
-    )
+    format!("{}.{}.c2lnbmVk", encode(header.to_string()), encode(claims.to_string()))
 }
 
 /// A script that links `{dir}` to the service account path of a pod, in the process's own mount
@@ -119,9 +111,7 @@ fn nodes_in_pods_need_no_credentials() {
         fs::create_dir_all(&pod)?;
         let script = POD_MOUNT_SCRIPT.replace("{dir}", &pod.display().to_string());
         let options = ServerOptions {
-            launcher: ["unshare", "-m", "sh", "-c", &script]
-                .map(str::to_owned)
-                .to_vec(),
+            launcher: ["unshare", "-m", "sh", "-c", &script].map(str::to_owned).to_vec(),
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
@@ -147,9 +137,7 @@ fn nodes_in_pods_need_no_credentials() {
         let orders = pod_token("shop", "orders");
         log_in(&orders).await?.must_be(200)?;
         let unknown = log_in(&format!("{orders}x")).await?.must_be(403)?;
-        let other = log_in(&pod_token("default", "orders"))
-            .await?
-            .must_be(403)?;
+        let other = log_in(&pod_token("default", "orders")).await?.must_be(403)?;
         ensure!(unknown.body == other.body, "{unknown:?} {other:?}");
 
         // Kubernetes rotates the reviewer token. Logins with the old one fail with 503, because the
@@ -180,10 +168,7 @@ fn kubernetes_guide_works() {
             r#""kubernetes_host": {api_url}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
         );
         let (orders, other) = (pod_token("shop", "orders"), pod_token("default", "orders"));
-        let variables = [
-            ("token of the pod", orders.as_str()),
-            ("token of another pod", &other),
-        ];
+        let variables = [("token of the pod", orders.as_str()), ("token of another pod", &other)];
         let page = tenure_tests::redirect(GUIDE, &[(config, &local_config)])?;
         let variables = guides::send_requests_with(&cluster, &page, &variables).await?;
         let password = variables.get("password").map(String::as_str);

@@ -15,9 +15,7 @@ const LOGIN: &str = "auth/people/login/Ann";
 
 async fn log_in(http: &mut Http, path: &str, password: &str) -> TestResult<HttpResponse> {
     let credentials = json!({ "password": password }).to_string();
-    http.with_token("")
-        .request("POST", path, &credentials)
-        .await
+    http.with_token("").request("POST", path, &credentials).await
 }
 
 /// See "userpass", "userpass renewal" and "lockout" in docs/semantics.md.
@@ -48,10 +46,7 @@ fn users_log_in_through_any_node() {
         );
         let token = response.text("/auth/client_token")?;
         let renew = "auth/token/renew-self";
-        http.with_token(&token)
-            .request("POST", renew, "{}")
-            .await?
-            .must_be(200)?;
+        http.with_token(&token).request("POST", renew, "{}").await?.must_be(200)?;
 
         // A wrong password and an unknown user get the same response.
         let wrong = log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
@@ -61,29 +56,15 @@ fn users_log_in_through_any_node() {
         admin_request("POST", "auth/people/users/far", other_network).await?;
         let wrong_address = log_in(&mut http, "auth/people/login/far", "right").await?;
         for other in [unknown_user, wrong_address] {
-            ensure!(
-                other.body == wrong.body && other.status == 400,
-                "{wrong:?} {other:?}"
-            );
+            ensure!(other.body == wrong.body && other.status == 400, "{wrong:?} {other:?}");
         }
 
-        admin_request(
-            "POST",
-            "auth/people/users/ann/policies",
-            r#"{"policies":"x"}"#,
-        )
-        .await?;
-        http.with_token(&token)
-            .request("POST", renew, "{}")
-            .await?
-            .must_be(400)?;
+        admin_request("POST", "auth/people/users/ann/policies", r#"{"policies":"x"}"#).await?;
+        http.with_token(&token).request("POST", renew, "{}").await?.must_be(400)?;
         let lookup_self = "auth/token/lookup-self";
         http.request("GET", lookup_self, "").await?.must_be(200)?;
         admin_request("DELETE", "sys/auth/people", "").await?;
-        http.request("GET", lookup_self, "")
-            .await?
-            .must_be(403)
-            .map(drop)
+        http.request("GET", lookup_self, "").await?.must_be(403).map(drop)
     });
 }
 
@@ -107,20 +88,14 @@ fn lockout_survives_failover() {
         let mut http = Http::connect(&cluster, active, "").await?;
         log_in(&mut http, LOGIN, "right").await?.must_be(403)?;
         // The node logs this once the lock is committed.
-        cluster
-            .node(active)?
-            .wait_for_log("locked out after too many failed logins")
-            .await?;
+        cluster.node(active)?.wait_for_log("locked out after too many failed logins").await?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
         let mut http = Http::connect(&cluster, next, "").await?;
         log_in(&mut http, LOGIN, "right").await?.must_be(403)?;
         let mut admin = Http::connect(&cluster, next, root.expose()).await?;
         admin.request("POST", user, ann).await?.must_be(204)?;
-        log_in(&mut http, LOGIN, "right")
-            .await?
-            .must_be(200)
-            .map(drop)
+        log_in(&mut http, LOGIN, "right").await?.must_be(200).map(drop)
     });
 }
 
@@ -139,10 +114,7 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
         let tune = "sys/auth/people/tune";
         let lockout_config =
             r#"{"user_lockout_config":{"lockout_threshold":"2","lockout_duration":"1h"}}"#;
-        admin
-            .request("POST", tune, lockout_config)
-            .await?
-            .must_be(204)?;
+        admin.request("POST", tune, lockout_config).await?.must_be(204)?;
         let tuned = admin.request("GET", tune, "").await?.must_be(200)?.json();
         let lockout = json!({
             "user_lockout_threshold": 2,
@@ -155,10 +127,7 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
         }
         let method = admin.request("GET", "sys/auth/people", "").await?;
         let method = method.must_be(200)?.json()["data"].clone();
-        ensure!(
-            method["config"]["user_lockout_config"] == lockout,
-            "{method}"
-        );
+        ensure!(method["config"]["user_lockout_config"] == lockout, "{method}");
 
         let mut http = Http::connect(&cluster, standby, "").await?;
         for _ in 0..2 {
@@ -189,20 +158,13 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
             .await?;
         }
         let filtered = "sys/locked-users?mount_accessor=none";
-        let filtered = admin
-            .request("GET", filtered, "")
-            .await?
-            .must_be(200)?
-            .json();
+        let filtered = admin.request("GET", filtered, "").await?.must_be(200)?.json();
         ensure!(filtered["data"]["total"] == 0, "{filtered}");
 
         let unlock = format!("sys/locked-users/{accessor}/unlock/Ann");
         admin.request("POST", &unlock, "").await?.must_be(204)?;
         let listed = admin.request("GET", "sys/locked-users", "").await?.json();
         ensure!(listed["data"] == list(0, json!([])), "{listed}");
-        log_in(&mut http, LOGIN, "right")
-            .await?
-            .must_be(200)
-            .map(drop)
+        log_in(&mut http, LOGIN, "right").await?.must_be(200).map(drop)
     });
 }

@@ -46,10 +46,7 @@ impl DevCluster {
             values.map(|(_, value)| value.trim_matches('\'')).collect()
         };
         Ok(Self {
-            pids: values_after(" pid ")
-                .iter()
-                .flat_map(|pid| pid.parse())
-                .collect(),
+            pids: values_after(" pid ").iter().flat_map(|pid| pid.parse()).collect(),
             addresses: values_after("TENURE_ADDR=").concat(),
             directory: values_after("Logs and data: ").concat().into(),
             process,

@@ -57,10 +57,7 @@ fn every_argument_of_every_command() {
             .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
             .env("HOME", &directory);
         let mut server = Process::spawn(command, &scenario.logs(), "dev")?;
-        let shell = Shell {
-            home: directory.clone(),
-            address: format!("http://{address}"),
-        };
+        let shell = Shell { home: directory.clone(), address: format!("http://{address}") };
         wait_until("the server accepts requests", WAIT_TIMEOUT, async || {
             shell.run_ok(&["kv", "put", "secret/kept", "k=v"], "").await
         })
@@ -91,10 +88,7 @@ fn every_argument_of_every_command() {
         let codes = codes.each_ref().map(|code| code.load(Ordering::Relaxed));
         scenario.log(format!("exit codes 0, 1 and 2: {codes:?}"));
         // Enough cases must get past the CLI's own argument parsing.
-        ensure!(
-            (codes[0] + codes[2]) * sweep_step() > 1_000,
-            "too few cases reached the server"
-        );
+        ensure!((codes[0] + codes[2]) * sweep_step() > 1_000, "too few cases reached the server");
         let failures = std::mem::take(&mut *failures.lock().unwrap());
         let first = &failures[..failures.len().min(40)];
         ensure!(failures.is_empty(), "{} faults: {first:#?}", failures.len());
@@ -164,14 +158,9 @@ impl Shell {
 /// Creates data that the test must leave unchanged, and returns the commands that read it.
 async fn create_fixtures(shell: &Shell, directory: &Path) -> TestResult<Vec<Vec<String>>> {
     let policy = directory.join("kept.hcl");
-    let policy = policy
-        .to_str()
-        .ok_or("the directory name is not UTF-8")?
-        .to_owned();
+    let policy = policy.to_str().ok_or("the directory name is not UTF-8")?.to_owned();
     std::fs::write(&policy, "path \"kept\" { capabilities = [\"read\"] }\n")?;
-    shell
-        .run_ok(&["policy", "write", "kept", &policy], "")
-        .await?;
+    shell.run_ok(&["policy", "write", "kept", &policy], "").await?;
     let create = ["token", "create", "-policy=kept", "-field=token_accessor"];
     let accessor = shell.run_ok(&create, "").await?.trim().to_owned();
     let grant = ["lease", "grant", "kept", "-", "-field=lease_id"];
@@ -184,13 +173,7 @@ async fn create_fixtures(shell: &Shell, directory: &Path) -> TestResult<Vec<Vec<
     ];
     for field in ["policies", "expire_time", "display_name"] {
         let field = format!("-field={field}");
-        commands.push(to_args(&[
-            "token",
-            "lookup",
-            "-accessor",
-            &accessor,
-            &field,
-        ]));
+        commands.push(to_args(&["token", "lookup", "-accessor", &accessor, &field]));
     }
     Ok(commands)
 }
@@ -216,13 +199,7 @@ async fn check_case(shell: &Shell, case: &Case) -> TestResult<usize> {
     let code = output.status.code();
     let code = code.and_then(|code| usize::try_from(code).ok());
     // A command that ran until it was interrupted counts as a success.
-    let code = code.map(|code| {
-        if code == INTERRUPTED_EXIT_CODE {
-            0
-        } else {
-            code
-        }
-    });
+    let code = code.map(|code| if code == INTERRUPTED_EXIT_CODE { 0 } else { code });
     let code = code.filter(|code| *code <= 2).ok_or_else(describe)?;
     ensure!(code == 0 || !stderr.trim().is_empty(), "{}", describe());
     ensure!(!stderr.contains("panicked at"), "{}", describe());
@@ -263,11 +240,7 @@ fn build_cases(directory: &Path) -> TestResult<Vec<Case>> {
             }
             for (value, input) in extreme_values(arg, &files) {
                 let args = command_line(&name, &command, arg, value.as_deref(), &files);
-                cases.push(Case {
-                    args,
-                    input,
-                    directory: command_dir.clone(),
-                });
+                cases.push(Case { args, input, directory: command_dir.clone() });
             }
         }
     }
@@ -282,9 +255,7 @@ fn collect_leaf_commands(
 ) {
     let inner = command.get_subcommands();
     for inner in inner.filter(|inner| inner.get_name() != "help") {
-        let name = format!("{parent_name} {}", inner.get_name())
-            .trim()
-            .to_owned();
+        let name = format!("{parent_name} {}", inner.get_name()).trim().to_owned();
         match inner.has_subcommands() {
             true => collect_leaf_commands(inner, &name, leaves),
             false => leaves.push((name, inner.clone())),
@@ -384,9 +355,7 @@ fn extreme_values(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)>
     ];
     let values = texts.into_iter().map(OsString::from);
     let values = values.chain([OsStr::from_bytes(b"\xff\xfe").to_owned()]);
-    let mut all: Vec<_> = values
-        .map(|value| (Some(value), Arc::clone(&nothing)))
-        .collect();
+    let mut all: Vec<_> = values.map(|value| (Some(value), Arc::clone(&nothing))).collect();
     for size in [0, 1 << 20] {
         all.push((Some("-".into()), vec![b'x'; size].into()));
     }

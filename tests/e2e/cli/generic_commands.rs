@@ -76,10 +76,7 @@ fn the_generic_commands_reach_sys_and_auth() {
         for index in 0..3 {
             let shell = Shell::new(&cluster, index, scenario.dir())?;
             let mounts = shell.json(&["read", "sys/mounts"])?;
-            ensure!(
-                mounts["data"]["cubbyhole/"]["type"] == "cubbyhole",
-                "{mounts}"
-            );
+            ensure!(mounts["data"]["cubbyhole/"]["type"] == "cubbyhole", "{mounts}");
             let rule = r#"policy=path "a" { capabilities = ["read"] }"#;
             shell.run_ok(&["write", "sys/policies/acl/written", rule])?;
             let names = shell.json(&["list", "sys/policies/acl"])?;
@@ -124,16 +121,11 @@ fn the_generic_commands_reach_sys_and_auth() {
         shell.run_ok(&["patch", "kv/metadata/a", "max_versions=3"])?;
         let metadata = shell.run_ok(&["kv", "metadata", "get", "kv/a"])?;
         ensure!(
-            metadata
-                .lines()
-                .any(|line| line.starts_with("max_versions") && line.ends_with(" 3")),
+            metadata.lines().any(|line| line.starts_with("max_versions") && line.ends_with(" 3")),
             "{metadata}"
         );
         let tree = shell.run_ok(&["token", "tree"])?;
-        ensure!(
-            tree.lines().any(|line| line.starts_with("  token")),
-            "{tree}"
-        );
+        ensure!(tree.lines().any(|line| line.starts_with("  token")), "{tree}");
         Ok(())
     });
 }
@@ -160,9 +152,7 @@ fn cli_presents_a_client_certificate() {
         let file = dir.join("tenure.hcl");
         std::fs::write(&file, config)?;
         let mut command = tenure_tests::command(tenure_binary()?);
-        command
-            .arg("server")
-            .arg(format!("-config={}", file.display()));
+        command.arg("server").arg(format!("-config={}", file.display()));
         let _server = Process::spawn(command, &scenario.logs(), "a")?;
 
         let shell = Shell {
@@ -171,10 +161,8 @@ fn cli_presents_a_client_certificate() {
             home: dir.to_owned(),
             token: "none".to_owned(),
         };
-        let (certificate, key) = (
-            format!("-client-cert={certificate}"),
-            format!("-client-key={key}"),
-        );
+        let (certificate, key) =
+            (format!("-client-cert={certificate}"), format!("-client-key={key}"));
         // Exit code 2 means that the uninitialized server responded.
         wait_until("the server responds", WAIT_TIMEOUT, async || {
             let output = shell.run(&["status", &certificate, &key], "")?;

@@ -15,18 +15,9 @@ fn userpass_login_works_in_the_cli() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let admin = Shell::new(&cluster, 0, scenario.dir())?;
-        let enable = [
-            "auth",
-            "enable",
-            "-description=ours",
-            "-path=people",
-            "userpass",
-        ];
+        let enable = ["auth", "enable", "-description=ours", "-path=people", "userpass"];
         let output = admin.run_ok(&enable)?;
-        ensure!(
-            output == "Success! Enabled userpass auth method at: people/\n",
-            "{output}"
-        );
+        ensure!(output == "Success! Enabled userpass auth method at: people/\n", "{output}");
         let user = "auth/people/users/ann";
         admin.run_ok_with_input(&["write", user, "policies=default", "password=-"], "right")?;
         let listed = admin.run_ok(&["auth", "list", "-detailed"])?;
@@ -44,13 +35,7 @@ fn userpass_login_works_in_the_cli() {
 
         let mut ann = Shell::new(&cluster, 0, scenario.dir())?;
         ann.token.clear();
-        let login = [
-            "login",
-            "-method=userpass",
-            "-path=people",
-            "username=ann",
-            "password=-",
-        ];
+        let login = ["login", "-method=userpass", "-path=people", "username=ann", "password=-"];
         let wrong = ann.run(&login, "wrong")?;
         ensure!(wrong.status.code() == Some(2), "{wrong:?}");
         let printed = ann.run_ok_with_input(&login, "right")?;
@@ -86,14 +71,9 @@ fn userpass_login_works_in_the_cli() {
         // An HTTP login returns the same entity, in Vault's response envelope.
         let mut http = Http::connect(&cluster, 0, "").await?;
         let credentials = r#"{"password":"right"}"#;
-        let response = http
-            .request("POST", "auth/people/login/ann", credentials)
-            .await?;
+        let response = http.request("POST", "auth/people/login/ann", credentials).await?;
         let response = response.must_be(200)?;
-        ensure!(
-            response.json()["auth"]["entity_id"] == token_info["entity_id"],
-            "{response:?}"
-        );
+        ensure!(response.json()["auth"]["entity_id"] == token_info["entity_id"], "{response:?}");
         let help = "auth/people/login/ann?help=1";
         http.request("GET", help, "").await?.must_be(403)?;
         http.with_token(&admin.token);
@@ -104,9 +84,7 @@ fn userpass_login_works_in_the_cli() {
         let root = cluster.client()?;
         let ttl = Duration::from_secs(60);
         let info = root
-            .wrap(ttl, async |client| {
-                client.create_token(token_request("wrapped")).await
-            })
+            .wrap(ttl, async |client| client.create_token(token_request("wrapped")).await)
             .await?;
         let unwrapped = root.open_wrapped(Secret::new(info.token)).await;
         let created = unwrapped?.auth.ok_or("the wrapped response has no token")?;

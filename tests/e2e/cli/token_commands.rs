@@ -49,11 +49,7 @@ fn parse_steps(page: &str) -> TestResult<Vec<Step<'_>>> {
     let mut steps: Vec<Step<'_>> = Vec::new();
     for line in lines.filter(|line| !line.trim().is_empty()) {
         if let Some(command) = line.strip_prefix(" $ ") {
-            steps.push(Step {
-                command,
-                lines: Vec::new(),
-                exit: 0,
-            });
+            steps.push(Step { command, lines: Vec::new(), exit: 0 });
             continue;
         }
         let step = steps.last_mut().ok_or("a line before any command")?;
@@ -68,9 +64,7 @@ fn parse_steps(page: &str) -> TestResult<Vec<Step<'_>>> {
 fn check_differences_are_explained(steps: &[Step<'_>]) -> TestResult {
     let reasons = PAGE.split_once("\n## Differences\n").ok_or("no reasons")?.1;
     for line in steps.iter().flat_map(|step| &step.lines) {
-        let word = line
-            .strip_prefix('+')
-            .and_then(|line| line.split_whitespace().next());
+        let word = line.strip_prefix('+').and_then(|line| line.split_whitespace().next());
         ensure!(
             word.is_none_or(|word| reasons.contains(&format!("`{word}`"))),
             "{line:?} has no reason"
@@ -89,17 +83,12 @@ async fn run_steps(
     std::fs::create_dir_all(home)?;
     let address = free_address();
     let mut server = tenure_tests::command(program);
-    server
-        .args(["server", "-dev", &format!("-dev-listen-address={address}")])
-        .env("HOME", home);
+    server.args(["server", "-dev", &format!("-dev-listen-address={address}")]).env("HOME", home);
     let mut server = Process::spawn(server, home, "server")?;
     let shell = |line: &str, variables: &[(&str, String)]| {
         let mut command = tenure_tests::command("bash");
         command
-            .args([
-                "-c",
-                &format!("tenure() {{ \"$PROGRAM\" \"$@\"; }}; exec 2>&1; {line}"),
-            ])
+            .args(["-c", &format!("tenure() {{ \"$PROGRAM\" \"$@\"; }}; exec 2>&1; {line}")])
             .current_dir(home)
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", home)
@@ -108,33 +97,22 @@ async fn run_steps(
             .envs(variables.iter().map(|(name, value)| (name, value)));
         run_with_input(&mut command, "")
     };
-    wait_until(
-        "the server has stored its token",
-        WAIT_TIMEOUT,
-        async || {
-            let lookup = shell("tenure token lookup", &[])?;
-            ensure!(lookup.status.success(), "{lookup:?}");
-            Ok(())
-        },
-    )
+    wait_until("the server has stored its token", WAIT_TIMEOUT, async || {
+        let lookup = shell("tenure token lookup", &[])?;
+        ensure!(lookup.status.success(), "{lookup:?}");
+        Ok(())
+    })
     .await?;
 
     let mut variables = [("TOKEN", String::new()), ("ACCESSOR", String::new())];
     for step in steps {
         let output = shell(step.command, &variables)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        let printed: Vec<&str> = printed
-            .lines()
-            .filter(|line| !line.trim().is_empty())
-            .collect();
+        let printed: Vec<&str> = printed.lines().filter(|line| !line.trim().is_empty()).collect();
         let describe_mismatch =
             |reason: &str| format!("$ {}\n{}\n{reason}", step.command, printed.join("\n"));
         let code = output.status.code();
-        ensure!(
-            code == Some(step.exit),
-            "{}",
-            describe_mismatch(&format!("exits {code:?}"))
-        );
+        ensure!(code == Some(step.exit), "{}", describe_mismatch(&format!("exits {code:?}")));
         for line in &printed {
             let mut words = line.split_whitespace();
             let variable_index = match words.next() {
@@ -152,13 +130,7 @@ async fn run_steps(
         }
         let expected: Vec<String> = (step.lines.iter())
             .filter(|line| !(is_openbao && line.starts_with('+')))
-            .map(|line| {
-                if is_openbao {
-                    for_openbao(&line[1..])
-                } else {
-                    line[1..].to_owned()
-                }
-            })
+            .map(|line| if is_openbao { for_openbao(&line[1..]) } else { line[1..].to_owned() })
             .collect();
         ensure!(
             expected.len() == printed.len(),

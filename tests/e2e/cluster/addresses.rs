@@ -9,21 +9,17 @@ use crate::{TestResult, create_token, run, start, three_nodes, token_request};
 
 /// Waits until the membership lists every node's current addresses.
 async fn wait_for_new_addresses(cluster: &ServerCluster) -> TestResult {
-    wait_until(
-        "the membership has the new addresses",
-        WAIT_TIMEOUT,
-        async || {
-            let members = cluster.members().await?.members;
-            for node in &cluster.nodes {
-                let member = members.iter().find(|member| member.name == node.name);
-                let member = member.ok_or_else(|| format!("{} is not a member", node.name))?;
-                let matches = member.peer_address == node.peer.to_string()
-                    && member.api_address == node.url();
-                ensure!(matches, "{member:?}");
-            }
-            TestResult::Ok(())
-        },
-    )
+    wait_until("the membership has the new addresses", WAIT_TIMEOUT, async || {
+        let members = cluster.members().await?.members;
+        for node in &cluster.nodes {
+            let member = members.iter().find(|member| member.name == node.name);
+            let member = member.ok_or_else(|| format!("{} is not a member", node.name))?;
+            let matches =
+                member.peer_address == node.peer.to_string() && member.api_address == node.url();
+            ensure!(matches, "{member:?}");
+        }
+        TestResult::Ok(())
+    })
     .await?;
     Ok(())
 }
@@ -71,11 +67,7 @@ fn nodes_move_one_at_a_time() {
             cluster.unseal(moving).await?;
             cluster.wait_converged().await?;
             ledger.verify(&cluster, &[moving]).await?;
-            create_token(
-                &cluster.root_at(moving)?,
-                token_request("through-the-moved"),
-            )
-            .await?;
+            create_token(&cluster.root_at(moving)?, token_request("through-the-moved")).await?;
             wait_for_new_addresses(&cluster).await?;
         }
         Ok(())

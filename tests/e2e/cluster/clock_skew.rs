@@ -22,21 +22,15 @@ const MAX_ELAPSED_SECONDS: i64 = 120;
 #[test]
 fn one_clock_skewed_by_a_day_changes_no_ttl() {
     run(async |scenario| {
-        let options = ServerOptions {
-            adjustable_clocks: true,
-            ..ServerOptions::new(3)?.with_elections()
-        };
+        let options =
+            ServerOptions { adjustable_clocks: true, ..ServerOptions::new(3)?.with_elections() };
         let mut cluster = start(scenario, options).await?;
         let (token, _) = create_token(&cluster.client()?, long_token_request("early")).await?;
         let lease = grant_lease(&cluster, 0, TTL_SECONDS).await?;
         for days in [1, -1] {
             for skew_active in [false, true] {
                 let active = cluster.wait_active().await?;
-                let skewed = if skew_active {
-                    active
-                } else {
-                    (active + 1) % 3
-                };
+                let skewed = if skew_active { active } else { (active + 1) % 3 };
                 let label = format!("node {skewed} {days} day off, active {active}");
                 cluster.node(skewed)?.shift_clock(days * DAY_MS)?;
                 wait_for_reported_skew(&cluster, skewed, days).await?;
@@ -70,10 +64,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
 #[test]
 fn correcting_a_fast_clock_changes_no_ttl() {
     run(async |scenario| {
-        let options = ServerOptions {
-            adjustable_clocks: true,
-            ..ServerOptions::new(1)?
-        };
+        let options = ServerOptions { adjustable_clocks: true, ..ServerOptions::new(1)? };
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         let hour = DAY_MS / 24;
         cluster.node(0)?.shift_clock(hour)?;
@@ -84,10 +75,7 @@ fn correcting_a_fast_clock_changes_no_ttl() {
         cluster.node(0)?.shift_clock(0)?;
         check_token_lifetime(&cluster, "cluster time is an hour ahead").await?;
         let (long, _) = create_token(&cluster.client()?, long_token_request("long")).await?;
-        let short = CreateTokenRequest {
-            ttl: seconds(3),
-            ..long_token_request("short")
-        };
+        let short = CreateTokenRequest { ttl: seconds(3), ..long_token_request("short") };
         let (short, _) = create_token(&cluster.client()?, short).await?;
         cluster.node_mut(0)?.kill();
         tokio::time::sleep(Duration::from_secs(4)).await;
@@ -116,16 +104,12 @@ fn correcting_a_fast_clock_changes_no_ttl() {
 #[test]
 fn tokens_that_expired_during_an_outage_are_rejected() {
     run(async |scenario| {
-        let options = ServerOptions {
-            adjustable_clocks: true,
-            ..ServerOptions::new(3)?.with_elections()
-        };
+        let options =
+            ServerOptions { adjustable_clocks: true, ..ServerOptions::new(3)?.with_elections() };
         let mut cluster = start(scenario, options).await?;
         let (expired, _) = create_token(&cluster.client()?, long_token_request("over")).await?;
-        let request = CreateTokenRequest {
-            ttl: seconds(DAY_MS / 1000),
-            ..long_token_request("lives")
-        };
+        let request =
+            CreateTokenRequest { ttl: seconds(DAY_MS / 1000), ..long_token_request("lives") };
         let (valid, _) = create_token(&cluster.client()?, request).await?;
         for node in &mut cluster.nodes {
             node.kill();
@@ -153,10 +137,7 @@ fn tokens_that_expired_during_an_outage_are_rejected() {
 
 /// Checks that a token with a TTL of 5 s lasts that long on the test's monotonic clock.
 async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> TestResult {
-    let request = CreateTokenRequest {
-        ttl: seconds(5),
-        ..long_token_request("short")
-    };
+    let request = CreateTokenRequest { ttl: seconds(5), ..long_token_request("short") };
     let started = Instant::now();
     let (token, _) = create_token(&cluster.client()?, request).await?;
     let created_at = Instant::now();
@@ -166,10 +147,7 @@ async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> TestResult
         if client.lookup_self().await.is_err() {
             break;
         }
-        ensure!(
-            age < Duration::from_secs(8),
-            "{when}: a 5 s token is still valid after {age:?}"
-        );
+        ensure!(age < Duration::from_secs(8), "{when}: a 5 s token is still valid after {age:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     ensure!(
@@ -181,10 +159,7 @@ async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> TestResult
 }
 
 fn long_token_request(name: &str) -> CreateTokenRequest {
-    CreateTokenRequest {
-        ttl: seconds(TTL_SECONDS),
-        ..token_request(name)
-    }
+    CreateTokenRequest { ttl: seconds(TTL_SECONDS), ..token_request(name) }
 }
 
 async fn grant_lease(cluster: &ServerCluster, node_index: usize, ttl: i64) -> TestResult<String> {
@@ -237,11 +212,7 @@ async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &s
             ensure!(is_plausible, "node {index}: {remaining_ttl:?} s are left");
         }
         let (new, _) = create_token(&root, long_token_request("new")).await?;
-        let info = cluster
-            .node(index)?
-            .client_with_token(&new)
-            .lookup_self()
-            .await;
+        let info = cluster.node(index)?.client_with_token(&new).lookup_self().await;
         let expiry = info.map_err(node_error)?.expire_time.map(|end| end.seconds);
         let expected = unix_seconds() + TTL_SECONDS;
         let is_plausible = expiry.is_some_and(|expiry| (expiry - expected).abs() <= 10);
@@ -262,18 +233,15 @@ async fn check_short_lease_expires(cluster: &ServerCluster, node_index: usize) -
     let short = grant_lease(cluster, node_index, 1).await?;
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
-        wait_until(
-            "a one-second lease expires",
-            WAIT_TIMEOUT,
-            async || match root.lookup_lease(&short).await {
+        wait_until("a one-second lease expires", WAIT_TIMEOUT, async || {
+            match root.lookup_lease(&short).await {
                 Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
                 Err(error) => Err(failure!("{error}")),
-                Ok(lease) => Err(failure!(
-                    "node {index} still returns the lease, with TTL {:?}",
-                    lease.ttl
-                )),
-            },
-        )
+                Ok(lease) => {
+                    Err(failure!("node {index} still returns the lease, with TTL {:?}", lease.ttl))
+                }
+            }
+        })
         .await?;
     }
     Ok(())

@@ -23,20 +23,14 @@ struct Setup {
 
 impl Setup {
     async fn start(scenario: &Scenario) -> TestResult<Self> {
-        let options = ServerOptions {
-            slow_hardware: true,
-            ..ServerOptions::new(3)?.with_stable_leader()
-        };
+        let options =
+            ServerOptions { slow_hardware: true, ..ServerOptions::new(3)?.with_stable_leader() };
         let mut cluster = start(scenario, options).await?;
         let leader = cluster.wait_active().await?;
         let mut root = Http::connect(&cluster, leader, cluster.root().expose()).await?;
         let mounted = root.request("POST", "sys/mounts/kv", r#"{"type":"kv"}"#);
         mounted.await?.must_be(204)?;
-        Ok(Self {
-            cluster,
-            leader,
-            root,
-        })
+        Ok(Self { cluster, leader, root })
     }
 
     async fn create_token(&mut self, settings: &str) -> TestResult<String> {
@@ -60,9 +54,7 @@ impl Setup {
         body: String,
     ) -> TestResult<JoinHandle<TestResult<HttpResponse>>> {
         let mut http = Http::connect(&self.cluster, node, token).await?;
-        Ok(tokio::spawn(async move {
-            http.request(method, path, &body).await
-        }))
+        Ok(tokio::spawn(async move { http.request(method, path, &body).await }))
     }
 
     /// Sends a request that writes, and waits until the leader has proposed it.
@@ -99,10 +91,7 @@ fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
         setup.hold_commits(true)?;
         let leader = setup.cluster.node(setup.leader)?;
         let before = metric(leader, PROPOSED_OPERATIONS).await?;
-        let (renew, increment) = (
-            ("POST", "auth/token/renew-self"),
-            json!({"increment": "1h"}),
-        );
+        let (renew, increment) = (("POST", "auth/token/renew-self"), json!({"increment": "1h"}));
         let renewal = setup.send((setup.leader, &token), renew, increment.to_string());
         let renewal = renewal.await?;
 
@@ -133,18 +122,12 @@ fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
         let secret = json!({"value": "x".repeat(900_000)}).to_string();
         let mut writes = Vec::new();
         for _ in 0..8 {
-            let write = setup.send(
-                (leader, root.expose()),
-                ("POST", "kv/large"),
-                secret.clone(),
-            );
+            let write = setup.send((leader, root.expose()), ("POST", "kv/large"), secret.clone());
             writes.push(write.await?);
         }
         wait_for_problem(setup.cluster.node(leader)?, "write_backlog", "faster").await?;
         let revoke = ("POST", "auth/token/revoke-self");
-        let revocation = setup
-            .send((leader, &revoked), revoke, String::new())
-            .await?;
+        let revocation = setup.send((leader, &revoked), revoke, String::new()).await?;
         let renew = ("POST", "auth/token/renew-self");
         let renewal = setup.send((leader, &renewed), renew, String::new()).await?;
         // This write was sent after those two, so they have waited at least as long.
@@ -199,9 +182,7 @@ fn a_list_that_commits_does_not_conflict_with_writes_in_its_directory() {
         let deletion = setup.propose((leader, root.expose()), ("DELETE", "kv/jobs/one"));
         let deletion = deletion.await?;
         // A list that conflicted with the deletion could be proposed only after it.
-        let list = setup
-            .propose((leader, &limited), ("LIST", "kv/jobs"))
-            .await?;
+        let list = setup.propose((leader, &limited), ("LIST", "kv/jobs")).await?;
 
         setup.hold_commits(false)?;
         deletion.await??.must_be(204)?;

@@ -19,14 +19,7 @@ fn no_election_while_nodes_are_paused_repeatedly() {
             pids.push(cluster.node_mut(index)?.process()?.pid());
         }
         let (stopped, every) = (Duration::from_millis(100), Duration::from_millis(300));
-        let starve = || {
-            Some(Stutter::start(
-                &pids,
-                stopped,
-                every,
-                scenario.random().next_u64(),
-            ))
-        };
+        let starve = || Some(Stutter::start(&pids, stopped, every, scenario.random().next_u64()));
         check_leader_is_stable(scenario, &mut cluster, starve).await
     });
 }
@@ -77,9 +70,6 @@ async fn check_leader_is_stable(
         return Ok(());
     }
     ensure!(after == before, "{} unnecessary elections", after - before);
-    ensure!(
-        cluster.wait_active().await? == active,
-        "another node is active"
-    );
+    ensure!(cluster.wait_active().await? == active, "another node is active");
     Ok(())
 }

@@ -25,11 +25,7 @@ fn node_exits_when_its_disk_fails() {
         for fail_active in [true, false] {
             traffic.wait_acked(50).await?;
             let active = cluster.wait_active().await?;
-            let victim = if fail_active {
-                active
-            } else {
-                (active + 1) % 3
-            };
+            let victim = if fail_active { active } else { (active + 1) % 3 };
             let process = cluster.node_mut(victim)?.process()?;
             process.limit_file_size(0)?;
             wait_for_failure_exit(&mut cluster, victim).await?;
@@ -38,9 +34,7 @@ fn node_exits_when_its_disk_fails() {
             cluster.restart(victim).await?;
             cluster.unseal(victim).await?;
             cluster.wait_converged().await?;
-            scenario.log(format!(
-                "node {victim} exited and rejoined (active: {active})"
-            ));
+            scenario.log(format!("node {victim} exited and rejoined (active: {active})"));
         }
         traffic.finish().await?.verify(&cluster, &ALL_NODES).await?;
         Ok(())

@@ -45,10 +45,7 @@ fn a_new_node_joins() {
             let rejected = node.client().unseal(&[share; 33]).await;
             ensure!(rejected.is_err(), "an invalid share was accepted");
         }
-        ensure!(
-            cluster.member(new).await.is_err(),
-            "the node joined without valid shares"
-        );
+        ensure!(cluster.member(new).await.is_err(), "the node joined without valid shares");
         cluster.unseal(new).await?;
         cluster.wait_converged().await?;
         let ledger = traffic.finish().await?;
@@ -73,17 +70,11 @@ fn a_new_node_joins() {
 #[test]
 fn a_node_joins_by_token() {
     run(async |scenario| {
-        let options = ServerOptions {
-            nodes: 1,
-            ..ServerOptions::new(1)?
-        };
+        let options = ServerOptions { nodes: 1, ..ServerOptions::new(1)? };
         let mut cluster = start(scenario, options).await?;
         let (non_root_token, _) = create_token(&cluster.client()?, token_request("plain")).await?;
-        let code = cluster
-            .node(0)?
-            .client_with_token(&non_root_token)
-            .create_join_token(None)
-            .await;
+        let code =
+            cluster.node(0)?.client_with_token(&non_root_token).create_join_token(None).await;
         let code = code.err().map(|error| error.code());
         ensure!(code == Some(Code::PermissionDenied), "{code:?}");
         let created = cluster.client()?.create_join_token(None).await?;
@@ -91,31 +82,19 @@ fn a_node_joins_by_token() {
         let peers = vec![cluster.node(0)?.peer.to_string()];
         let node = cluster.node(new)?;
         for wrong in [Secret::new("made-up"), cluster.root()] {
-            let code = node
-                .client()
-                .join(&peers, Some(&wrong))
-                .await
-                .err()
-                .map(|e| e.code());
+            let code = node.client().join(&peers, Some(&wrong)).await.err().map(|e| e.code());
             let is_expected = matches!(code, Some(Code::InvalidArgument | Code::PermissionDenied));
             ensure!(is_expected, "joining with a wrong token: {code:?}");
         }
         let id = node.client().join(&peers, Some(&created.token)).await?;
         ensure!(id.is_some(), "no id");
-        ensure!(
-            node.status().await?.sealed,
-            "a join token unsealed the node"
-        );
+        ensure!(node.status().await?.sealed, "a join token unsealed the node");
         cluster.unseal(new).await?;
         cluster.wait_converged().await?;
         cluster.node(new)?.ensure_accepts(&non_root_token).await?;
         // A join token is not an API token.
         let token = created.token.clone();
-        let used = cluster
-            .node(0)?
-            .client_with_token(&token)
-            .lookup_self()
-            .await;
+        let used = cluster.node(0)?.client_with_token(&token).lookup_self().await;
         ensure!(used.is_err(), "a join token is accepted by the API");
         Ok(())
     });
@@ -139,25 +118,15 @@ fn wiped_node_rejoins_with_a_new_id() {
         cluster.wait_converged().await?;
         let members = cluster.members().await?.members;
         let new = cluster.member(victim).await?.node_id;
-        ensure!(
-            new > old,
-            "the node's new ID {new} is not above its old ID {old}"
-        );
+        ensure!(new > old, "the node's new ID {new} is not above its old ID {old}");
         ensure!(members.len() == 3, "{} members", members.len());
-        ensure!(
-            members.iter().all(|member| member.node_id != old),
-            "the old ID is still a member"
-        );
+        ensure!(members.iter().all(|member| member.node_id != old), "the old ID is still a member");
         traffic.wait_acked(50).await?;
         let ledger = traffic.finish().await?;
         ledger.verify(&cluster, &[victim]).await?;
         // The rejoined node counts towards the quorum, so another node can fail.
         let active = cluster.wait_active().await?;
-        let second_victim = if active == victim {
-            (victim + 1) % 3
-        } else {
-            active
-        };
+        let second_victim = if active == victim { (victim + 1) % 3 } else { active };
         cluster.node_mut(second_victim)?.kill();
         cluster.wait_active().await?;
         create_token(&cluster.client()?, token_request("after")).await?;
@@ -182,19 +151,9 @@ fn removed_node_stops_serving() {
         let code = denied.err().map(|error| error.code());
         ensure!(code == Some(Code::PermissionDenied), "{code:?}");
         cluster.client()?.remove_peer(peer.clone()).await?;
-        let members = cluster
-            .client_for_nodes(&other_nodes_of(victim))?
-            .cluster_status()
-            .await?;
-        ensure!(
-            members.members.len() == 2,
-            "{} members",
-            members.members.len()
-        );
-        let again = cluster
-            .client_for_nodes(&other_nodes_of(victim))?
-            .remove_peer(peer)
-            .await;
+        let members = cluster.client_for_nodes(&other_nodes_of(victim))?.cluster_status().await?;
+        ensure!(members.members.len() == 2, "{} members", members.members.len());
+        let again = cluster.client_for_nodes(&other_nodes_of(victim))?.remove_peer(peer).await;
         let code = again.err().map(|error| error.code());
         ensure!(code == Some(Code::NotFound), "removed twice: {code:?}");
         let (late, _) = create_token(
@@ -202,16 +161,10 @@ fn removed_node_stops_serving() {
             token_request("late"),
         )
         .await?;
-        cluster
-            .node(victim)?
-            .wait_health("tenure.ready", Health::NotServing)
-            .await?;
+        cluster.node(victim)?.wait_health("tenure.ready", Health::NotServing).await?;
         let no_retries = std::time::Duration::ZERO;
-        let result = cluster
-            .root_at(victim)?
-            .with_retry_window(no_retries)
-            .lookup_token(&late)
-            .await;
+        let result =
+            cluster.root_at(victim)?.with_retry_window(no_retries).lookup_token(&late).await;
         ensure!(result.is_err(), "the removed node serves reads");
         Ok(())
     });
@@ -235,25 +188,13 @@ fn peer_port_rejects_non_members() {
             }
         }
         let after = cluster.members().await?;
-        ensure!(
-            before.term == after.term,
-            "a non-member's vote request raised the term"
-        );
-        ensure!(
-            before.members.len() == after.members.len(),
-            "a non-member joined"
-        );
+        ensure!(before.term == after.term, "a non-member's vote request raised the term");
+        ensure!(before.members.len() == after.members.len(), "a non-member joined");
         // The peer port does not serve the public API either.
         let url = format!("https://{}", cluster.node(0)?.peer);
-        let api = Client::builder()
-            .address(url)
-            .ca_pem(cluster.ca.pem())
-            .build();
+        let api = Client::builder().address(url).ca_pem(cluster.ca.pem()).build();
         let client = api?.with_retry_window(std::time::Duration::ZERO);
-        ensure!(
-            client.seal_status().await.is_err(),
-            "the peer port serves the API"
-        );
+        ensure!(client.seal_status().await.is_err(), "the peer port serves the API");
         Ok(())
     });
 }
@@ -268,48 +209,28 @@ async fn call_as_non_member(
     let key = Arc::new(NodeKey::load_or_create(&dir)?);
     let peers = Peers::new(Arc::clone(&key), PeerTlsOptions::default())?;
     let id = hex::decode(cluster.members().await?.cluster_id)?;
-    peers.set_cluster_id(
-        id.try_into()
-            .map_err(|_| "the cluster ID has an unexpected length")?,
-    );
+    peers.set_cluster_id(id.try_into().map_err(|_| "the cluster ID has an unexpected length")?);
     let address = cluster.node(index)?.peer.to_string();
     let (channel, _) = peers.join_channel(&address, JoinPin::Unpinned).await?;
     let code = |status: tonic::Status| status.code();
     let mut codes = Vec::new();
     let mut raft = RaftServiceClient::new(channel.clone());
-    let vote = wire::Vote {
-        term: 1_000,
-        node_id: 1,
-        committed: false,
-    };
+    let vote = wire::Vote { term: 1_000, node_id: 1, committed: false };
     let attempt = wire::VoteRequest {
         vote: Some(vote),
-        last_log_id: Some(wire::LogId {
-            term: 1_000,
-            index: 1 << 40,
-        }),
+        last_log_id: Some(wire::LogId { term: 1_000, index: 1 << 40 }),
         leadership_transfer: true,
     };
-    codes.push((
-        "Vote",
-        raft.vote(attempt).await.map_or_else(code, |_| Code::Ok),
-    ));
-    codes.push((
-        "PreVote",
-        raft.pre_vote(attempt).await.map_or_else(code, |_| Code::Ok),
-    ));
+    codes.push(("Vote", raft.vote(attempt).await.map_or_else(code, |_| Code::Ok)));
+    codes.push(("PreVote", raft.pre_vote(attempt).await.map_or_else(code, |_| Code::Ok)));
     let attempt = raft.read_index(wire::ReadIndexRequest {}).await;
     codes.push(("ReadIndex", attempt.map_or_else(code, |_| Code::Ok)));
     let attempt = raft.status(wire::PeerStatusRequest::default()).await;
     codes.push(("Status", attempt.map_or_else(code, |_| Code::Ok)));
-    let attempt = raft
-        .request_hand_over(wire::HandOverRequest { node_id: 1 })
-        .await;
+    let attempt = raft.request_hand_over(wire::HandOverRequest { node_id: 1 }).await;
     codes.push(("RequestHandOver", attempt.map_or_else(code, |_| Code::Ok)));
     let chunk = wire::SnapshotChunk {
-        part: Some(wire::snapshot_chunk::Part::Header(
-            wire::SnapshotHeader::default(),
-        )),
+        part: Some(wire::snapshot_chunk::Part::Header(wire::SnapshotHeader::default())),
     };
     let attempt = raft.install_snapshot(tokio_stream::once(chunk)).await;
     codes.push(("InstallSnapshot", attempt.map_or_else(code, |_| Code::Ok)));
@@ -331,20 +252,11 @@ async fn call_as_non_member(
         proof: Some(wire::join_request::Proof::JoinToken(vec![7; 32].into())),
         ..Default::default()
     };
-    let forwarded = wire::JoinRequest {
-        forwarded_public_key: key.public_key(),
-        ..request.clone()
-    };
+    let forwarded = wire::JoinRequest { forwarded_public_key: key.public_key(), ..request.clone() };
     let mut join = JoinServiceClient::new(channel);
     let attempt = join.join(request).await;
-    codes.push((
-        "Join with a made up token",
-        attempt.map_or_else(code, |_| Code::Ok),
-    ));
+    codes.push(("Join with a made up token", attempt.map_or_else(code, |_| Code::Ok)));
     let attempt = join.join(forwarded).await;
-    codes.push((
-        "Join, pretending to be forwarded",
-        attempt.map_or_else(code, |_| Code::Ok),
-    ));
+    codes.push(("Join, pretending to be forwarded", attempt.map_or_else(code, |_| Code::Ok)));
     Ok(codes)
 }

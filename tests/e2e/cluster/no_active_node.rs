@@ -33,9 +33,7 @@ fn calls_wait_for_the_next_active_node() {
         }
         let (took, in_doubt) = write_all(&mut clients, "killed").await?;
         ensure!(in_doubt.is_empty(), "in doubt: {in_doubt:?}");
-        scenario.log(format!(
-            "the active node killed: the slowest call took {took:?}"
-        ));
+        scenario.log(format!("the active node killed: the slowest call took {took:?}"));
         ensure!(took < Duration::from_secs(8), "{took:?}");
 
         cluster.restart(active).await?;
@@ -48,9 +46,7 @@ fn calls_wait_for_the_next_active_node() {
         let (stepped, took) = tokio::join!(root.step_down(), write_all(&mut clients, "stepped"));
         // On a busy machine, a write proposed during the transfer may have an unknown outcome.
         let (took, in_doubt) = took?;
-        scenario.log(format!(
-            "stepped down ({stepped:?}): the slowest call took {took:?}"
-        ));
+        scenario.log(format!("stepped down ({stepped:?}): the slowest call took {took:?}"));
         read_all(&cluster, "killed", &[]).await?;
         read_all(&cluster, "stepped", &in_doubt).await?;
         Ok(())
@@ -60,14 +56,10 @@ fn calls_wait_for_the_next_active_node() {
 async fn mount(cluster: &ServerCluster) -> TestResult {
     let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     let body = r#"{"type": "kv", "options": {"version": "2"}}"#;
-    http.request("POST", "sys/mounts/kept", body)
-        .await?
-        .must_be(204)?;
+    http.request("POST", "sys/mounts/kept", body).await?.must_be(204)?;
     // A new KV v2 mount may not accept writes immediately.
     wait_until("the mount accepts a write", WAIT_TIMEOUT, async || {
-        let response = http
-            .request("POST", "kept/data/first", r#"{"data": {}}"#)
-            .await?;
+        let response = http.request("POST", "kept/data/first", r#"{"data": {}}"#).await?;
         response.must_be(200).map(drop)
     })
     .await?;
@@ -80,9 +72,7 @@ async fn connect_clients(cluster: &ServerCluster, node_indexes: &[usize]) -> Tes
     for number in 0..CLIENTS {
         let index = node_indexes[number % node_indexes.len()];
         let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
-        http.request("GET", "auth/token/lookup-self", "")
-            .await?
-            .must_be(200)?;
+        http.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;
         clients.push(http);
     }
     Ok(clients)
@@ -119,9 +109,7 @@ async fn write_all(clients: &mut Vec<Http>, path: &str) -> TestResult<(Duration,
 async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> TestResult {
     let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     for number in 0..CLIENTS {
-        let found = http
-            .request("GET", &format!("kept/data/{path}/{number}"), "")
-            .await?;
+        let found = http.request("GET", &format!("kept/data/{path}/{number}"), "").await?;
         if found.status == 404 && in_doubt.contains(&number) {
             continue;
         }
@@ -149,10 +137,7 @@ fn wait_for_an_active_node_is_bounded() {
             // The node responds just before the deadline, which a busy machine can miss.
             wait_until("a call fails in time", WAIT_TIMEOUT, async || {
                 let started = Instant::now();
-                let created = root
-                    .with_deadline(deadline)
-                    .create_token(Default::default())
-                    .await;
+                let created = root.with_deadline(deadline).create_token(Default::default()).await;
                 let took = started.elapsed();
                 let Err(error) = created else {
                     return Ok(Err("a write succeeded without a quorum"));

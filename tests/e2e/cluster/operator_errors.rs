@@ -24,11 +24,7 @@ async fn wait_for_exit_with_message(
     })
     .await?;
     let log = std::fs::read_to_string(process.stderr())?;
-    ensure!(
-        !status.success() && log.contains(message),
-        "{status}: {}",
-        process.log_tail(10)
-    );
+    ensure!(!status.success() && log.contains(message), "{status}: {}", process.log_tail(10));
     Ok(())
 }
 
@@ -40,9 +36,7 @@ async fn wait_for_lost_data_report(
 ) -> TestResult {
     wait_until("the leader's problems", WAIT_TIMEOUT, async || {
         let problems = cluster.node(leader)?.status().await?.problems;
-        let found = problems
-            .iter()
-            .any(|problem| problem.kind == "member_lost_data");
+        let found = problems.iter().any(|problem| problem.kind == "member_lost_data");
         ensure!(found == expected, "{problems:?}");
         Ok(())
     })
@@ -59,10 +53,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
         let (leader, follower) = (cluster.wait_active().await?, cluster.standby().await?);
-        let (data, copy) = (
-            cluster.node(follower)?.data.clone(),
-            scenario.dir().join("copy"),
-        );
+        let (data, copy) = (cluster.node(follower)?.data.clone(), scenario.dir().join("copy"));
         cluster.node_mut(follower)?.kill();
         copy_dir(&data, &copy)?;
         cluster.restart(follower).await?;
@@ -99,10 +90,7 @@ fn removing_a_member_that_the_quorum_needs_is_rejected() {
             (cluster.member(dead).await?, cluster.member(healthy).await?);
         cluster.node_mut(dead)?.kill();
         let client = cluster.root_at(leader)?;
-        let error = client
-            .remove_peer(Peer::Id(healthy_member.node_id))
-            .await
-            .err();
+        let error = client.remove_peer(Peer::Id(healthy_member.node_id)).await.err();
         let error = error.ok_or("the healthy follower was removed")?;
         let names_cause = error.to_string().contains(&dead_member.name);
         ensure!(names_cause && error.applied() == Applied::No, "{error}");
@@ -118,10 +106,8 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
         let original = cluster.standby().await?;
         let clone = cluster.add_node().await?;
         cluster.node_mut(clone)?.kill();
-        let (data, copy) = (
-            cluster.node(original)?.data.clone(),
-            cluster.node(clone)?.data.clone(),
-        );
+        let (data, copy) =
+            (cluster.node(original)?.data.clone(), cluster.node(clone)?.data.clone());
         cluster.node_mut(original)?.kill();
         replace_dir(&data, &copy)?;
         cluster.restart(original).await?;
@@ -129,11 +115,8 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
 
         cluster.launch(clone)?;
         wait_for_exit_with_message(&mut cluster, clone, "is already running at").await?;
-        let (token, _) = create_token(
-            &cluster.root_at(original)?,
-            token_request("after the clone"),
-        )
-        .await?;
+        let (token, _) =
+            create_token(&cluster.root_at(original)?, token_request("after the clone")).await?;
         cluster.node(original)?.ensure_accepts(&token).await?;
 
         // With the original gone, its directory runs under another name and address.
@@ -141,10 +124,7 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
         replace_dir(&data, &copy)?;
         cluster.restart(clone).await?;
         cluster.unseal(clone).await?;
-        cluster
-            .node(clone)?
-            .wait_health("tenure.ready", Health::Serving)
-            .await?;
+        cluster.node(clone)?.wait_health("tenure.ready", Health::Serving).await?;
         cluster.node(clone)?.ensure_accepts(&token).await?;
 
         // Now the first directory is the outdated copy.

@@ -45,12 +45,7 @@ type Link = (usize, usize);
 /// Returns all links to and from a node.
 fn all_links_of(isolated: usize) -> [Link; 4] {
     let [one, other] = other_nodes_of(isolated);
-    [
-        (isolated, one),
-        (one, isolated),
-        (isolated, other),
-        (other, isolated),
-    ]
+    [(isolated, one), (one, isolated), (isolated, other), (other, isolated)]
 }
 
 fn cut(network: &Network, links: &[Link]) -> TestResult {
@@ -85,9 +80,7 @@ fn a_leader_cut_off_serves_nothing() {
             let isolated = cluster.wait_active().await?;
             let gap = isolate_and_verify(&mut cluster, isolated, network, &all_links_of(isolated))
                 .await?;
-            scenario.log(format!(
-                "round {round}: node {isolated} cut off, gap {gap:?}"
-            ));
+            scenario.log(format!("round {round}: node {isolated} cut off, gap {gap:?}"));
         }
         Ok(())
     });
@@ -106,9 +99,7 @@ fn leader_with_a_one_way_partition_serves_nothing() {
                 false => (other, isolated),
             });
             let gap = isolate_and_verify(&mut cluster, isolated, network, &links).await?;
-            scenario.log(format!(
-                "node {isolated} can receive: {can_receive}; gap {gap:?}"
-            ));
+            scenario.log(format!("node {isolated} can receive: {can_receive}; gap {gap:?}"));
         }
         Ok(())
     });
@@ -141,18 +132,12 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
         let mut took = Vec::new();
         while let Some(call) = calls.join_next().await {
             let (renewed, elapsed) = call?;
-            ensure!(
-                renewed.is_err(),
-                "a write was acknowledged without a quorum"
-            );
+            ensure!(renewed.is_err(), "a write was acknowledged without a quorum");
             took.push(elapsed);
         }
         scenario.log(format!("the calls took {took:?}"));
         heal(network, &all_links_of(isolated))?;
-        ensure!(
-            took[1] < LONG_DEADLINE / 2,
-            "a call waited for its deadline: {took:?}"
-        );
+        ensure!(took[1] < LONG_DEADLINE / 2, "a call waited for its deadline: {took:?}");
         Ok(cluster.wait_converged().await?)
     });
 }
@@ -175,39 +160,30 @@ async fn isolate_and_verify(
 
     let started = Instant::now();
     cut(network, links)?;
-    let next = wait_until(
-        "the majority has an active node",
-        WAIT_TIMEOUT,
-        async || {
-            let found = cluster.active_nodes().await;
-            let next = found.into_iter().find(|index| *index != isolated);
-            next.ok_or("none")
-        },
-    )
+    let next = wait_until("the majority has an active node", WAIT_TIMEOUT, async || {
+        let found = cluster.active_nodes().await;
+        let next = found.into_iter().find(|index| *index != isolated);
+        next.ok_or("none")
+    })
     .await?;
     majority.wait_acked(50).await?;
     let gap = majority.longest_gap(started);
     let majority_client = cluster.client_for_nodes(&other_nodes_of(isolated))?;
     majority_client.revoke_token(&revoked).await?;
     check_serves_nothing(&minority, &revoked).await?;
-    cluster
-        .node(isolated)?
-        .wait_health("tenure.active", tenure_client::Health::NotServing)
-        .await?;
+    cluster.node(isolated)?.wait_health("tenure.active", tenure_client::Health::NotServing).await?;
     majority.wait_acked(50).await?;
     heal(network, links)?;
 
     cluster.wait_active().await?;
     // Once the node responds again, it must never serve its stale state.
-    wait_until(
-        "the isolated node serves again",
-        WAIT_TIMEOUT,
-        async || match minority.lookup_token(&revoked).await {
+    wait_until("the isolated node serves again", WAIT_TIMEOUT, async || {
+        match minority.lookup_token(&revoked).await {
             Ok(_) => Ok(Err(failure!("a revoked token was returned"))),
             Err(error) if is_invalid_token(&error) => Ok(Ok(())),
             Err(error) => Err(error.to_string()),
-        },
-    )
+        }
+    })
     .await??;
     cluster.wait_converged().await?;
     for traffic in [majority, everywhere] {
@@ -231,10 +207,7 @@ async fn check_serves_nothing(minority: &Client, revoked: &Secret) -> TestResult
         let (writer, reader, revoked) = (minority.clone(), minority.clone(), revoked.clone());
         calls.spawn(async move {
             let written = writer.create_token(token_request("inside")).await;
-            ensure!(
-                written.is_err(),
-                "a write was acknowledged without a quorum"
-            );
+            ensure!(written.is_err(), "a write was acknowledged without a quorum");
             Ok(())
         });
         calls.spawn(async move {

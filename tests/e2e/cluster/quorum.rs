@@ -39,21 +39,15 @@ fn lost_quorum_is_reported_over_every_protocol() {
             cluster.restart(dead[1]).await?;
             cluster.unseal(dead[1]).await?;
             cluster.wait_converged().await?;
-            scenario.log(format!(
-                "node {survivor} survived and reported the lost quorum"
-            ));
+            scenario.log(format!("node {survivor} survived and reported the lost quorum"));
             if cluster.wait_active().await? != active {
                 let current_active = cluster.wait_active().await?;
-                wait_until(
-                    "the original leader is active again",
-                    WAIT_TIMEOUT,
-                    async || {
-                        let _ = cluster.root_at(current_active)?.step_down().await;
-                        let leads = cluster.wait_active().await? == active;
-                        ensure!(leads, "another node is active");
-                        Ok(())
-                    },
-                )
+                wait_until("the original leader is active again", WAIT_TIMEOUT, async || {
+                    let _ = cluster.root_at(current_active)?.step_down().await;
+                    let leads = cluster.wait_active().await? == active;
+                    ensure!(leads, "another node is active");
+                    Ok(())
+                })
                 .await?;
             }
         }
@@ -64,35 +58,23 @@ fn lost_quorum_is_reported_over_every_protocol() {
 /// Checks that health checks, seal status and the CLI all report whether the node can serve.
 async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: bool) -> TestResult {
     let node = cluster.node(index)?;
-    wait_until(
-        "every protocol reports the state",
-        DETECTION_TIMEOUT,
-        async || {
-            let ready = node.health("tenure.ready").await?;
-            let expected = if serves {
-                Health::Serving
-            } else {
-                Health::NotServing
-            };
-            ensure!(ready == expected, "tenure.ready: {ready:?}");
-            let live = node.health("").await?;
-            ensure!(live == Health::Serving, "process liveness: {live:?}");
-            let mut http = Http::connect(cluster, index, "").await?;
-            let response = http.request("GET", "sys/health?standbyok=true", "").await?;
-            let code = if serves { 200 } else { 503 };
-            let response = response.must_be(code)?;
-            ensure!(
-                has_problem(&response.json(), "no_quorum") != serves,
-                "{}",
-                response.body
-            );
-            let status = node.status().await?;
-            let ha = status.ha.unwrap_or_default();
-            ensure!(ha.no_quorum != serves && !ha.removed, "{ha:?}");
-            ensure!(ha.leader_address.is_empty() != serves, "{ha:?}");
-            Ok(())
-        },
-    )
+    wait_until("every protocol reports the state", DETECTION_TIMEOUT, async || {
+        let ready = node.health("tenure.ready").await?;
+        let expected = if serves { Health::Serving } else { Health::NotServing };
+        ensure!(ready == expected, "tenure.ready: {ready:?}");
+        let live = node.health("").await?;
+        ensure!(live == Health::Serving, "process liveness: {live:?}");
+        let mut http = Http::connect(cluster, index, "").await?;
+        let response = http.request("GET", "sys/health?standbyok=true", "").await?;
+        let code = if serves { 200 } else { 503 };
+        let response = response.must_be(code)?;
+        ensure!(has_problem(&response.json(), "no_quorum") != serves, "{}", response.body);
+        let status = node.status().await?;
+        let ha = status.ha.unwrap_or_default();
+        ensure!(ha.no_quorum != serves && !ha.removed, "{ha:?}");
+        ensure!(ha.leader_address.is_empty() != serves, "{ha:?}");
+        Ok(())
+    })
     .await?;
     let output = root_cli(cluster, index)?.run_ok(&["status"])?;
     ensure!(output.contains("without a quorum") != serves, "{output}");
@@ -124,18 +106,9 @@ async fn check_lists_members(cluster: &ServerCluster, index: usize) -> TestResul
     let servers = response["data"]["config"]["servers"].as_array().cloned();
     let servers = servers.unwrap_or_default();
     ensure!(servers.len() == 3, "{response}");
-    ensure!(
-        servers.iter().all(|one| one["leader"] == false),
-        "{response}"
-    );
-    ensure!(
-        response["warnings"].to_string().contains("no quorum"),
-        "{response}"
-    );
-    http.with_token("hvs.made-up")
-        .request("GET", path, "")
-        .await?
-        .must_be(403)?;
+    ensure!(servers.iter().all(|one| one["leader"] == false), "{response}");
+    ensure!(response["warnings"].to_string().contains("no quorum"), "{response}");
+    http.with_token("hvs.made-up").request("GET", path, "").await?.must_be(403)?;
     let peers = root_cli(cluster, index)?.run_ok(&["operator", "raft", "list-peers"])?;
     for node in &cluster.nodes {
         ensure!(peers.contains(&node.name), "{peers}");
@@ -177,9 +150,7 @@ fn removed_node_reports_its_removal() {
                 }
             }
             check_reports_removal(&cluster, removed).await?;
-            scenario.log(format!(
-                "{name} reports its removal (down at the time: {is_down})"
-            ));
+            scenario.log(format!("{name} reports its removal (down at the time: {is_down})"));
         }
         cluster.wait_writable(WAIT_TIMEOUT).await?;
         Ok(())
@@ -188,23 +159,18 @@ fn removed_node_reports_its_removal() {
 
 async fn check_reports_removal(cluster: &ServerCluster, index: usize) -> TestResult {
     let node = cluster.node(index)?;
-    wait_until(
-        "the node reports its removal",
-        DETECTION_TIMEOUT,
-        async || {
-            let mut http = Http::connect(cluster, index, "").await?;
-            let response = http.request("GET", "sys/health?standbyok=true", "").await?;
-            let response = response.must_be(503)?;
-            let health = response.json();
-            ensure!(
-                health["removed_from_cluster"] == true
-                    && has_problem(&health, "removed_from_cluster"),
-                "{}",
-                response.body
-            );
-            Ok(())
-        },
-    )
+    wait_until("the node reports its removal", DETECTION_TIMEOUT, async || {
+        let mut http = Http::connect(cluster, index, "").await?;
+        let response = http.request("GET", "sys/health?standbyok=true", "").await?;
+        let response = response.must_be(503)?;
+        let health = response.json();
+        ensure!(
+            health["removed_from_cluster"] == true && has_problem(&health, "removed_from_cluster"),
+            "{}",
+            response.body
+        );
+        Ok(())
+    })
     .await?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
     node.wait_health("", Health::Serving).await?;

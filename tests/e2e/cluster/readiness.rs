@@ -70,14 +70,12 @@ async fn rows_read_on_activation(cluster: &mut ServerCluster) -> TestResult<u64>
         _ => cluster.wait_active_except(&[active]).await?,
     };
     let node = cluster.node(next)?;
-    wait_until(
-        "the expired lease is cleaned up",
-        WAIT_TIMEOUT,
-        async || match metric_value(node, LEASES_CLEANED_UP).await? {
+    wait_until("the expired lease is cleaned up", WAIT_TIMEOUT, async || {
+        match metric_value(node, LEASES_CLEANED_UP).await? {
             0 => Err(failure!("not yet")),
             _ => Ok(()),
-        },
-    )
+        }
+    })
     .await?;
     // The metrics update asynchronously.
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -110,9 +108,5 @@ async fn grant_leases(cluster: &ServerCluster) -> TestResult {
 }
 
 fn lease_request(path: &str, ttl: i64) -> GrantLeaseRequest {
-    GrantLeaseRequest {
-        path: path.to_owned(),
-        ttl: seconds(ttl),
-        ..GrantLeaseRequest::default()
-    }
+    GrantLeaseRequest { path: path.to_owned(), ttl: seconds(ttl), ..GrantLeaseRequest::default() }
 }

@@ -53,10 +53,7 @@ fn survivor_recovers_as_the_only_member() {
         }
         cluster.restart(survivor).await?;
         ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "stop it first")?;
-        ensure_fails_with(
-            &recover(&cluster, lost[0], &["-yes"])?,
-            "contains no node data",
-        )?;
+        ensure_fails_with(&recover(&cluster, lost[0], &["-yes"])?, "contains no node data")?;
         cluster.node_mut(survivor)?.kill();
         ensure_fails_with(&recover(&cluster, survivor, &[])?, "Nothing was changed")?;
         let output = recover(&cluster, survivor, &["-yes"])?;
@@ -94,13 +91,8 @@ fn survivor_recovers_as_the_only_member() {
         }
         // Node IDs are never reused, so that old votes cannot count.
         let members = cluster.members().await?.members;
-        let reused = members
-            .iter()
-            .filter(|member| ids.contains(&member.node_id));
-        ensure!(
-            members.len() == 3 && reused.count() == 1,
-            "{ids:?} before, {members:?} now"
-        );
+        let reused = members.iter().filter(|member| ids.contains(&member.node_id));
+        ensure!(members.len() == 3 && reused.count() == 1, "{ids:?} before, {members:?} now");
         Ok(())
     });
 }

@@ -62,9 +62,7 @@ fn revocations_survive_a_restart() {
                 }
                 rounds += 1;
             }
-            scenario.log(format!(
-                "{nodes} nodes: consistent in {rounds} rounds of checks"
-            ));
+            scenario.log(format!("{nodes} nodes: consistent in {rounds} rounds of checks"));
         }
         Ok(())
     });
@@ -77,20 +75,13 @@ async fn revoke_some(cluster: &ServerCluster) -> TestResult<Vec<ExpectedValidity
     let (revoked, _) = create_token(&root, token_request("gone")).await?;
     let (orphaning, _) = create_token(&root, token_request("alone")).await?;
     let (bystander, _) = create_token(&root, token_request("bystander")).await?;
-    let mut tokens = vec![
-        (revoked.clone(), false),
-        (orphaning.clone(), false),
-        (bystander, true),
-    ];
+    let mut tokens = vec![(revoked.clone(), false), (orphaning.clone(), false), (bystander, true)];
     for (parent, valid) in [(&revoked, false), (&orphaning, true)] {
         let parent = cluster.node(0)?.client_with_token(parent);
         let mut descendants = Vec::new();
         for number in 0..100 {
-            descendants.push(
-                create_token(&parent, token_request(&format!("child-{number}")))
-                    .await?
-                    .0,
-            );
+            descendants
+                .push(create_token(&parent, token_request(&format!("child-{number}"))).await?.0);
         }
         let child = cluster.node(0)?.client_with_token(&descendants[0]);
         descendants.push(create_token(&child, token_request("grandchild")).await?.0);
@@ -143,9 +134,7 @@ where
 async fn wait_for_clean_exit(node: &mut ServerNode) -> TestResult {
     let label = format!("{} exits", node.name);
     let exit = wait_until(&label, WAIT_TIMEOUT, async || {
-        node.process()?
-            .exited()
-            .ok_or_else(|| "still running".to_owned())
+        node.process()?.exited().ok_or_else(|| "still running".to_owned())
     })
     .await?;
     ensure!(exit.success(), "exited with {exit}");
@@ -182,26 +171,20 @@ async fn restart_and_unseal(
 ) -> TestResult {
     cluster.restart(0).await?;
     let node = cluster.node(0)?;
-    let status = wait_until(
-        "the node reports being initialized",
-        WAIT_TIMEOUT,
-        async || match node.status().await {
-            Ok(status) if status.initialized => Ok(status),
-            Ok(status) => Err(failure!("{status:?}")),
-            Err(error) => Ok(Err(error.to_string())?),
-        },
-    )
-    .await?;
+    let status =
+        wait_until("the node reports being initialized", WAIT_TIMEOUT, async || {
+            match node.status().await {
+                Ok(status) if status.initialized => Ok(status),
+                Ok(status) => Err(failure!("{status:?}")),
+                Err(error) => Ok(Err(error.to_string())?),
+            }
+        })
+        .await?;
     let split = (status.shares, status.threshold);
     ensure!(status.sealed && split == (shares, threshold), "{status:?}");
     let again = node.client().init(shares, threshold).await;
-    let reason = again
-        .err()
-        .and_then(|error| error.reason().map(str::to_owned));
-    ensure!(
-        reason.as_deref() == Some("ALREADY_INITIALIZED"),
-        "init again: {reason:?}"
-    );
+    let reason = again.err().and_then(|error| error.reason().map(str::to_owned));
+    ensure!(reason.as_deref() == Some("ALREADY_INITIALIZED"), "init again: {reason:?}");
     // Use the last shares, to check that all of them are valid.
     let mut keys = cluster.keys()?.shares.clone();
     keys.reverse();
@@ -228,10 +211,7 @@ fn leadership_transfer_survives_a_failed_target() {
         for round in 0..2 * scale() {
             let gap = transfer_to_paused_target(&mut cluster, round).await;
             let gap = gap.map_err(|reason| format!("paused target, round {round}: {reason}"))?;
-            scenario.log(format!(
-                "paused target, round {round}: gap {} ms",
-                gap.as_millis()
-            ));
+            scenario.log(format!("paused target, round {round}: gap {} ms", gap.as_millis()));
         }
         for round in 0..3 * scale() {
             let (victim, gap) = transfer_to_killed_target(&mut cluster)
@@ -292,16 +272,11 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> TestResult<(u
     let started = Instant::now();
     let step_down = tokio::spawn(async move { step_down.step_down().await });
     let target = wait_until("the leader starts the transfer", WAIT_TIMEOUT, async || {
-        let found = logs
-            .iter()
-            .zip(&log_offsets)
-            .find_map(|(log, log_offsets)| {
-                let new = read_from(log, *log_offsets).ok()?;
-                let line = new
-                    .lines()
-                    .find(|line| line.contains("transferring leadership to="))?;
-                parse_target(line)
-            });
+        let found = logs.iter().zip(&log_offsets).find_map(|(log, log_offsets)| {
+            let new = read_from(log, *log_offsets).ok()?;
+            let line = new.lines().find(|line| line.contains("transferring leadership to="))?;
+            parse_target(line)
+        });
         found.ok_or("the log does not mention a transfer")
     })
     .await?;
@@ -331,10 +306,7 @@ fn read_from(log: &Path, offset: u64) -> std::io::Result<String> {
 
 /// Parses the `to` field of a text or JSON log line.
 fn parse_target(line: &str) -> Option<u64> {
-    let after = ["to=", "\"to\":"]
-        .iter()
-        .find_map(|field| line.split_once(field))?
-        .1;
+    let after = ["to=", "\"to\":"].iter().find_map(|field| line.split_once(field))?.1;
     let digits = after.find(|c: char| !c.is_ascii_digit());
     after[..digits.unwrap_or(after.len())].parse().ok()
 }

@@ -57,15 +57,8 @@ fn restarted_node_is_sent_a_snapshot() {
         traffic.wait_acked(50).await?;
         let ledger = traffic.finish().await?;
         cluster.wait_converged().await?;
-        ensure!(
-            generation(&cluster, lagging)? != old_generation,
-            "no snapshot was installed"
-        );
-        scenario.log(format!(
-            "{} live, {} revoked",
-            ledger.live.len(),
-            ledger.revoked.len()
-        ));
+        ensure!(generation(&cluster, lagging)? != old_generation, "no snapshot was installed");
+        scenario.log(format!("{} live, {} revoked", ledger.live.len(), ledger.revoked.len()));
         ledger.verify(&cluster, &[lagging]).await?;
         family.check_revocations(&cluster, lagging).await
     });
@@ -102,18 +95,14 @@ fn a_running_node_is_sent_a_snapshot() {
         ledger.verify(&cluster, &[lagging]).await?;
         family.check_revocations(&cluster, lagging).await?;
         // The node can also become the leader with the installed state.
-        wait_until(
-            "the formerly lagging node is active",
-            WAIT_TIMEOUT,
-            async || {
-                let active = cluster.wait_active().await?;
-                if active != lagging {
-                    let _ = cluster.root_at(active)?.step_down().await;
-                }
-                ensure!(active == lagging, "node {active} is active");
-                Ok(())
-            },
-        )
+        wait_until("the formerly lagging node is active", WAIT_TIMEOUT, async || {
+            let active = cluster.wait_active().await?;
+            if active != lagging {
+                let _ = cluster.root_at(active)?.step_down().await;
+            }
+            ensure!(active == lagging, "node {active} is active");
+            Ok(())
+        })
         .await?;
         let (late, _) = create_token(&cluster.root_at(lagging)?, token_request("late")).await?;
         for node in &cluster.nodes {
@@ -137,25 +126,17 @@ impl TokenFamily {
         let mut tokens = Vec::new();
         for _ in 0..2 {
             let (parent, _) = create_token(&cluster.client()?, token_request("parent")).await?;
-            let (child, _) = create_token(
-                &cluster.node(0)?.client_with_token(&parent),
-                token_request("child"),
-            )
-            .await?;
+            let (child, _) =
+                create_token(&cluster.node(0)?.client_with_token(&parent), token_request("child"))
+                    .await?;
             for node in &cluster.nodes {
                 node.ensure_accepts(&child).await?;
             }
             tokens.extend([parent, child]);
         }
-        let [parent, child, orphaning_parent, orphan] = tokens
-            .try_into()
-            .map_err(|_| "expected two parents and their children".to_owned())?;
-        Ok(Self {
-            parent,
-            child,
-            orphaning_parent,
-            orphan,
-        })
+        let [parent, child, orphaning_parent, orphan] =
+            tokens.try_into().map_err(|_| "expected two parents and their children".to_owned())?;
+        Ok(Self { parent, child, orphaning_parent, orphan })
     }
 
     async fn revoke(&self, client: &Client) -> TestResult {
@@ -188,17 +169,13 @@ async fn leave_behind(
     family.revoke(&majority).await?;
     let last = majority.cluster_status().await?.committed_index;
     let goal = last + TRAILING_ENTRIES;
-    wait_until(
-        "snapshots cover the missing entries",
-        WAIT_TIMEOUT * 2,
-        async || {
-            for index in other_nodes_of(lagging) {
-                let covered = snapshot_index(&cluster.node(index)?.data);
-                ensure!(covered >= goal, "{covered} of {goal}");
-            }
-            TestResult::Ok(())
-        },
-    )
+    wait_until("snapshots cover the missing entries", WAIT_TIMEOUT * 2, async || {
+        for index in other_nodes_of(lagging) {
+            let covered = snapshot_index(&cluster.node(index)?.data);
+            ensure!(covered >= goal, "{covered} of {goal}");
+        }
+        TestResult::Ok(())
+    })
     .await?;
     // The leader does not purge entries that it is trying to replicate to the lagging node. Change
     // the leader, because a new one does not hold those entries back.
@@ -222,9 +199,7 @@ impl LookupClients {
                 0 => cluster.node(index)?.client_with_token(&family.child),
                 _ => cluster.root_at(index)?,
             };
-            let client = client
-                .with_deadline(WAIT_TIMEOUT)
-                .with_retry_window(Duration::ZERO);
+            let client = client.with_deadline(WAIT_TIMEOUT).with_retry_window(Duration::ZERO);
             let (child, stop) = (family.child.clone(), Arc::clone(&stop));
             tasks.push(tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {

@@ -48,11 +48,7 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
                 loop {
                     let message = watch.next().await?;
                     ensure!(message.tokens.is_empty(), "{:?}", message.tokens);
-                    if message
-                        .events
-                        .iter()
-                        .any(|event| event.subject.as_ref() == Some(&lease))
-                    {
+                    if message.events.iter().any(|event| event.subject.as_ref() == Some(&lease)) {
                         break;
                     }
                 }

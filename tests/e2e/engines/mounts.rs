@@ -9,11 +9,8 @@ use crate::{
 };
 
 async fn mount(client: &Client, path: &str, kind: &str) -> TestResult {
-    let request = MountRequest {
-        path: path.to_owned(),
-        r#type: kind.to_owned(),
-        ..MountRequest::default()
-    };
+    let request =
+        MountRequest { path: path.to_owned(), r#type: kind.to_owned(), ..MountRequest::default() };
     client.mount(request).await?;
     Ok(())
 }
@@ -63,10 +60,7 @@ fn secrets_through_every_node() {
             ensure_reason(write(&next, &versioned, body).await, "CAS_MISMATCH")?;
             for index in 0..3 {
                 let node = cluster.root_at(index)?;
-                ensure!(
-                    read(&node, &path).await? == data,
-                    "the secret read back differs"
-                );
+                ensure!(read(&node, &path).await? == data, "the secret read back differs");
                 let actual = read(&node, &versioned).await?;
                 ensure!(actual.contains(r#""data":{"k":"v"}"#), "{actual}");
                 let listed = node.list(&kv1_mount, 0, "").await?;
@@ -110,10 +104,7 @@ fn cubbyhole_is_private_and_deleted_with_its_token() {
                 ensure_reason(client.read("cubbyhole/a", b"").await, "SECRET_NOT_FOUND")?;
             }
             let unprivileged = cluster.node(index)?.client_with_token(&other);
-            ensure_reason(
-                unprivileged.read("secret/a", b"").await,
-                "PERMISSION_DENIED",
-            )?;
+            ensure_reason(unprivileged.read("secret/a", b"").await, "PERMISSION_DENIED")?;
             ensure_reason(unprivileged.list_mounts().await, "PERMISSION_DENIED")?;
         }
         ensure_reason(root.unmount("cubbyhole").await, "BUILT_IN_MOUNT")?;
@@ -142,16 +133,10 @@ fn a_change_of_leader_keeps_mounts_and_secrets() {
             ensure!(data.contains(&format!(r#"{{"n":{index}}}"#)), "{data}");
         }
         let listed = root.list("kv/metadata/", 2, "").await?;
-        ensure!(
-            !listed.next_page_token.is_empty(),
-            "the list has only one page"
-        );
+        ensure!(!listed.next_page_token.is_empty(), "the list has only one page");
         let second_page = root.list("kv/metadata/", 2, &listed.next_page_token).await;
         let second_page = second_page?.keys.len();
-        ensure!(
-            second_page + listed.keys.len() == 3,
-            "{second_page} on page 2"
-        );
+        ensure!(second_page + listed.keys.len() == 3, "{second_page} on page 2");
         Ok(())
     });
 }
@@ -202,10 +187,7 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
             };
             let (token, _) = create_token(&root, request).await?;
             let listed = pages(&node.client_with_token(&token), "sys/policies/acl", 0).await?;
-            ensure!(
-                listed == [vec!["p0", "p1"], vec!["p2", "p3"], vec!["p4"]],
-                "{listed:?}"
-            );
+            ensure!(listed == [vec!["p0", "p1"], vec!["p2", "p3"], vec!["p4"]], "{listed:?}");
         }
         for role in ["auth/token/roles/a", "auth/token/roles/b"] {
             write(&root, role, "{}").await?;
@@ -216,14 +198,8 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
         root.delete("auth/token/roles/b").await?;
         let last = root.list("auth/token/roles", 1, &first.next_page_token);
         let last = last.await?;
-        ensure!(
-            last.keys.is_empty() && last.next_page_token.is_empty(),
-            "{last:?}"
-        );
-        ensure_reason(
-            root.list("sys/policies/acl", 1, "x").await,
-            "INVALID_ARGUMENT",
-        )
+        ensure!(last.keys.is_empty() && last.next_page_token.is_empty(), "{last:?}");
+        ensure_reason(root.list("sys/policies/acl", 1, "x").await, "INVALID_ARGUMENT")
     });
 }
 
@@ -247,10 +223,7 @@ fn invalid_input_is_rejected() {
         ensure_reason(write(&root, "kv/a", &huge).await, "TOO_LARGE")?;
         let large = format!(r#"{{"k":"{}"}}"#, "x".repeat(1_000_000));
         write(&root, "kv/large", &large).await?;
-        ensure!(
-            read(&root, "kv/large").await? == large,
-            "the secret was truncated"
-        );
+        ensure!(read(&root, "kv/large").await? == large, "the secret was truncated");
         ensure_reason(root.read("kv/a", b"").await, "SECRET_NOT_FOUND")?;
         for (path, kind, reason) in [
             ("kv", "kv", "MOUNT_PATH_IN_USE"),

@@ -21,55 +21,32 @@ fn standby_issues_unstored_certificates_itself() {
             ("pki/roles/stored", role(false), 200),
             ("pki/roles/unstored", role(true), 200),
         ] {
-            http.request("POST", path, &body.to_string())
-                .await?
-                .must_be(status)?;
+            http.request("POST", path, &body.to_string()).await?.must_be(status)?;
         }
 
         // A standby decides from its local state whether to forward. A read makes it catch up.
-        http.request("GET", "pki/roles/unstored", "")
-            .await?
-            .must_be(200)?;
+        http.request("GET", "pki/roles/unstored", "").await?.must_be(200)?;
 
         // With this header, a standby redirects what it cannot serve itself.
-        let headers = format!(
-            "x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n",
-            root.expose()
-        );
+        let headers =
+            format!("x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n", root.expose());
         let body = r#"{"common_name":"localhost"}"#;
         for issuer in ["fast", "slow"] {
             for (role, status) in [("unstored", 200), ("stored", 307)] {
                 let path = format!("/v1/pki/issuer/{issuer}/issue/{role}");
-                http.send("POST", &path, &headers, body)
-                    .await?
-                    .must_be(status)?;
+                http.send("POST", &path, &headers, body).await?.must_be(status)?;
             }
         }
-        let stored = http
-            .request("POST", "pki/issuer/slow/issue/stored", body)
-            .await?;
+        let stored = http.request("POST", "pki/issuer/slow/issue/stored", body).await?;
         let serial = stored.must_be(200)?.text("/data/serial_number")?;
-        let listed = http
-            .request("LIST", "pki/certs/detailed", "")
-            .await?
-            .must_be(200)?;
+        let listed = http.request("LIST", "pki/certs/detailed", "").await?.must_be(200)?;
         let details = listed.json()["data"]["key_info"].take();
         let is_complete = details.as_object().is_some_and(|all| all.len() == 3);
-        ensure!(
-            is_complete && details[&serial]["issuer"] == "CN=slow",
-            "{}",
-            listed.body
-        );
+        ensure!(is_complete && details[&serial]["issuer"] == "CN=slow", "{}", listed.body);
 
         // Anyone may list the issuers, and a page has details only for its own keys.
-        let page = http
-            .send("LIST", "/v1/pki/issuers?limit=1", "", "")
-            .await?
-            .must_be(200)?;
-        let (id, details) = (
-            page.text("/data/keys/0")?,
-            page.json()["data"]["key_info"].take(),
-        );
+        let page = http.send("LIST", "/v1/pki/issuers?limit=1", "", "").await?.must_be(200)?;
+        let (id, details) = (page.text("/data/keys/0")?, page.json()["data"]["key_info"].take());
         let is_only = details.as_object().is_some_and(|all| all.keys().eq([&id]));
         ensure!(is_only, "{}", page.body);
         Ok(())

@@ -37,11 +37,7 @@ impl Tools {
 
     /// Returns whether the CRL at `pki` is valid and lists the certificate.
     fn is_on_crl(&self, pki: &str, certificate: &str) -> TestResult<bool> {
-        self.download(
-            &format!("{pki}/crl/pem"),
-            "crl.pem",
-            "application/x-pem-file",
-        )?;
+        self.download(&format!("{pki}/crl/pem"), "crl.pem", "application/x-pem-file")?;
         let verify = "openssl verify -crl_check -CAfile ca.pem -CRLfile crl.pem";
         match self.run(&format!("{verify} {certificate}"))? {
             output if output.contains("certificate revoked") => Ok(true),
@@ -84,10 +80,7 @@ fn check_ocsp(tools: &Tools, pki: &str) -> TestResult {
         let plain = STANDARD.encode(fs::read(tools.0.join("request.der"))?);
         let is_awkward = plain.contains("//") && plain.contains("++");
         ensure!(more.is_empty() || is_awkward, "{plain}");
-        let escaped = plain
-            .replace('/', "%2F")
-            .replace('+', "%2B")
-            .replace('=', "%3D");
+        let escaped = plain.replace('/', "%2F").replace('+', "%2B").replace('=', "%3D");
         for request in [plain, escaped] {
             let url = format!("{pki}/ocsp/{request}");
             tools.download(&url, "response.der", "application/ocsp-response")?;
@@ -120,10 +113,7 @@ fn every_node_reports_a_revocation_without_a_token() {
 
         tools.issue(http, "good.pem").await?;
         let issued = tools.issue(http, "revoked.pem").await?;
-        ensure!(
-            !tools.is_on_crl(&second_url, "revoked.pem")?,
-            "listed too early"
-        );
+        ensure!(!tools.is_on_crl(&second_url, "revoked.pem")?, "listed too early");
         let serial = json!({ "serial_number": issued["data"]["serial_number"] });
         post(http, "pki/revoke", serial).await?;
         for pki in [&second_url, &first_url] {
@@ -132,11 +122,7 @@ fn every_node_reports_a_revocation_without_a_token() {
         check_ocsp(&tools, &second_url)?;
 
         // A standby serves the same bytes over gRPC, and audits the requests that it served.
-        tools.download(
-            &format!("{first_url}/crl"),
-            "crl.der",
-            "application/pkix-crl",
-        )?;
+        tools.download(&format!("{first_url}/crl"), "crl.der", "application/pkix-crl")?;
         let read = cluster.node(second)?.client().read("pki/crl", b"").await;
         let raw = read?.raw.ok_or("the response has no raw body")?;
         let downloaded = fs::read(tools.0.join("crl.der"))?;
@@ -153,39 +139,22 @@ fn every_node_reports_a_revocation_without_a_token() {
         }
 
         let leased = tools.issue(http, "leased.pem").await?;
-        post(
-            http,
-            "sys/leases/revoke",
-            json!({ "lease_id": leased["lease_id"] }),
-        )
-        .await?;
-        ensure!(
-            tools.is_on_crl(&second_url, "leased.pem")?,
-            "the lease left it valid"
-        );
+        post(http, "sys/leases/revoke", json!({ "lease_id": leased["lease_id"] })).await?;
+        ensure!(tools.is_on_crl(&second_url, "leased.pem")?, "the lease left it valid");
 
         let token = post(http, "auth/token/create", json!({ "ttl": "1h" })).await?;
         http.with_token(token["auth"]["client_token"].as_str().unwrap_or_default());
         tools.issue(http, "owned.pem").await?;
         post(http, "auth/token/revoke-self", json!({})).await?;
-        wait_until(
-            "the token's certificate is revoked",
-            WAIT_TIMEOUT,
-            async || {
-                ensure!(tools.is_on_crl(&second_url, "owned.pem")?, "not listed");
-                Ok(())
-            },
-        )
+        wait_until("the token's certificate is revoked", WAIT_TIMEOUT, async || {
+            ensure!(tools.is_on_crl(&second_url, "owned.pem")?, "not listed");
+            Ok(())
+        })
         .await?;
-        ensure!(
-            !tools.is_on_crl(&second_url, "good.pem")?,
-            "listed by mistake"
-        );
+        ensure!(!tools.is_on_crl(&second_url, "good.pem")?, "listed by mistake");
 
         // Unmounting waits for the remaining leases.
-        let unmounted = http
-            .with_token(root.expose())
-            .request("DELETE", "sys/mounts/pki", "");
+        let unmounted = http.with_token(root.expose()).request("DELETE", "sys/mounts/pki", "");
         unmounted.await?.must_be(204).map(drop)
     });
 }

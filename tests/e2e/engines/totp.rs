@@ -35,10 +35,7 @@ fn code_is_single_use_across_nodes_and_failover() {
         let key = json!({ "key": "GEZDGNBVGY3TQOJQ", "period": "24h" }).to_string();
         let written = admin.request("POST", "totp/keys/k", &key).await?;
         written.must_be(204)?;
-        let code = admin
-            .request("GET", "totp/code/k", "")
-            .await?
-            .must_be(200)?;
+        let code = admin.request("GET", "totp/code/k", "").await?.must_be(200)?;
         let body = json!({ "code": code.text("/data/code")? }).to_string();
         let mut checks = JoinSet::new();
         for index in 0..12 {
@@ -51,10 +48,7 @@ fn code_is_single_use_across_nodes_and_failover() {
             statuses.push(response??.status);
         }
         statuses.sort_unstable();
-        ensure!(
-            statuses[0] == 200 && statuses[1..] == [400; 11],
-            "{statuses:?}"
-        );
+        ensure!(statuses[0] == 200 && statuses[1..] == [400; 11], "{statuses:?}");
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
         let mut admin = Http::connect(&cluster, next, root.expose()).await?;

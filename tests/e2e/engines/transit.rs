@@ -61,18 +61,9 @@ impl LocalClient {
             let body = json!({ "input": HELLO, "signature": signature });
             let verified = self.write(&format!("verify/{key}"), &body).await?;
             let verified = verified.must_be(200)?;
-            ensure!(
-                verified.json()["data"]["valid"] == true,
-                "{}",
-                verified.body
-            );
+            ensure!(verified.json()["data"]["valid"] == true, "{}", verified.body);
         }
-        for path in [
-            "hmac/aes",
-            "hash/sha2-512",
-            "random/64",
-            "datakey/wrapped/aes",
-        ] {
+        for path in ["hmac/aes", "hash/sha2-512", "random/64", "datakey/wrapped/aes"] {
             let input = json!({ "input": HELLO });
             self.write(path, &input).await?.must_be(200)?;
         }
@@ -92,10 +83,8 @@ impl LocalClient {
 async fn forwarded_count(cluster: &ServerCluster, index: usize) -> TestResult<f64> {
     let mut http = Http::plain(cluster.node(index)?.metrics, "").await?;
     let response = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
-    let counted = response
-        .body
-        .lines()
-        .filter(|line| line.starts_with("tenure_requests_forwarded_total{"));
+    let counted =
+        response.body.lines().filter(|line| line.starts_with("tenure_requests_forwarded_total{"));
     let counts = counted.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<f64>());
     Ok(counts.sum::<Result<_, _>>()?)
 }
@@ -111,25 +100,18 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
         let mut admin = Http::connect(&cluster, paused, root.expose()).await?;
         let mount = admin.request("POST", "sys/mounts/transit", r#"{"type":"transit"}"#);
         mount.await?.must_be(204)?;
-        for (name, key_type) in [
-            ("aes", "aes256-gcm96"),
-            ("ed25519", "ed25519"),
-            ("rsa", "rsa-2048"),
-        ] {
+        for (name, key_type) in
+            [("aes", "aes256-gcm96"), ("ed25519", "ed25519"), ("rsa", "rsa-2048")]
+        {
             let (path, body) = (format!("transit/keys/{name}"), json!({ "type": key_type }));
             let created = admin.request("POST", &path, &body.to_string()).await?;
             created.must_be(200)?;
         }
-        let earlier_ciphertext = LocalClient::connect(&cluster, paused)
-            .await?
-            .use_keys()
-            .await?;
+        let earlier_ciphertext = LocalClient::connect(&cluster, paused).await?.use_keys().await?;
 
         cluster.node_mut(paused)?.process()?.pause();
         let active = cluster.wait_active_except(&[paused]).await?;
-        let standby = other_nodes_of(paused)
-            .into_iter()
-            .find(|index| *index != active);
+        let standby = other_nodes_of(paused).into_iter().find(|index| *index != active);
         let standby = standby.ok_or("no standby is left")?;
         let forwarded_before = forwarded_count(&cluster, standby).await?;
         let mut local = LocalClient::connect(&cluster, standby).await?;
@@ -139,29 +121,17 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
         let rotate = "keys/aes/rotate";
         local.write(rotate, &json!({})).await?.must_be(307)?;
         let counted = forwarded_count(&cluster, standby).await?;
-        ensure!(
-            counted == forwarded_before,
-            "{} calls were forwarded",
-            counted - forwarded_before
-        );
+        ensure!(counted == forwarded_before, "{} calls were forwarded", counted - forwarded_before);
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
-        let rotated = admin
-            .request("POST", &format!("transit/{rotate}"), "{}")
-            .await?;
+        let rotated = admin.request("POST", &format!("transit/{rotate}"), "{}").await?;
         rotated.must_be(200)?;
         let counted = forwarded_count(&cluster, standby).await?;
-        ensure!(
-            counted == forwarded_before + 1.0,
-            "{counted} after {forwarded_before}"
-        );
+        ensure!(counted == forwarded_before + 1.0, "{counted} after {forwarded_before}");
 
         // All nodes have the same keys, including the resumed one.
         cluster.node_mut(paused)?.process()?.resume();
         for index in [active, paused] {
-            LocalClient::connect(&cluster, index)
-                .await?
-                .decrypt(&ciphertext)
-                .await?;
+            LocalClient::connect(&cluster, index).await?.decrypt(&ciphertext).await?;
         }
         Ok(())
     });
@@ -172,20 +142,14 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
 #[test]
 fn a_key_that_is_due_is_rotated_by_the_active_node() {
     run(async |scenario| {
-        let options = ServerOptions {
-            adjustable_clocks: true,
-            ..ServerOptions::new(3)?.with_elections()
-        };
+        let options =
+            ServerOptions { adjustable_clocks: true, ..ServerOptions::new(3)?.with_elections() };
         let mut cluster = start(scenario, options).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         for (path, body, status) in [
             ("sys/mounts/transit", r#"{"type":"transit"}"#, 204),
-            (
-                "transit/keys/k",
-                r#"{"type":"rsa-2048","auto_rotate_period":"1h"}"#,
-                200,
-            ),
+            ("transit/keys/k", r#"{"type":"rsa-2048","auto_rotate_period":"1h"}"#, 200),
         ] {
             let response = admin.request("POST", path, body).await?;
             response.must_be(status)?;
@@ -193,10 +157,7 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
         cluster.simulate_outage(2 * 3_600_000).await?;
         wait_until("the key is rotated", ROTATION_TIMEOUT, async || {
             let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
-            let key = admin
-                .request("GET", "transit/keys/k", "")
-                .await?
-                .must_be(200)?;
+            let key = admin.request("GET", "transit/keys/k", "").await?.must_be(200)?;
             ensure!(key.json()["data"]["latest_version"] == 2, "{}", key.body);
             Ok(())
         })
@@ -247,10 +208,7 @@ fn transit_guide_works() {
         let cluster = crate::single_node(scenario).await?;
         let variables = guides::send_requests(&cluster, GUIDE).await?;
         let plaintext = variables.get("plaintext").map(String::as_str);
-        ensure!(
-            plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="),
-            "{plaintext:?}"
-        );
+        ensure!(plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="), "{plaintext:?}");
         Ok(())
     });
 }

@@ -22,19 +22,10 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
             // Use one keep-alive connection for all requests.
             let mut http = Http::connect(&cluster, index, root).await?;
             let body = r#"{"policies":["default"],"ttl":"1h","meta":{"n":1},"colour":"red"}"#;
-            let created = http
-                .request("POST", "auth/token/create", body)
-                .await?
-                .must_be(200)?;
-            let (token, accessor) = (
-                created.text("/auth/client_token")?,
-                created.text("/auth/accessor")?,
-            );
-            ensure!(
-                created.json()["auth"]["lease_duration"] == 3600,
-                "{}",
-                created.body
-            );
+            let created = http.request("POST", "auth/token/create", body).await?.must_be(200)?;
+            let (token, accessor) =
+                (created.text("/auth/client_token")?, created.text("/auth/accessor")?);
+            ensure!(created.json()["auth"]["lease_duration"] == 3600, "{}", created.body);
             ensure!(
                 created.json()["warnings"][0].to_string().contains("colour"),
                 "{}",
@@ -44,10 +35,7 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
             // Look it up over gRPC on another node.
             let other = cluster.root_at((index + 1) % 3)?;
             let seen = other.lookup_accessor(&accessor).await?;
-            ensure!(
-                seen.meta.get("n").map(String::as_str) == Some("1"),
-                "{seen:?}"
-            );
+            ensure!(seen.meta.get("n").map(String::as_str) == Some("1"), "{seen:?}");
             other.revoke_token(&Secret::new(token.clone())).await?;
             check_status_on_all_nodes(&cluster, &token, 403).await?;
             // Create over gRPC, and use over HTTP.
@@ -55,39 +43,23 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
             check_status_on_all_nodes(&cluster, token.expose(), 200).await?;
             let body = json!({ "token": token.expose() }).to_string();
             let lookup = http.request("PUT", "auth/token/lookup", &body).await?;
-            ensure!(
-                lookup.must_be(200)?.json()["data"]["ttl"].is_u64(),
-                "no ttl"
-            );
-            http.request("POST", "auth/token/revoke", &body)
-                .await?
-                .must_be(204)?;
+            ensure!(lookup.must_be(200)?.json()["data"]["ttl"].is_u64(), "no ttl");
+            http.request("POST", "auth/token/revoke", &body).await?.must_be(204)?;
             check_status_on_all_nodes(&cluster, token.expose(), 403).await?;
-            let self_lookup = http
-                .request("POST", "auth/token/lookup", "")
-                .await?
-                .must_be(200)?;
+            let self_lookup = http.request("POST", "auth/token/lookup", "").await?.must_be(200)?;
             ensure!(
                 self_lookup.json()["data"]["policies"] == json!(["root"]),
                 "{}",
                 self_lookup.body
             );
-            let listed = http
-                .request("GET", "auth/token/accessors?list=true", "")
-                .await?;
+            let listed = http.request("GET", "auth/token/accessors?list=true", "").await?;
             listed.must_be(200)?;
             let health = http.request("GET", "sys/health", "").await?;
             health.must_be(if index == active { 200 } else { 429 })?;
             let leader = http.request("GET", "sys/leader", "").await?.must_be(200)?;
             let address = cluster.node(active)?.url();
-            ensure!(
-                leader.text("/leader_address")? == address,
-                "{}",
-                leader.body
-            );
-            let peers = http
-                .request("GET", "sys/storage/raft/configuration", "")
-                .await?;
+            ensure!(leader.text("/leader_address")? == address, "{}", leader.body);
+            let peers = http.request("GET", "sys/storage/raft/configuration", "").await?;
             let peers = peers.must_be(200)?.json();
             ensure!(
                 peers["data"]["config"]["servers"].as_array().map(Vec::len) == Some(3),
@@ -165,15 +137,8 @@ fn lease_lifecycle_over_http() {
             ids.push(granted.text("/lease_id")?);
         }
         let body = json!({ "lease_id": ids[0] }).to_string();
-        let lookup = http
-            .request("PUT", "sys/leases/lookup", &body)
-            .await?
-            .must_be(200)?;
-        ensure!(
-            lookup.text("/data/payload")? == "c2VjcmV0",
-            "{}",
-            lookup.body
-        );
+        let lookup = http.request("PUT", "sys/leases/lookup", &body).await?.must_be(200)?;
+        ensure!(lookup.text("/data/payload")? == "c2VjcmV0", "{}", lookup.body);
         for (path, keys) in [
             ("sys/leases/lookup/", json!(["app/"])),
             ("sys/leases/lookup/app", json!(["db/", "mq/"])),
@@ -185,34 +150,21 @@ fn lease_lifecycle_over_http() {
             let listed = http.request("LIST", path, "").await?.must_be(200)?.json();
             ensure!(listed["data"]["keys"] == keys, "{path}: {listed}");
         }
-        let count = http
-            .request("GET", "sys/leases/count", "")
-            .await?
-            .must_be(200)?;
+        let count = http.request("GET", "sys/leases/count", "").await?.must_be(200)?;
         ensure!(count.json()["data"]["lease_count"] == 3, "{}", count.body);
         let renew = format!("sys/leases/renew/{}", ids[0]);
-        let renewed = http
-            .request("PUT", &renew, r#"{"increment":"2h"}"#)
-            .await?
-            .must_be(200)?;
+        let renewed = http.request("PUT", &renew, r#"{"increment":"2h"}"#).await?.must_be(200)?;
         ensure!(renewed.json()["lease_duration"] == 7200, "{}", renewed.body);
         ensure!(renewed.json()["data"] == Value::Null, "{}", renewed.body);
         let body = json!({ "lease_id": ids[0], "sync": true }).to_string();
         for _ in 0..2 {
-            http.request("PUT", "sys/leases/revoke", &body)
-                .await?
-                .must_be(204)?;
+            http.request("PUT", "sys/leases/revoke", &body).await?.must_be(204)?;
         }
-        http.request("PUT", "sys/leases/lookup", &body)
-            .await?
-            .must_be(400)?;
+        http.request("PUT", "sys/leases/lookup", &body).await?.must_be(400)?;
         http.request("PUT", &renew, "").await?.must_be(400)?;
         let path = "sys/leases/revoke-prefix/app";
         http.request("PUT", path, "").await?.must_be(204)?;
-        let empty = http
-            .request("LIST", "sys/leases/lookup/app", "")
-            .await?
-            .must_be(404)?;
+        let empty = http.request("LIST", "sys/leases/lookup/app", "").await?.must_be(404)?;
         ensure!(empty.json() == json!({ "errors": [] }), "{}", empty.body);
         Ok(())
     });
@@ -228,16 +180,10 @@ fn node_reports_its_seal_state_over_http() {
         let cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         let mut http = Http::connect(&cluster, 0, "x").await?;
         check_status(&mut http, 501, (0, 0)).await?;
-        http.request("GET", "sys/health?uninitcode=299", "")
-            .await?
-            .must_be(299)?;
-        http.request("GET", "auth/token/lookup-self", "")
-            .await?
-            .must_be(503)?;
+        http.request("GET", "sys/health?uninitcode=299", "").await?.must_be(299)?;
+        http.request("GET", "auth/token/lookup-self", "").await?.must_be(503)?;
         http.request("GET", "secret/a", "").await?.must_be(503)?;
-        http.request("POST", "auth/token/create", r#"{"ttl":"bogus"}"#)
-            .await?
-            .must_be(503)?;
+        http.request("POST", "auth/token/create", r#"{"ttl":"bogus"}"#).await?.must_be(503)?;
         for bad in [
             r#"{"secret_shares":2,"secret_threshold":3}"#,
             r#"{"secret_shares":-1,"secret_threshold":-1}"#,
@@ -251,45 +197,25 @@ fn node_reports_its_seal_state_over_http() {
         let initialized = http.request("PUT", "sys/init", init).await?.must_be(200)?;
         http.request("PUT", "sys/init", init).await?.must_be(400)?;
         let root = initialized.text("/root_token")?;
-        ensure!(
-            initialized.text("/keys/0")?.len() == 66,
-            "{}",
-            initialized.body
-        );
+        ensure!(initialized.text("/keys/0")?.len() == 66, "{}", initialized.body);
         http.with_token(&root);
         check_status(&mut http, 503, (2, 3)).await?;
         http.request("HEAD", "sys/health", "").await?.must_be(503)?;
-        http.request("GET", "auth/token/lookup-self", "")
-            .await?
-            .must_be(503)?;
+        http.request("GET", "auth/token/lookup-self", "").await?.must_be(503)?;
         let leader = http.request("GET", "sys/leader", "").await?.must_be(503)?;
-        ensure!(
-            leader.text("/errors/0")? == "Vault is sealed",
-            "{}",
-            leader.body
-        );
-        http.request("POST", "sys/unseal", r#"{"key":"no share"}"#)
-            .await?
-            .must_be(400)?;
-        http.request("POST", "sys/unseal", "{}")
-            .await?
-            .must_be(400)?;
+        ensure!(leader.text("/errors/0")? == "Vault is sealed", "{}", leader.body);
+        http.request("POST", "sys/unseal", r#"{"key":"no share"}"#).await?.must_be(400)?;
+        http.request("POST", "sys/unseal", "{}").await?.must_be(400)?;
         // Shares are accepted in both hex and base64.
         let first = json!({ "key": initialized.text("/keys/0")? }).to_string();
-        let status = http
-            .request("POST", "sys/unseal", &first)
-            .await?
-            .must_be(200)?;
+        let status = http.request("POST", "sys/unseal", &first).await?.must_be(200)?;
         ensure!(
             status.json()["progress"] == 1 && !status.text("/nonce")?.is_empty(),
             "{}",
             status.body
         );
         let second = json!({ "key": initialized.text("/keys_base64/1")? }).to_string();
-        let status = http
-            .request("POST", "sys/unseal", &second)
-            .await?
-            .must_be(200)?;
+        let status = http.request("POST", "sys/unseal", &second).await?.must_be(200)?;
         ensure!(status.json()["sealed"] == false, "{}", status.body);
         let timeout = std::time::Duration::from_secs(20);
         wait_until("the node is active", timeout, async || {
@@ -298,14 +224,8 @@ fn node_reports_its_seal_state_over_http() {
         })
         .await?;
         check_status(&mut http, 200, (2, 3)).await?;
-        http.with_token("")
-            .request("PUT", "sys/seal", "")
-            .await?
-            .must_be(403)?;
-        http.with_token(&root)
-            .request("PUT", "sys/seal", "")
-            .await?
-            .must_be(204)?;
+        http.with_token("").request("PUT", "sys/seal", "").await?.must_be(403)?;
+        http.with_token(&root).request("PUT", "sys/seal", "").await?.must_be(204)?;
         http.request("GET", "sys/health", "").await?.must_be(503)?;
         Ok(())
     });
@@ -315,10 +235,7 @@ fn node_reports_its_seal_state_over_http() {
 /// count. The cluster name appears only once the node is unsealed.
 async fn check_status(http: &mut Http, code: u16, shares: (u64, u64)) -> TestResult {
     let health = http.request("GET", "sys/health", "").await?.must_be(code)?;
-    let status = http
-        .request("GET", "sys/seal-status", "")
-        .await?
-        .must_be(200)?;
+    let status = http.request("GET", "sys/seal-status", "").await?.must_be(200)?;
     let (unsealed, initialized) = (code == 200, shares.0 > 0);
     for response in [&health, &status] {
         let json = response.json();
@@ -376,27 +293,9 @@ fn invalid_requests_get_the_right_status() {
             ("POST", create, &token_header, &big, 413),
             ("POST", create, &token_header, "null", 200),
             ("POST", create, &token_header, "", 200),
-            (
-                "POST",
-                create,
-                &token_header,
-                r#"{"ttl":"1h","ttl":"2h"}"#,
-                200,
-            ),
-            (
-                "POST",
-                create,
-                &token_header,
-                r#"{"type":"batch","ttl":"1h"}"#,
-                400,
-            ),
-            (
-                "POST",
-                "/v1/auth/token/create/role",
-                &token_header,
-                "{}",
-                400,
-            ),
+            ("POST", create, &token_header, r#"{"ttl":"1h","ttl":"2h"}"#, 200),
+            ("POST", create, &token_header, r#"{"type":"batch","ttl":"1h"}"#, 400),
+            ("POST", "/v1/auth/token/create/role", &token_header, "{}", 400),
             ("DELETE", create, &token_header, "", 405),
             ("DELETE", create, "", "", 403),
             ("FROB", create, &token_header, "", 405),
@@ -405,36 +304,12 @@ fn invalid_requests_get_the_right_status() {
             ("POST", "/v1/auth/token/create/", &token_header, "{}", 400),
             ("GET", "/v1/secret/a", &token_header, "", 404),
             ("GET", "/v1/secret/a", "", "", 403),
-            (
-                "GET",
-                "/v1/auth/token/../token/lookup-self",
-                &token_header,
-                "",
-                400,
-            ),
+            ("GET", "/v1/auth/token/../token/lookup-self", &token_header, "", 400),
             ("GET", "/v1/auth/token//lookup-self", &token_header, "", 307),
-            (
-                "GET",
-                "/v1/auth/token/%2e%2e/token/lookup-self",
-                &token_header,
-                "",
-                400,
-            ),
+            ("GET", "/v1/auth/token/%2e%2e/token/lookup-self", &token_header, "", 400),
             ("GET", "/v1/auth/token/%252e%252e/x", &token_header, "", 404),
-            (
-                "GET",
-                "/v1/auth/token/lookup%2dself",
-                &token_header,
-                "",
-                200,
-            ),
-            (
-                "GET",
-                "/v1/auth/token/lookup%252dself",
-                &token_header,
-                "",
-                404,
-            ),
+            ("GET", "/v1/auth/token/lookup%2dself", &token_header, "", 200),
+            ("GET", "/v1/auth/token/lookup%252dself", &token_header, "", 404),
             ("GET", "/v1/AUTH/token/lookup-self", &token_header, "", 404),
             ("GET", "/nope", &token_header, "", 404),
             ("GET", "/v2/sys/health", "", "", 404),
@@ -443,33 +318,15 @@ fn invalid_requests_get_the_right_status() {
             ("GET", "/v1/sys/health?activecode=abc", "", "", 400),
             ("GET", "/v1/sys/health", "x-vault-namespace: a\r\n", "", 404),
             ("GET", "/v1/sys/health", "x-vault-namespace: \r\n", "", 200),
-            (
-                "GET",
-                "/v1/sys/health",
-                "x-vault-namespace: root\r\n",
-                "",
-                200,
-            ),
-            (
-                "GET",
-                "/v1/sys/health",
-                "x-vault-request: true\r\n",
-                "",
-                200,
-            ),
+            ("GET", "/v1/sys/health", "x-vault-namespace: root\r\n", "", 200),
+            ("GET", "/v1/sys/health", "x-vault-request: true\r\n", "", 200),
         ] {
             let mut http = Http::connect(&cluster, 0, "").await?;
             let result = http.send(method, target, headers, body).await;
             let label = format!("{method} {target:.80} {headers:.30} {body:.40}");
             let result = result.map_err(|error| format!("{label}: {error}"))?;
-            ensure!(
-                result.status == expected,
-                "{label}: {result:?}, not {expected}"
-            );
-            ensure!(
-                result.head.contains("cache-control: no-store"),
-                "{label}: {result:?}"
-            );
+            ensure!(result.status == expected, "{label}: {result:?}, not {expected}");
+            ensure!(result.head.contains("cache-control: no-store"), "{label}: {result:?}");
             if expected == 403 {
                 let uniform = json!({ "errors": ["permission denied"] });
                 ensure!(result.json() == uniform, "{label}: {result:?}");
@@ -493,11 +350,7 @@ async fn check_wrap_ttl_and_form_bodies(cluster: &ServerCluster, token_header: &
     for body in ["ttl=90s&renewable=false", r#"{"ttl":90,"renewable":false}"#] {
         let created = http.send("POST", create, &form, body).await?.must_be(200)?;
         let auth = &created.json()["auth"];
-        ensure!(
-            auth["lease_duration"] == 90 && auth["renewable"] == false,
-            "{}",
-            created.body
-        );
+        ensure!(auth["lease_duration"] == 90 && auth["renewable"] == false, "{}", created.body);
     }
     Ok(())
 }

@@ -36,25 +36,18 @@ fn every_node_reports_cluster_status() {
                 response.body
             );
             // Just after the start, a node may not know the status of the members yet.
-            wait_until(
-                "one node is listed as active",
-                CONVERGE_TIMEOUT,
-                async || {
-                    let mut http = Http::connect(&cluster, index, root.expose()).await?;
-                    let status = http.request("GET", "sys/ha-status", "").await?;
-                    let status = status.must_be(200)?.json();
-                    let nodes = status["data"]["nodes"]
-                        .as_array()
-                        .cloned()
-                        .unwrap_or_default();
-                    let actives = nodes.iter().filter(|node| node["active_node"] == true);
-                    ensure!(
-                        nodes.len() == 3 && actives.count() == 1 && status["nodes"].is_array(),
-                        "{status}"
-                    );
-                    Ok(())
-                },
-            )
+            wait_until("one node is listed as active", CONVERGE_TIMEOUT, async || {
+                let mut http = Http::connect(&cluster, index, root.expose()).await?;
+                let status = http.request("GET", "sys/ha-status", "").await?;
+                let status = status.must_be(200)?.json();
+                let nodes = status["data"]["nodes"].as_array().cloned().unwrap_or_default();
+                let actives = nodes.iter().filter(|node| node["active_node"] == true);
+                ensure!(
+                    nodes.len() == 3 && actives.count() == 1 && status["nodes"].is_array(),
+                    "{status}"
+                );
+                Ok(())
+            })
             .await?;
             wait_until("the version is recorded", CONVERGE_TIMEOUT, async || {
                 let mut http = Http::connect(&cluster, index, root.expose()).await?;
@@ -62,10 +55,7 @@ fn every_node_reports_cluster_status() {
                 let response = http.request("LIST", path, "").await?.must_be(200)?.json();
                 let (data, version) = (&response["data"], env!("CARGO_PKG_VERSION"));
                 let since = &data["key_info"][version]["timestamp_installed"];
-                ensure!(
-                    data["keys"] == json!([version]) && since.is_string(),
-                    "{response}"
-                );
+                ensure!(data["keys"] == json!([version]) && since.is_string(), "{response}");
                 Ok(())
             })
             .await?;
@@ -95,23 +85,11 @@ fn every_node_reports_cluster_status() {
 /// Checks `sys/metrics` in both formats.
 async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> TestResult {
     let mut http = Http::connect(cluster, index, root).await?;
-    let text = http
-        .request("GET", "sys/metrics?format=prometheus", "")
-        .await?;
+    let text = http.request("GET", "sys/metrics?format=prometheus", "").await?;
     let text = text.must_be(200)?;
-    let is_text = text
-        .head
-        .contains("content-type: application/openmetrics-text");
-    ensure!(
-        is_text && text.body.contains("tenure_requests_total{"),
-        "{}",
-        text.head
-    );
-    let response = http
-        .request("GET", "sys/metrics", "")
-        .await?
-        .must_be(200)?
-        .json();
+    let is_text = text.head.contains("content-type: application/openmetrics-text");
+    ensure!(is_text && text.body.contains("tenure_requests_total{"), "{}", text.head);
+    let response = http.request("GET", "sys/metrics", "").await?.must_be(200)?.json();
     let has_metric = |kind: &str, name: &str| {
         let all = response[kind].as_array().cloned().unwrap_or_default();
         all.iter().any(|one| one["Name"] == name)
@@ -122,14 +100,8 @@ async fn check_metrics(cluster: &ServerCluster, index: usize, root: &str) -> Tes
             && has_metric("Samples", "tenure_request_duration_seconds"),
         "{response}"
     );
-    http.request("GET", "sys/metrics?format=x", "")
-        .await?
-        .must_be(400)?;
-    http.with_token("")
-        .request("GET", "sys/metrics", "")
-        .await?
-        .must_be(403)
-        .map(drop)
+    http.request("GET", "sys/metrics?format=x", "").await?.must_be(400)?;
+    http.with_token("").request("GET", "sys/metrics", "").await?.must_be(403).map(drop)
 }
 
 /// Checks that each endpoint requires a permission on its own path.
@@ -148,12 +120,8 @@ async fn check_permissions(cluster: &ServerCluster, root: &str) -> TestResult {
         let policy = json!({ "policy": policy }).to_string();
         let request_body = json!({ "policies": [&name], "ttl": "1h" }).to_string();
         let policy_path = format!("sys/policies/acl/{name}");
-        api.with_token(root)
-            .check(("PUT", &policy_path, &policy, 204, ""))
-            .await?;
-        let created = api
-            .check(("POST", "auth/token/create", &request_body, 200, ""))
-            .await?;
+        api.with_token(root).check(("PUT", &policy_path, &policy, 204, "")).await?;
+        let created = api.check(("POST", "auth/token/create", &request_body, 200, "")).await?;
         api.with_token(&created.text("/auth/client_token")?);
         for other in paths {
             let status = if other == *path { 200 } else { 403 };
@@ -169,10 +137,8 @@ async fn check_permissions(cluster: &ServerCluster, root: &str) -> TestResult {
 async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResult {
     let leader = cluster.node(active)?.url();
     let root = cluster.root();
-    let no_forwarding = format!(
-        "x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n",
-        root.expose()
-    );
+    let no_forwarding =
+        format!("x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n", root.expose());
     let (path, body) = ("/v1/cubbyhole/a%20b?x=1", r#"{"k":"v"}"#);
     for index in 0..3 {
         let mut http = Http::connect(cluster, index, "").await?;
@@ -186,9 +152,7 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResu
             ensure!(response.head.contains(&expected), "{}", response.head);
         }
         // A standby serves reads itself instead of redirecting.
-        http.send("GET", "/v1/auth/token/lookup-self", &no_forwarding, "")
-            .await?
-            .must_be(200)?;
+        http.send("GET", "/v1/auth/token/lookup-self", &no_forwarding, "").await?.must_be(200)?;
     }
     Ok(())
 }
@@ -198,28 +162,17 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResu
 #[test]
 fn single_node_step_down_and_join_over_http() {
     run(async |scenario| {
-        let options = ServerOptions {
-            tls: false,
-            ..ServerOptions::new(1)?
-        };
+        let options = ServerOptions { tls: false, ..ServerOptions::new(1)? };
         let first = ServerCluster::start(scenario.dir(), &scenario.logs(), options.clone()).await?;
         let first_address = first.node(0)?.api;
         let root = first.root();
         let mut http = Http::plain(first_address, root.expose()).await?;
         // With no other node, step-down succeeds without effect, as in Vault and OpenBao.
-        http.request("PUT", "sys/step-down", "")
+        http.request("PUT", "sys/step-down", "").await?.must_be(204)?;
+        http.request("PUT", "cubbyhole/a", r#"{"k":"v"}"#).await?.must_be(204)?;
+        http.request("POST", "sys/storage/raft/join", r#"{"leader_api_addr":"http://a:1"}"#)
             .await?
-            .must_be(204)?;
-        http.request("PUT", "cubbyhole/a", r#"{"k":"v"}"#)
-            .await?
-            .must_be(204)?;
-        http.request(
-            "POST",
-            "sys/storage/raft/join",
-            r#"{"leader_api_addr":"http://a:1"}"#,
-        )
-        .await?
-        .must_be(400)?;
+            .must_be(400)?;
 
         let dir = scenario.dir().join("late");
         let mut joining_cluster =
@@ -242,23 +195,15 @@ fn single_node_step_down_and_join_over_http() {
             (r#"{"auto_join":"provider=x"}"#, 400),
         ] {
             let response = joining.request("POST", join, body).await?;
-            response
-                .must_be(status)
-                .map_err(|error| format!("{body}: {error}"))?;
+            response.must_be(status).map_err(|error| format!("{body}: {error}"))?;
         }
         let body = json!({ "leader_api_addr": format!("http://{first_address}"), "retry": true });
-        let joined = joining
-            .request("POST", join, &body.to_string())
-            .await?
-            .must_be(200)?;
+        let joined = joining.request("POST", join, &body.to_string()).await?.must_be(200)?;
         let expected = json!({ "joined": true, "warnings": ["these fields were ignored: retry"] });
         ensure!(joined.json() == expected, "{}", joined.body);
         for share in first.keys()?.quorum() {
             let body = json!({ "key": STANDARD.encode(share) }).to_string();
-            joining
-                .request("PUT", "sys/unseal", &body)
-                .await?
-                .must_be(200)?;
+            joining.request("PUT", "sys/unseal", &body).await?.must_be(200)?;
         }
         wait_until("the node has joined", CONVERGE_TIMEOUT, async || {
             let health = joining.request("GET", "sys/health", "").await?;
@@ -266,23 +211,15 @@ fn single_node_step_down_and_join_over_http() {
             let path = "sys/storage/raft/configuration";
             let peers = http.request("GET", path, "").await?.must_be(200)?.json();
             let servers = &peers["data"]["config"]["servers"];
-            let voters = servers
-                .as_array()
-                .map(|all| all.iter().filter(|s| s["voter"] == true).count());
+            let voters =
+                servers.as_array().map(|all| all.iter().filter(|s| s["voter"] == true).count());
             ensure!(voters == Some(2), "{peers}");
             Ok(())
         })
         .await?;
-        http.request(
-            "POST",
-            "sys/storage/raft/remove-peer",
-            r#"{"server_id":"late"}"#,
-        )
-        .await?
-        .must_be(204)?;
-        http.request("GET", "cubbyhole/a", "")
+        http.request("POST", "sys/storage/raft/remove-peer", r#"{"server_id":"late"}"#)
             .await?
-            .must_be(200)
-            .map(drop)
+            .must_be(204)?;
+        http.request("GET", "cubbyhole/a", "").await?.must_be(200).map(drop)
     });
 }

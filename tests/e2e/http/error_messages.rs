@@ -34,12 +34,9 @@ fn errors_start_with_vaults_phrases() {
             api.check(("POST", path, &body, 204, "")).await?;
         }
         let config = r#"{"cas_required":true}"#;
-        api.check(("POST", "deep/two/config", config, 204, ""))
-            .await?;
+        api.check(("POST", "deep/two/config", config, 204, "")).await?;
         let request_body = r#"{"renewable":false,"ttl":"1h","policies":["default"]}"#;
-        let created = api
-            .check(("POST", "auth/token/create", request_body, 200, ""))
-            .await?;
+        let created = api.check(("POST", "auth/token/create", request_body, 200, "")).await?;
         let token = created.text("/auth/client_token")?;
         let token_body = json!({ "token": token }).to_string();
         let unknown_id = "A".repeat(24);
@@ -51,34 +48,10 @@ fn errors_start_with_vaults_phrases() {
         check_errors(
             &mut api,
             &[
-                (
-                    "POST",
-                    "sys/mounts/one",
-                    kv,
-                    400,
-                    "path is already in use at one/",
-                ),
-                (
-                    "POST",
-                    "sys/mounts/one/x",
-                    kv,
-                    400,
-                    "path is already in use at one/",
-                ),
-                (
-                    "POST",
-                    "sys/mounts/deep",
-                    kv,
-                    400,
-                    "path is already in use at deep/two/",
-                ),
-                (
-                    "GET",
-                    "sys/mounts/nope",
-                    "",
-                    400,
-                    "No secret engine mount at nope/",
-                ),
+                ("POST", "sys/mounts/one", kv, 400, "path is already in use at one/"),
+                ("POST", "sys/mounts/one/x", kv, 400, "path is already in use at one/"),
+                ("POST", "sys/mounts/deep", kv, 400, "path is already in use at deep/two/"),
+                ("GET", "sys/mounts/nope", "", 400, "No secret engine mount at nope/"),
                 ("GET", "sys/auth/nope", "", 400, "No auth engine at nope/"),
                 (
                     "POST",
@@ -88,13 +61,7 @@ fn errors_start_with_vaults_phrases() {
                     "no matching mount at \"nope/\"",
                 ),
                 ("GET", "nope/a", "", 404, "no handler for route"),
-                (
-                    "POST",
-                    "auth/approle/login",
-                    "{}",
-                    404,
-                    "no handler for route",
-                ),
+                ("POST", "auth/approle/login", "{}", 404, "no handler for route"),
                 ("GET", "deep/two/a", "", 404, invalid_kv_path),
                 (
                     "POST",
@@ -103,35 +70,11 @@ fn errors_start_with_vaults_phrases() {
                     400,
                     "check-and-set parameter required",
                 ),
-                (
-                    "PUT",
-                    "auth/token/renew-self",
-                    "{}",
-                    400,
-                    "lease is not renewable",
-                ),
-                (
-                    "PUT",
-                    "auth/token/renew",
-                    &token_body,
-                    400,
-                    "lease is not renewable",
-                ),
+                ("PUT", "auth/token/renew-self", "{}", 400, "lease is not renewable"),
+                ("PUT", "auth/token/renew", &token_body, 400, "lease is not renewable"),
                 ("PUT", "auth/token/renew", unknown, 400, "token not found"),
-                (
-                    "PUT",
-                    "auth/token/renew-accessor",
-                    &accessor,
-                    400,
-                    "invalid accessor",
-                ),
-                (
-                    "POST",
-                    "auth/token/lookup-accessor",
-                    &accessor,
-                    400,
-                    "invalid accessor",
-                ),
+                ("PUT", "auth/token/renew-accessor", &accessor, 400, "invalid accessor"),
+                ("POST", "auth/token/lookup-accessor", &accessor, 400, "invalid accessor"),
                 ("POST", "auth/token/lookup", unknown, 403, "bad token"),
                 ("POST", "auth/token/create/nope", "{}", 400, "unknown role"),
                 ("PUT", "sys/leases/renew", &lease, 400, "lease not found"),
@@ -153,12 +96,7 @@ fn errors_start_with_vaults_phrases() {
             ("GET", "sys/mounts/nope", "", "read on sys/mounts/nope"),
             ("GET", "sys/mounts/one", "", "read on sys/mounts/one"),
             ("GET", "nope/a", "", "read on nope/a"),
-            (
-                "POST",
-                "auth/token/lookup",
-                unknown,
-                "update on auth/token/lookup",
-            ),
+            ("POST", "auth/token/lookup", unknown, "update on auth/token/lookup"),
         ] {
             let permission = format!("permission denied: {permission}");
             let expected = json!({ "errors": ["permission denied", permission] }).to_string();
@@ -175,18 +113,11 @@ fn doubled_slash_is_redirected() {
     run(async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
-        http.request("POST", "sys/mounts/one", r#"{"type":"kv"}"#)
-            .await?
-            .must_be(204)?;
+        http.request("POST", "sys/mounts/one", r#"{"type":"kv"}"#).await?.must_be(204)?;
         for (method, target, body, redirect_path) in [
             ("POST", "/v1/one//a", r#"{"a":1}"#, "/v1/one/a"),
             ("GET", "//v1//one/a", "", "/v1/one/a"),
-            (
-                "GET",
-                "/v1/one//?list=true&limit=5",
-                "",
-                "/v1/one/?list=true&limit=5",
-            ),
+            ("GET", "/v1/one//?list=true&limit=5", "", "/v1/one/?list=true&limit=5"),
             ("DELETE", "/v1/one//a", "", "/v1/one/a"),
         ] {
             let sent = http.send(method, target, "", body).await?.must_be(307)?;
@@ -195,9 +126,7 @@ fn doubled_slash_is_redirected() {
         }
         // The redirected POST wrote nothing.
         http.request("GET", "one/a", "").await?.must_be(404)?;
-        http.send("GET", "//example.org/v1/one/a", "", "")
-            .await?
-            .must_be(404)?;
+        http.send("GET", "//example.org/v1/one/a", "", "").await?.must_be(404)?;
         Ok(())
     });
 }

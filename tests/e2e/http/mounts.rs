@@ -25,44 +25,14 @@ fn mounts() {
         let token = r#"{"type":"token"}"#;
         api.check_all(&[
             ("POST", "sys/mounts/a/b", mount_request, 204, ""),
-            (
-                "GET",
-                "sys/mounts",
-                "",
-                200,
-                &listing_with("a/b/", mount_json),
-            ),
-            (
-                "GET",
-                "sys/mounts",
-                "",
-                200,
-                &listing_with("cubbyhole/", r#"{"type":"cubbyhole"}"#),
-            ),
-            (
-                "GET",
-                "sys/mounts/a/b",
-                "",
-                200,
-                &top_level_and_data(mount_json),
-            ),
-            (
-                "GET",
-                "sys/mounts/a/b/tune",
-                "",
-                200,
-                &top_level_and_data(tuned),
-            ),
+            ("GET", "sys/mounts", "", 200, &listing_with("a/b/", mount_json)),
+            ("GET", "sys/mounts", "", 200, &listing_with("cubbyhole/", r#"{"type":"cubbyhole"}"#)),
+            ("GET", "sys/mounts/a/b", "", 200, &top_level_and_data(mount_json)),
+            ("GET", "sys/mounts/a/b/tune", "", 200, &top_level_and_data(tuned)),
             ("GET", "sys/mounts/a/b/", "", 200, mount_json),
             ("GET", "sys/auth", "", 200, &listing_with("token/", token)),
             ("GET", "sys/auth/token", "", 200, token),
-            (
-                "GET",
-                "sys/internal/ui/mounts",
-                "",
-                200,
-                r#"{"data":{"auth":{"token/":{}}}}"#,
-            ),
+            ("GET", "sys/internal/ui/mounts", "", 200, r#"{"data":{"auth":{"token/":{}}}}"#),
             (
                 "GET",
                 "sys/internal/ui/mounts/a/b/data/x",
@@ -76,27 +46,9 @@ fn mounts() {
             ("POST", "sys/mounts/a", mount_request, 400, ""),
             ("POST", "sys/mounts/c", "{}", 400, ""),
             ("POST", "sys/mounts/c", r#"{"type":"nope"}"#, 400, ""),
-            (
-                "POST",
-                "sys/mounts/c",
-                r#"{"type":"kv","options":{"version":"3"}}"#,
-                400,
-                "",
-            ),
-            (
-                "POST",
-                "sys/mounts/c",
-                r#"{"type":"kv","config":{"max_lease_ttl":"x"}}"#,
-                400,
-                "",
-            ),
-            (
-                "POST",
-                "sys/mounts/c",
-                r#"{"type":"kv","config":7}"#,
-                400,
-                "",
-            ),
+            ("POST", "sys/mounts/c", r#"{"type":"kv","options":{"version":"3"}}"#, 400, ""),
+            ("POST", "sys/mounts/c", r#"{"type":"kv","config":{"max_lease_ttl":"x"}}"#, 400, ""),
+            ("POST", "sys/mounts/c", r#"{"type":"kv","config":7}"#, 400, ""),
             (
                 "POST",
                 "sys/mounts/c",
@@ -141,47 +93,21 @@ fn mounts() {
                 200,
                 r#"{"default_lease_ttl":7200,"description":""}"#,
             ),
-            (
-                "POST",
-                "sys/mounts/a/b/tune",
-                r#"{"options":{"version":"1"}}"#,
-                400,
-                "",
-            ),
-            (
-                "POST",
-                "sys/mounts/cubbyhole/tune",
-                r#"{"max_lease_ttl":"1h"}"#,
-                400,
-                "",
-            ),
+            ("POST", "sys/mounts/a/b/tune", r#"{"options":{"version":"1"}}"#, 400, ""),
+            ("POST", "sys/mounts/cubbyhole/tune", r#"{"max_lease_ttl":"1h"}"#, 400, ""),
             ("DELETE", "sys/mounts/a/b/tune", "", 405, ""),
-            (
-                "POST",
-                "sys/mounts/a/b/tune/tune",
-                r#"{"type":"kv"}"#,
-                400,
-                "",
-            ),
+            ("POST", "sys/mounts/a/b/tune/tune", r#"{"type":"kv"}"#, 400, ""),
             ("POST", "sys/mounts/tune", r#"{"type":"kv"}"#, 400, ""),
         ])
         .await?;
         let with_unknown_fields = r#"{"type":"kv","config":{"colour":"red"},"shape":true}"#;
-        let warned = api
-            .check(("POST", "sys/mounts/odd", with_unknown_fields, 200, ""))
-            .await?;
+        let warned = api.check(("POST", "sys/mounts/odd", with_unknown_fields, 200, "")).await?;
         let message = warned.text("/warnings/0")?;
         ensure!(message.contains("config.colour, shape"), "{message}");
         // Upgrade kv to version 2 in place.
         api.check_all(&[
             ("PUT", "odd/x", r#"{"k":"v"}"#, 204, ""),
-            (
-                "POST",
-                "sys/mounts/odd/tune",
-                r#"{"options":{"version":2}}"#,
-                204,
-                "",
-            ),
+            ("POST", "sys/mounts/odd/tune", r#"{"options":{"version":2}}"#, 204, ""),
             (
                 "GET",
                 "odd/data/x",
@@ -200,12 +126,9 @@ fn mounts() {
 /// Vault remounts asynchronously and returns a `migration_id`. Tenure returns one too, but finishes
 /// before responding.
 async fn check_remount(api: &mut RoundRobinHttp) -> TestResult {
-    api.check(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
-        .await?;
+    api.check(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, "")).await?;
     let request_body = r#"{"from":"a/b/","to":"moved"}"#;
-    let moved = api
-        .check(("POST", "sys/remount", request_body, 200, ""))
-        .await?;
+    let moved = api.check(("POST", "sys/remount", request_body, 200, "")).await?;
     let id = moved.text("/data/migration_id")?;
     ensure!(moved.text("/migration_id")? == id, "{}", moved.body);
     let status = format!("sys/remount/status/{id}");
@@ -216,35 +139,11 @@ async fn check_remount(api: &mut RoundRobinHttp) -> TestResult {
     api.check_all(&[
         ("GET", &status, "", 200, &expected),
         ("GET", "sys/remount/status/x", "", 400, ""),
-        (
-            "GET",
-            "moved/data/x",
-            "",
-            200,
-            r#"{"data":{"data":{"k":"v"}}}"#,
-        ),
+        ("GET", "moved/data/x", "", 200, r#"{"data":{"data":{"k":"v"}}}"#),
         ("GET", "a/b/data/x", "", 404, ""),
-        (
-            "POST",
-            "sys/remount",
-            r#"{"from":"none","to":"c"}"#,
-            400,
-            "",
-        ),
-        (
-            "POST",
-            "sys/remount",
-            r#"{"from":"moved","to":"sys/c"}"#,
-            400,
-            "",
-        ),
-        (
-            "POST",
-            "sys/remount",
-            r#"{"from":"moved","to":"c/tune"}"#,
-            400,
-            "",
-        ),
+        ("POST", "sys/remount", r#"{"from":"none","to":"c"}"#, 400, ""),
+        ("POST", "sys/remount", r#"{"from":"moved","to":"sys/c"}"#, 400, ""),
+        ("POST", "sys/remount", r#"{"from":"moved","to":"c/tune"}"#, 400, ""),
     ])
     .await
 }
@@ -266,26 +165,12 @@ fn permission_in_a_mount_allows_looking_it_up() {
             ("PUT", "sys/policies/acl/team", &policy, 204, ""),
         ])
         .await?;
-        let created = api
-            .check(("POST", "auth/token/create", request_body, 200, ""))
-            .await?;
+        let created = api.check(("POST", "auth/token/create", request_body, 200, "")).await?;
         let token = created.text("/auth/client_token")?;
         api.with_token(&token)
             .check_all(&[
-                (
-                    "GET",
-                    "sys/internal/ui/mounts/kv/team/x",
-                    "",
-                    200,
-                    r#"{"data":{"path":"kv/"}}"#,
-                ),
-                (
-                    "GET",
-                    "sys/internal/ui/mounts/kv",
-                    "",
-                    200,
-                    r#"{"data":{"type":"kv"}}"#,
-                ),
+                ("GET", "sys/internal/ui/mounts/kv/team/x", "", 200, r#"{"data":{"path":"kv/"}}"#),
+                ("GET", "sys/internal/ui/mounts/kv", "", 200, r#"{"data":{"type":"kv"}}"#),
                 ("GET", "sys/internal/ui/mounts/other/x", "", 403, ""),
                 ("GET", "sys/internal/ui/mounts/none/x", "", 403, ""),
                 ("GET", "sys/mounts", "", 403, ""),
@@ -298,19 +183,11 @@ fn permission_in_a_mount_allows_looking_it_up() {
                 ("GET", "kv/data/team/x", "", 200, ""),
             ])
             .await?;
-        let seen = api
-            .check(("GET", "sys/internal/ui/mounts", "", 200, ""))
-            .await?
-            .json();
-        let names = seen["data"]["secret"]
-            .as_object()
-            .map(|all| all.keys().cloned().collect());
+        let seen = api.check(("GET", "sys/internal/ui/mounts", "", 200, "")).await?.json();
+        let names = seen["data"]["secret"].as_object().map(|all| all.keys().cloned().collect());
         let names: Vec<String> = names.unwrap_or_default();
         let is_listed = |name: &str| names.iter().any(|one| one == name);
-        ensure!(
-            is_listed("kv/") && is_listed("cubbyhole/") && !is_listed("other/"),
-            "{seen}"
-        );
+        ensure!(is_listed("kv/") && is_listed("cubbyhole/") && !is_listed("other/"), "{seen}");
         for node in &cluster.nodes {
             let client = node.client_with_token(&Secret::new(token.clone()));
             let found = client.get_mount("kv/team/x").await?;
@@ -319,9 +196,6 @@ fn permission_in_a_mount_allows_looking_it_up() {
             let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure!(reason == Some("PERMISSION_DENIED"), "{reason:?}");
         }
-        api.with_token("")
-            .check(("GET", "sys/internal/ui/mounts", "", 403, ""))
-            .await
-            .map(drop)
+        api.with_token("").check(("GET", "sys/internal/ui/mounts", "", 403, "")).await.map(drop)
     });
 }

@@ -29,49 +29,19 @@ fn kv1() {
                     "lease_duration":2764800,"wrap_info":null,"warnings":null,"auth":null}"#,
             ),
             ("POST", "kv/a", r#"{"z":"y","ttl":"1h"}"#, 204, ""),
-            (
-                "GET",
-                "kv/a",
-                "",
-                200,
-                r#"{"data":{"z":"y"},"lease_duration":3600}"#,
-            ),
+            ("GET", "kv/a", "", 200, r#"{"data":{"z":"y"},"lease_duration":3600}"#),
             ("PUT", "kv/b", r#"{"k":"v"}"#, 204, ""),
             ("PUT", "kv/a/x", r#"{"k":"v"}"#, 204, ""),
             ("LIST", "kv", "", 200, r#"{"data":{"keys":["a","a/","b"]}}"#),
-            (
-                "LIST",
-                "kv?after=a&limit=1",
-                "",
-                200,
-                r#"{"data":{"keys":["a/"]}}"#,
-            ),
+            ("LIST", "kv?after=a&limit=1", "", 200, r#"{"data":{"keys":["a/"]}}"#),
             ("LIST", "kv?after=b", "", 404, empty_errors),
             ("LIST", "kv?limit=many", "", 400, ""),
-            (
-                "GET",
-                "kv/?list=true",
-                "",
-                200,
-                r#"{"data":{"keys":["a","a/","b"]}}"#,
-            ),
+            ("GET", "kv/?list=true", "", 200, r#"{"data":{"keys":["a","a/","b"]}}"#),
             ("LIST", "kv/a/", "", 200, r#"{"data":{"keys":["x"]}}"#),
             ("LIST", "kv/none", "", 404, empty_errors),
             // SCAN lists recursively. As in Vault and OpenBao, an empty result is not an error.
-            (
-                "SCAN",
-                "kv",
-                "",
-                200,
-                r#"{"data":{"keys":["a","a/x","b"]},"warnings":null}"#,
-            ),
-            (
-                "GET",
-                "kv/?scan=true&after=a&limit=1",
-                "",
-                200,
-                r#"{"data":{"keys":["a/x"]}}"#,
-            ),
+            ("SCAN", "kv", "", 200, r#"{"data":{"keys":["a","a/x","b"]},"warnings":null}"#),
+            ("GET", "kv/?scan=true&after=a&limit=1", "", 200, r#"{"data":{"keys":["a/x"]}}"#),
             ("SCAN", "kv/a/", "", 200, r#"{"data":{"keys":["x"]}}"#),
             ("SCAN", "kv/none", "", 200, r#"{"data":{}}"#),
             ("SCAN", "cubbyhole", "", 405, ""),
@@ -131,108 +101,30 @@ fn kv2() {
         let deleted = r#"{"data":{"data":null,"metadata":{"version":2,"destroyed":false}}}"#;
         api.check_all(&[
             ("POST", "sys/mounts/kv", v2, 204, ""),
-            (
-                "GET",
-                "kv/config",
-                "",
-                200,
-                r#"{"data":{"cas_required":false,"max_versions":0}}"#,
-            ),
-            (
-                "PUT",
-                "kv/data/a",
-                r#"{"data":{"k":"1"}}"#,
-                200,
-                r#"{"data":{"version":1}}"#,
-            ),
-            (
-                "GET",
-                "kv/data/a",
-                "",
-                200,
-                r#"{"data":{"data":{"k":"1"}},"lease_duration":0}"#,
-            ),
+            ("GET", "kv/config", "", 200, r#"{"data":{"cas_required":false,"max_versions":0}}"#),
+            ("PUT", "kv/data/a", r#"{"data":{"k":"1"}}"#, 200, r#"{"data":{"version":1}}"#),
+            ("GET", "kv/data/a", "", 200, r#"{"data":{"data":{"k":"1"}},"lease_duration":0}"#),
             ("PUT", "kv/data/a", r#"{"k":"v"}"#, 400, ""),
-            (
-                "PUT",
-                "kv/data/a",
-                r#"{"data":{"k":"2"},"options":{"cas":0}}"#,
-                400,
-                "",
-            ),
-            (
-                "PUT",
-                "kv/data/a",
-                r#"{"data":{"k":"2"},"options":{"cas":1}}"#,
-                200,
-                "",
-            ),
-            (
-                "GET",
-                "kv/data/a?version=1",
-                "",
-                200,
-                r#"{"data":{"data":{"k":"1"}}}"#,
-            ),
+            ("PUT", "kv/data/a", r#"{"data":{"k":"2"},"options":{"cas":0}}"#, 400, ""),
+            ("PUT", "kv/data/a", r#"{"data":{"k":"2"},"options":{"cas":1}}"#, 200, ""),
+            ("GET", "kv/data/a?version=1", "", 200, r#"{"data":{"data":{"k":"1"}}}"#),
             ("GET", "kv/data/a?version=9", "", 404, r#"{"errors":[]}"#),
             ("GET", "kv/data/a?version=x", "", 400, ""),
-            (
-                "GET",
-                "kv/subkeys/a",
-                "",
-                200,
-                r#"{"data":{"subkeys":{"k":null}}}"#,
-            ),
+            ("GET", "kv/subkeys/a", "", 200, r#"{"data":{"subkeys":{"k":null}}}"#),
             ("LIST", "kv/data/", "", 405, ""),
             ("LIST", "kv/metadata", "", 200, r#"{"data":{"keys":["a"]}}"#),
             ("DELETE", "kv/data/a", "", 204, ""),
             ("GET", "kv/data/a", "", 404, deleted),
             ("POST", "kv/undelete/a", r#"{"versions":[2]}"#, 204, ""),
-            (
-                "GET",
-                "kv/data/a",
-                "",
-                200,
-                r#"{"data":{"data":{"k":"2"}}}"#,
-            ),
+            ("GET", "kv/data/a", "", 200, r#"{"data":{"data":{"k":"2"}}}"#),
             ("POST", "kv/delete/a", r#"{"versions":[2]}"#, 204, ""),
             ("GET", "kv/data/a", "", 404, deleted),
             ("PUT", "kv/destroy/a", r#"{"versions":["2"]}"#, 204, ""),
-            (
-                "GET",
-                "kv/data/a",
-                "",
-                404,
-                r#"{"data":{"metadata":{"destroyed":true}}}"#,
-            ),
-            (
-                "PUT",
-                "kv/data/b",
-                r#"{"data":{"a":"1","n":{"x":1}}}"#,
-                200,
-                "",
-            ),
-            (
-                "PATCH",
-                "kv/data/b",
-                r#"{"data":{"a":null,"n":{"y":2}}}"#,
-                200,
-                "",
-            ),
-            (
-                "GET",
-                "kv/data/b",
-                "",
-                200,
-                r#"{"data":{"data":{"n":{"x":1,"y":2}}}}"#,
-            ),
-            (
-                "PATCH",
-                "kv/data/none",
-                r#"{"data":{"a":"1"}}"#,
-                404,
-                r#"{"errors":[]}"#,
-            ),
+            ("GET", "kv/data/a", "", 404, r#"{"data":{"metadata":{"destroyed":true}}}"#),
+            ("PUT", "kv/data/b", r#"{"data":{"a":"1","n":{"x":1}}}"#, 200, ""),
+            ("PATCH", "kv/data/b", r#"{"data":{"a":null,"n":{"y":2}}}"#, 200, ""),
+            ("GET", "kv/data/b", "", 200, r#"{"data":{"data":{"n":{"x":1,"y":2}}}}"#),
+            ("PATCH", "kv/data/none", r#"{"data":{"a":"1"}}"#, 404, r#"{"errors":[]}"#),
             (
                 "POST",
                 "kv/metadata/b",
@@ -240,13 +132,7 @@ fn kv2() {
                 200,
                 r#"{"data":null}"#,
             ),
-            (
-                "PATCH",
-                "kv/metadata/b",
-                r#"{"custom_metadata":{"a":"b"}}"#,
-                204,
-                "",
-            ),
+            ("PATCH", "kv/metadata/b", r#"{"custom_metadata":{"a":"b"}}"#, 204, ""),
             (
                 "GET",
                 "kv/metadata/b",
@@ -263,19 +149,12 @@ fn kv2() {
         ])
         .await?;
         let response = api.check(("GET", "kv/a", "", 404, "")).await?;
-        ensure!(
-            response.text("/warnings/0")?.contains("data/"),
-            "{}",
-            response.body
-        );
+        ensure!(response.text("/warnings/0")?.contains("data/"), "{}", response.body);
         let token_header = format!("x-vault-token: {}\r\n", root.expose());
         for (kind, status) in [
             ("", 415),
             ("content-type: application/json\r\n", 415),
-            (
-                "content-type: application/merge-patch+json; charset=utf-8\r\n",
-                404,
-            ),
+            ("content-type: application/merge-patch+json; charset=utf-8\r\n", 404),
         ] {
             let mut http = Http::connect(&cluster, 0, "").await?;
             let (path, body) = ("/v1/kv/data/none", r#"{"data":{"a":"1"}}"#);
@@ -297,36 +176,16 @@ fn cubbyholes_and_unmounted_paths() {
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
         let request_body = r#"{"policies":["default"],"ttl":"1h"}"#;
-        let created = api
-            .check(("POST", "auth/token/create", request_body, 200, ""))
-            .await?;
+        let created = api.check(("POST", "auth/token/create", request_body, 200, "")).await?;
         let (token, empty_errors) = (created.text("/auth/client_token")?, r#"{"errors":[]}"#);
         api.with_token(&token)
             .check_all(&[
                 ("PUT", "cubbyhole/a/b", r#"{"k":"v"}"#, 204, ""),
-                (
-                    "GET",
-                    "cubbyhole/a/b",
-                    "",
-                    200,
-                    r#"{"data":{"k":"v"},"lease_duration":0}"#,
-                ),
+                ("GET", "cubbyhole/a/b", "", 200, r#"{"data":{"k":"v"},"lease_duration":0}"#),
                 ("LIST", "cubbyhole/", "", 200, r#"{"data":{"keys":["a/"]}}"#),
                 ("PUT", "cubbyhole/c", r#"{"k":"v"}"#, 204, ""),
-                (
-                    "LIST",
-                    "cubbyhole/?limit=1",
-                    "",
-                    200,
-                    r#"{"data":{"keys":["a/"]}}"#,
-                ),
-                (
-                    "LIST",
-                    "cubbyhole/?after=b",
-                    "",
-                    200,
-                    r#"{"data":{"keys":["c"]}}"#,
-                ),
+                ("LIST", "cubbyhole/?limit=1", "", 200, r#"{"data":{"keys":["a/"]}}"#),
+                ("LIST", "cubbyhole/?after=b", "", 200, r#"{"data":{"keys":["c"]}}"#),
                 ("DELETE", "cubbyhole/c", "", 204, ""),
                 ("PUT", "cubbyhole/a/b", r#"{"c":"w"}"#, 204, ""),
                 ("GET", "cubbyhole/a/b", "", 200, r#"{"data":{"c":"w"}}"#),
@@ -347,20 +206,12 @@ fn cubbyholes_and_unmounted_paths() {
                 ("GET", "sys/nothing", "", 404, ""),
                 ("POST", "auth/nothing/login", "{}", 404, ""),
                 ("DELETE", "sys/mounts/cubbyhole", "", 400, ""),
-                (
-                    "POST",
-                    "sys/remount",
-                    r#"{"from":"cubbyhole","to":"c"}"#,
-                    400,
-                    "",
-                ),
+                ("POST", "sys/remount", r#"{"from":"cubbyhole","to":"c"}"#, 400, ""),
             ])
             .await?;
         let response = api.check(("GET", "kv/a", "", 404, "")).await?;
         ensure!(
-            response
-                .text("/errors/0")?
-                .starts_with("no handler for route"),
+            response.text("/errors/0")?.starts_with("no handler for route"),
             "{}",
             response.body
         );
@@ -389,8 +240,7 @@ fn list_consumes_one_use_and_reads_one_state() {
         let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
-        api.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
-            .await?;
+        api.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, "")).await?;
         // More names than fit on one page.
         let name_count = 1_203;
         for index in 0..name_count {
@@ -401,19 +251,13 @@ fn list_consumes_one_use_and_reads_one_state() {
             path "sys/leases/count" { capabilities = ["read", "sudo"] }
             path "sys/leases/lookup/*" { capabilities = ["list", "sudo"] }"#;
         let policy = json!({ "policy": reader }).to_string();
-        api.check(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
-            .await?;
+        api.check(("PUT", "sys/policies/acl/lister", &policy, 204, "")).await?;
         let request_body = r#"{"policies":["lister"],"num_uses":3}"#;
-        let created = api
-            .check(("POST", "auth/token/create", request_body, 200, ""))
-            .await?;
+        let created = api.check(("POST", "auth/token/create", request_body, 200, "")).await?;
         api.with_token(&created.text("/auth/client_token")?);
         for _ in 0..3 {
             let listed = api.check(("LIST", "kv", "", 200, "")).await?.json();
-            let keys = listed["data"]["keys"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
+            let keys = listed["data"]["keys"].as_array().cloned().unwrap_or_default();
             ensure!(keys.len() == name_count, "{} names", keys.len());
             let sorted = keys.is_sorted_by_key(|key| key.as_str().map(str::to_owned));
             ensure!(sorted, "not sorted");
@@ -432,9 +276,7 @@ async fn check_pagination(api: &mut RoundRobinHttp, name_count: usize) -> TestRe
         let path = format!("kv?after={after}&limit={limit}");
         let part = api.check(("LIST", &path, "", 200, "")).await?.json();
         let keys = part["data"]["keys"].as_array().cloned().unwrap_or_default();
-        let keys = keys
-            .iter()
-            .filter_map(|key| key.as_str().map(str::to_owned));
+        let keys = keys.iter().filter_map(|key| key.as_str().map(str::to_owned));
         let before = seen.len();
         seen.extend(keys);
         if seen.len() < before + limit {
@@ -464,22 +306,14 @@ async fn check_list_consistency(
         }
         TestResult::Ok(())
     };
-    api.with_token(root)
-        .check(("PUT", "kv/moving0", r#"{"k":"v"}"#, 204, ""))
-        .await?;
+    api.with_token(root).check(("PUT", "kv/moving0", r#"{"k":"v"}"#, 204, "")).await?;
     let listing = async {
         for _ in 0..20 {
             let listed = api.check(("LIST", "kv", "", 200, "")).await?.json();
-            let keys = listed["data"]["keys"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
+            let keys = listed["data"]["keys"].as_array().cloned().unwrap_or_default();
             let moving = |key: &&Value| key.as_str().is_some_and(|key| key.starts_with("moving"));
             let found = keys.iter().filter(moving).count();
-            ensure!(
-                found == 1 || found == 2,
-                "one list contained {found} of the writer's keys"
-            );
+            ensure!(found == 1 || found == 2, "one list contained {found} of the writer's keys");
         }
         TestResult::Ok(())
     };

@@ -39,10 +39,7 @@ async fn settings_read_back_as_written(api: &mut RoundRobinHttp) -> TestResult {
     let policies = ["Web", "ci"];
     for (path, settings) in [
         ("auth/token/roles/r", json!({"token_bound_cidrs": cidrs})),
-        (
-            "auth/approle/role/old",
-            json!({"policies": policies, "period": 60}),
-        ),
+        ("auth/approle/role/old", json!({"policies": policies, "period": 60})),
         (
             "auth/approle/role/r",
             json!({"token_policies": policies, "token_bound_cidrs": cidrs, "secret_id_bound_cidrs": cidrs}),
@@ -62,13 +59,7 @@ async fn names_can_contain_slashes(api: &mut RoundRobinHttp) -> TestResult {
     let (policy, entity) = ("sys/policies/acl/team/app", "identity/entity/name/team/app");
     let name = r#"{"data":{"name":"team/app"}}"#;
     api.check_all(&[
-        (
-            "PUT",
-            policy,
-            r#"{"policy":"path \"a\" { capabilities = [\"read\"] }"}"#,
-            204,
-            "",
-        ),
+        ("PUT", policy, r#"{"policy":"path \"a\" { capabilities = [\"read\"] }"}"#, 204, ""),
         ("GET", policy, "", 200, name),
         ("GET", "sys/policy/team/app", "", 200, name),
         ("DELETE", policy, "", 204, ""),
@@ -83,30 +74,15 @@ async fn names_can_contain_slashes(api: &mut RoundRobinHttp) -> TestResult {
 }
 
 async fn legacy_lease_paths_work(api: &mut RoundRobinHttp) -> TestResult {
-    for revoke in [
-        "revoke",
-        "revoke/ID",
-        "revoke-prefix/app",
-        "revoke-force/app",
-    ] {
+    for revoke in ["revoke", "revoke/ID", "revoke-prefix/app", "revoke-force/app"] {
         let grant = ("POST", "sys/leases/grant/app", r#"{"ttl":"1h"}"#, 200, "");
         let id = api.check(grant).await?.text("/lease_id")?;
         let body = json!({ "lease_id": id }).to_string();
-        let revoke_body = if revoke == "revoke" {
-            body.as_str()
-        } else {
-            ""
-        };
+        let revoke_body = if revoke == "revoke" { body.as_str() } else { "" };
         api.check_all(&[
             ("PUT", "sys/renew", &body, 200, &body),
             ("PUT", &format!("sys/renew/{id}"), "", 200, &body),
-            (
-                "PUT",
-                &format!("sys/{}", revoke.replace("ID", &id)),
-                revoke_body,
-                204,
-                "",
-            ),
+            ("PUT", &format!("sys/{}", revoke.replace("ID", &id)), revoke_body, 204, ""),
             ("PUT", "sys/renew", &body, 400, ""),
             ("PUT", "sys/revoke", &body, 204, ""),
         ])
@@ -121,17 +97,13 @@ async fn wrapped_secret_id_has_its_accessor(
 ) -> TestResult {
     let root = cluster.root();
     let mut http = Http::connect(cluster, 0, "").await?;
-    let headers = format!(
-        "x-vault-token: {}\r\nx-vault-wrap-ttl: 1h\r\n",
-        root.expose()
-    );
+    let headers = format!("x-vault-token: {}\r\nx-vault-wrap-ttl: 1h\r\n", root.expose());
     let path = "/v1/auth/approle/role/r/secret-id";
     let wrapped = http.send("POST", path, &headers, "").await?.must_be(200)?;
     let token = json!({ "token": wrapped.text("/wrap_info/token")? }).to_string();
     let accessor = wrapped.text("/wrap_info/wrapped_accessor")?;
     let expected = json!({ "data": { "secret_id_accessor": accessor } }).to_string();
-    api.check_all(&[("POST", "sys/wrapping/unwrap", &token, 200, &expected)])
-        .await
+    api.check_all(&[("POST", "sys/wrapping/unwrap", &token, 200, &expected)]).await
 }
 
 async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> TestResult {
@@ -142,20 +114,8 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Tes
     api.check_all(&[
         ("POST", "sys/mounts/mine", kv, 204, ""),
         ("POST", "sys/mounts/hidden", kv, 204, ""),
-        (
-            "PUT",
-            "sys/policies/acl/mine",
-            &json!({ "policy": policy }).to_string(),
-            204,
-            "",
-        ),
-        (
-            "GET",
-            "sys/internal/ui/resultant-acl",
-            "",
-            200,
-            r#"{"data":{"root":true}}"#,
-        ),
+        ("PUT", "sys/policies/acl/mine", &json!({ "policy": policy }).to_string(), 204, ""),
+        ("GET", "sys/internal/ui/resultant-acl", "", 200, r#"{"data":{"root":true}}"#),
         ("POST", "sys/tools/random/0", "", 400, ""),
     ])
     .await?;
@@ -164,13 +124,7 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Tes
     let second = api.check(random).await?.text("/data/random_bytes")?;
     ensure!(first.len() == 16 && first != second, "{first}");
 
-    let create = (
-        "POST",
-        "auth/token/create",
-        r#"{"policies":["mine"]}"#,
-        200,
-        "",
-    );
+    let create = ("POST", "auth/token/create", r#"{"policies":["mine"]}"#, 200, "");
     let token = api.check(create).await?.text("/auth/client_token")?;
     let rules = json!({"data": {
         "root": false,
@@ -183,21 +137,9 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Tes
     api.with_token(&token)
         .check_all(&[
             ("POST", "sys/tools/hash", r#"{"input":"YWJj"}"#, 200, SUM),
-            (
-                "POST",
-                "sys/tools/hash/sha2-256",
-                r#"{"input":"YWJj"}"#,
-                200,
-                SUM,
-            ),
+            ("POST", "sys/tools/hash/sha2-256", r#"{"input":"YWJj"}"#, 200, SUM),
             ("POST", "sys/tools/random", "", 403, ""),
-            (
-                "GET",
-                "sys/internal/ui/resultant-acl",
-                "",
-                200,
-                &rules.to_string(),
-            ),
+            ("GET", "sys/internal/ui/resultant-acl", "", 200, &rules.to_string()),
             ("GET", "sys/none?help=1", "", 404, ""),
         ])
         .await?;
@@ -216,7 +158,5 @@ async fn tools_and_descriptions_follow_policies(api: &mut RoundRobinHttp) -> Tes
         let found = document["paths"][path].is_object();
         ensure!(found == is_described, "{path} is described: {found}");
     }
-    api.with_token("")
-        .check_all(&[("GET", OPENAPI, "", 403, "")])
-        .await
+    api.with_token("").check_all(&[("GET", OPENAPI, "", 403, "")]).await
 }

@@ -65,20 +65,14 @@ fn idle_peer_connections_do_not_prevent_failover() {
         .await?;
         let took = killed.elapsed();
         scenario.log(format!("the first write came {took:?} after the kill"));
-        ensure!(
-            took < time_bound(FAILOVER_TIME_MAX),
-            "a write took {took:?}"
-        );
+        ensure!(took < time_bound(FAILOVER_TIME_MAX), "a write took {took:?}");
         Ok(())
     });
 }
 
 /// Returns options for a single node without TLS.
 fn plaintext_node() -> TestResult<ServerOptions> {
-    Ok(ServerOptions {
-        tls: false,
-        ..ServerOptions::new(1)?
-    })
+    Ok(ServerOptions { tls: false, ..ServerOptions::new(1)? })
 }
 
 /// Connections must not use up the file descriptors that storage needs.
@@ -87,16 +81,11 @@ fn connections_leave_file_descriptors_for_storage() {
     run(async |scenario| {
         raise_file_limit()?;
         let few_files = ["sh", "-c", "ulimit -n 1024; exec \"$@\"", "sh"];
-        let options = ServerOptions {
-            launcher: few_files.map(str::to_owned).to_vec(),
-            ..plaintext_node()?
-        };
+        let options =
+            ServerOptions { launcher: few_files.map(str::to_owned).to_vec(), ..plaintext_node()? };
         let cluster = start(scenario, options).await?;
         check_new_clients_are_served(&cluster, 1_500).await?;
-        cluster
-            .client()?
-            .create_token(token_request("after"))
-            .await?;
+        cluster.client()?.create_token(token_request("after")).await?;
         Ok(())
     });
 }
@@ -144,9 +133,7 @@ fn new_connection_does_not_evict_a_pending_first_call() {
         for index in other_nodes_of(survivor) {
             cluster.node_mut(index)?.kill();
         }
-        let writer = cluster
-            .client_for_nodes(&[survivor])?
-            .with_retry_window(Duration::ZERO);
+        let writer = cluster.client_for_nodes(&[survivor])?.with_retry_window(Duration::ZERO);
         let writer = writer.with_deadline(WAIT_TIMEOUT);
         let write = tokio::spawn(async move { writer.create_token(token_request("first")).await });
         wait_until("the write waits", WAIT_TIMEOUT, async || {

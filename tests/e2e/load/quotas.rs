@@ -57,9 +57,7 @@ fn a_rate_limit_is_by_node_and_address() {
         for (round, rate) in [3_u32, 5].into_iter().enumerate() {
             let writer = cluster.root_at(round)?;
             // Only the quota with the longest matching path applies.
-            writer
-                .write_rate_limit(rate_limit("wide", "sys/policies", 1, 600))
-                .await?;
+            writer.write_rate_limit(rate_limit("wide", "sys/policies", 1, 600)).await?;
             let written = rate_limit("narrow", "sys/policies/acl", rate.into(), 600);
             writer.write_rate_limit(written).await?;
             for index in ALL_NODES {
@@ -77,18 +75,11 @@ fn a_rate_limit_is_by_node_and_address() {
                 let mut other =
                     Http::connect_from(&cluster, OTHER_ADDRESS, index, root.expose()).await?;
                 let count = count_until_limited(&mut other).await?;
-                ensure!(
-                    count == rate,
-                    "node {index}, from the other address: {count}"
-                );
+                ensure!(count == rate, "node {index}, from the other address: {count}");
                 check_limited_over_grpc(&cluster, index).await?;
                 // Uncovered paths and always-exempt endpoints are not limited.
-                http.request("GET", "auth/token/lookup-self", "")
-                    .await?
-                    .must_be(200)?;
-                http.request("GET", "sys/seal-status", "")
-                    .await?
-                    .must_be(200)?;
+                http.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;
+                http.request("GET", "sys/seal-status", "").await?.must_be(200)?;
             }
         }
         check_exemptions_and_headers(&cluster).await?;
@@ -138,10 +129,7 @@ async fn check_exemptions_and_headers(cluster: &ServerCluster) -> TestResult {
     reader.read_quota_config().await?;
     let mut http = Http::connect(cluster, 1, cluster.root().expose()).await?;
     for (status, left) in [(200, 1), (200, 0), (429, 0)] {
-        let response = http
-            .request("GET", "auth/token/lookup-self", "")
-            .await?
-            .must_be(status)?;
+        let response = http.request("GET", "auth/token/lookup-self", "").await?.must_be(status)?;
         let head = response.head.to_ascii_lowercase();
         let has_headers = head.contains("x-ratelimit-limit: 2")
             && head.contains(&format!("x-ratelimit-remaining: {left}"))
@@ -151,23 +139,13 @@ async fn check_exemptions_and_headers(cluster: &ServerCluster) -> TestResult {
     let exempt = Some(vec!["auth/token/lookup-self".to_owned()]);
     root.write_quota_config(exempt, Some(false)).await?;
     reader.read_quota_config().await?;
-    let response = http
-        .request("GET", "auth/token/lookup-self", "")
-        .await?
-        .must_be(200)?;
-    ensure!(
-        !response.head.to_ascii_lowercase().contains("x-ratelimit"),
-        "{response:?}"
-    );
+    let response = http.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;
+    ensure!(!response.head.to_ascii_lowercase().contains("x-ratelimit"), "{response:?}");
     Ok(())
 }
 
 fn lease_request(path: &str) -> GrantLeaseRequest {
-    GrantLeaseRequest {
-        path: path.to_owned(),
-        ttl: seconds(3600),
-        ..GrantLeaseRequest::default()
-    }
+    GrantLeaseRequest { path: path.to_owned(), ttl: seconds(3600), ..GrantLeaseRequest::default() }
 }
 
 /// Tries to grant `times` leases and returns how many succeeded. With `allow_errors`, any error is
@@ -212,11 +190,7 @@ fn a_lease_count_is_exact_over_all_nodes() {
         let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (owner, _) = create_token(&root, token_request("owner")).await?;
-        let client = |index: usize| {
-            cluster
-                .node(index)
-                .map(|node| node.client_with_token(&owner))
-        };
+        let client = |index: usize| cluster.node(index).map(|node| node.client_with_token(&owner));
         let before = grant_many(client(0)?, "race/old", 7, false).await?;
         ensure!(before == 7, "{before} of 7");
         root.write_lease_count("race", "race", 40).await?;
@@ -314,11 +288,8 @@ fn leases_are_counted_by_owner_path_and_role() {
         let root = cluster.client()?;
         let (many, accessor) = create_token(&root, token_request("many")).await?;
         let (few, _) = create_token(&root, token_request("few")).await?;
-        let client_at = |index: usize, token| {
-            cluster
-                .node(index)
-                .map(|node| node.client_with_token(token))
-        };
+        let client_at =
+            |index: usize, token| cluster.node(index).map(|node| node.client_with_token(token));
         grant_many(client_at(0, &many)?, "top/a/x", 5, false).await?;
         grant_many(client_at(1, &few)?, "top/b", 2, false).await?;
         grant_many(client_at(2, &few)?, "topper", 1, false).await?;
@@ -331,18 +302,10 @@ fn leases_are_counted_by_owner_path_and_role() {
             "{count} {groups:?}"
         );
         let (count, groups) = count_by("top", CountLeasesBy::Path).await?;
-        let actual: Vec<_> = groups
-            .iter()
-            .map(|one| (one.key.as_str(), one.count))
-            .collect();
-        ensure!(
-            count == 7 && actual == [("top/a", 5), ("top/b", 2)],
-            "{count} {actual:?}"
-        );
-        let role = WriteTokenRoleRequest {
-            name: "ci".to_owned(),
-            ..WriteTokenRoleRequest::default()
-        };
+        let actual: Vec<_> = groups.iter().map(|one| (one.key.as_str(), one.count)).collect();
+        ensure!(count == 7 && actual == [("top/a", 5), ("top/b", 2)], "{count} {actual:?}");
+        let role =
+            WriteTokenRoleRequest { name: "ci".to_owned(), ..WriteTokenRoleRequest::default() };
         root.write_token_role(role).await?;
         for kind in [TokenType::Service, TokenType::Batch] {
             let role_request = CreateTokenRequest {
@@ -351,22 +314,12 @@ fn leases_are_counted_by_owner_path_and_role() {
                 ..token_request("role")
             };
             let (token, _) = create_token(&root, role_request).await?;
-            grant_many(
-                cluster.node(1)?.client_with_token(&token),
-                "roles",
-                1,
-                false,
-            )
-            .await?;
+            grant_many(cluster.node(1)?.client_with_token(&token), "roles", 1, false).await?;
         }
         let (count, groups) = count_by("roles", CountLeasesBy::Role).await?;
-        let actual: Vec<_> = (groups.iter())
-            .map(|one| (one.key.as_str(), one.name.as_str(), one.count))
-            .collect();
-        ensure!(
-            (count, &*actual) == (2, &[("ci", "", 2)]),
-            "{count} {actual:?}"
-        );
+        let actual: Vec<_> =
+            (groups.iter()).map(|one| (one.key.as_str(), one.name.as_str(), one.count)).collect();
+        ensure!((count, &*actual) == (2, &[("ci", "", 2)]), "{count} {actual:?}");
         root.revoke_prefix("roles").await?;
         let mut api = RoundRobinHttp::connect(&cluster, cluster.root().expose()).await?;
         api.check_all(&[
@@ -401,13 +354,7 @@ fn leases_are_counted_by_owner_path_and_role() {
             ),
             ("GET", "sys/leases?type=other", "", 400, ""),
             ("GET", "sys/leases", "", 404, ""),
-            (
-                "POST",
-                "sys/leases/revoke-prefix/topper",
-                r#"{"sync":false}"#,
-                202,
-                "",
-            ),
+            ("POST", "sys/leases/revoke-prefix/topper", r#"{"sync":false}"#, 202, ""),
             ("POST", "sys/leases/revoke-force/top/b", "", 204, ""),
         ])
         .await?;

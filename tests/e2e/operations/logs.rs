@@ -19,10 +19,7 @@ const LINES_MAX: usize = 60;
 #[test]
 fn dead_follower_is_logged_once() {
     run(async |scenario| {
-        let options = ServerOptions {
-            log_level: "info".to_owned(),
-            ..ServerOptions::new(3)?
-        };
+        let options = ServerOptions { log_level: "info".to_owned(), ..ServerOptions::new(3)? };
         let mut cluster = start(scenario, options).await?;
         let active = cluster.wait_active().await?;
         let [dead, alive] = other_nodes_of(active);
@@ -31,19 +28,10 @@ fn dead_follower_is_logged_once() {
         cluster.node_mut(dead)?.kill();
         tokio::time::sleep(DOWNTIME).await;
         let (path, text) = read_log(&mut cluster, active)?;
-        traffic
-            .finish()
-            .await?
-            .verify(&cluster, &[active, alive])
-            .await?;
+        traffic.finish().await?.verify(&cluster, &[active, alive]).await?;
         let lines: Vec<&str> = text[log_offset..].lines().collect();
         scenario.log(format!("{} lines in {DOWNTIME:?}", lines.len()));
-        ensure!(
-            lines.len() <= LINES_MAX,
-            "{} lines: see {}",
-            lines.len(),
-            path.display()
-        );
+        ensure!(lines.len() <= LINES_MAX, "{} lines: see {}", lines.len(), path.display());
         let name = format!("node={:?}", cluster.node(dead)?.name);
         let names_peer = lines.iter().any(|line| line.contains(&name));
         let has_raw_values = lines.iter().any(|line| line.contains("Unreachable"));

@@ -37,10 +37,7 @@ fn sighup_reloads_the_configuration() {
         wait_for_log(&mut cluster, "reloaded the configuration").await?;
         wait_for_log(&mut cluster, "key=\"cluster_name\"").await?;
         create(&cluster, &large).await?.must_be(413)?;
-        let created = create(&cluster, r#"{"ttl": "9h"}"#)
-            .await?
-            .must_be(200)?
-            .json();
+        let created = create(&cluster, r#"{"ttl": "9h"}"#).await?.must_be(200)?.json();
         let lease = &created["auth"]["lease_duration"];
         ensure!(lease.as_i64().is_some_and(|ttl| ttl <= 3_600), "{created}");
         wait_for_log(&mut cluster, "DEBUG").await?;
@@ -54,15 +51,11 @@ fn sighup_reloads_the_configuration() {
 
 async fn wait_for_log(cluster: &mut ServerCluster, label: &str) -> TestResult {
     let path = cluster.node_mut(0)?.process()?.stderr().to_owned();
-    wait_until(
-        &format!("the log contains {label:?}"),
-        WAIT_TIMEOUT,
-        async || {
-            let log = std::fs::read_to_string(&path)?;
-            ensure!(log.contains(label), "not yet");
-            Ok(())
-        },
-    )
+    wait_until(&format!("the log contains {label:?}"), WAIT_TIMEOUT, async || {
+        let log = std::fs::read_to_string(&path)?;
+        ensure!(log.contains(label), "not yet");
+        Ok(())
+    })
     .await?;
     Ok(())
 }

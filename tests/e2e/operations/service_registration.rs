@@ -45,10 +45,7 @@ impl Pods {
             expected[format!("vault-{name}")] = set.contains(&name).to_string().into();
         }
         let found = self.labels.get(&format!("node-{}", index + 1));
-        ensure!(
-            found == Some(&expected),
-            "node {index} has {found:?} instead of {set:?}"
-        );
+        ensure!(found == Some(&expected), "node {index} has {found:?} instead of {set:?}");
         Ok(())
     }
 }
@@ -59,30 +56,26 @@ async fn wait_for_roles(
     pods: &Mutex<Pods>,
     nodes: &[usize],
 ) -> TestResult<usize> {
-    Ok(
-        wait_until("the labels match the roles", WAIT_TIMEOUT, async || {
-            let [active] = cluster.active_nodes().await[..] else {
-                bail!("no single node is active");
+    Ok(wait_until("the labels match the roles", WAIT_TIMEOUT, async || {
+        let [active] = cluster.active_nodes().await[..] else {
+            bail!("no single node is active");
+        };
+        for &index in nodes {
+            let role = match index == active {
+                true => "active",
+                false => "perf-standby",
             };
-            for &index in nodes {
-                let role = match index == active {
-                    true => "active",
-                    false => "perf-standby",
-                };
-                pods.lock().unwrap().check(index, &["initialized", role])?;
-            }
-            Ok(active)
-        })
-        .await?,
-    )
+            pods.lock().unwrap().check(index, &["initialized", role])?;
+        }
+        Ok(active)
+    })
+    .await?)
 }
 
 async fn wait_for_problem(cluster: &ServerCluster, index: usize, present: bool) -> TestResult {
     let client = cluster.root_at(index)?;
-    let line = format!(
-        "tenure_problem{{kind=\"service_registration_failing\"}} {}",
-        u8::from(present)
-    );
+    let line =
+        format!("tenure_problem{{kind=\"service_registration_failing\"}} {}", u8::from(present));
     wait_until(&line, WAIT_TIMEOUT, async || {
         let metrics = client.metrics().await?;
         ensure!(metrics.contains(&line), "it is missing");
@@ -118,9 +111,7 @@ fn pod_labels_follow_the_node_state() {
             POD_MOUNT_SCRIPT.replace("{dir}", &account.display().to_string()),
         );
         let options = ServerOptions {
-            launcher: ["unshare", "-m", "sh", "-c", &script]
-                .map(str::to_owned)
-                .to_vec(),
+            launcher: ["unshare", "-m", "sh", "-c", &script].map(str::to_owned).to_vec(),
             extra_config: "service_registration \"kubernetes\" { namespace = \"secrets\" }\n"
                 .to_owned(),
             ..ServerOptions::new(3)?.with_elections()
@@ -128,9 +119,7 @@ fn pod_labels_follow_the_node_state() {
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         wait_until("new pods are labelled", WAIT_TIMEOUT, async || {
             let pods = pods.lock().unwrap();
-            ALL_NODES
-                .iter()
-                .try_for_each(|&at| pods.check(at, &["sealed"]))
+            ALL_NODES.iter().try_for_each(|&at| pods.check(at, &["sealed"]))
         })
         .await?;
 

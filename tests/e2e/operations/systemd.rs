@@ -24,10 +24,7 @@ fn the_server_notifies_systemd() {
 #[test]
 fn the_agent_notifies_systemd() {
     run(async |scenario| {
-        let proxy = format!(
-            r#"vault {{ address = "http://{}" }} api_proxy {{}}"#,
-            free_address()
-        );
+        let proxy = format!(r#"vault {{ address = "http://{}" }} api_proxy {{}}"#, free_address());
         check_notifications(scenario, "agent", &proxy, "").await
     });
 }
@@ -54,10 +51,7 @@ async fn check_notifications(
         let received = tokio::time::timeout(WAIT_TIMEOUT, socket.recv(&mut buffer)).await;
         let length = received.map_err(|_| format!("no {prefix}"))??;
         let message = String::from_utf8_lossy(&buffer[..length]);
-        ensure!(
-            message.starts_with(prefix),
-            "expected {prefix}, got {message}"
-        );
+        ensure!(message.starts_with(prefix), "expected {prefix}, got {message}");
         Ok(())
     };
 

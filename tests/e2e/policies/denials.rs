@@ -39,17 +39,9 @@ fn denial_names_the_missing_capability_and_logs_the_rule() {
         let (policy_reader, _) =
             client_with_policy(&cluster, "seeing", SELF_READING_POLICY).await?;
         let expected = "permission denied: delete on sys/mounts/secret";
-        let error = mounts_only_client
-            .unmount("secret")
-            .await
-            .err()
-            .ok_or("unmounted")?;
+        let error = mounts_only_client.unmount("secret").await.err().ok_or("unmounted")?;
         ensure!(error.message() == expected, "{error}");
-        let error = policy_reader
-            .unmount("secret")
-            .await
-            .err()
-            .ok_or("unmounted")?;
+        let error = policy_reader.unmount("secret").await.err().ok_or("unmounted")?;
         let rule = r#" (the deciding rule, path "sys/mounts/*" in policy seeing, grants read)"#;
         ensure!(error.message() == format!("{expected}{rule}"), "{error}");
         let files = cluster.nodes.iter_mut().map(|node| {
@@ -60,18 +52,13 @@ fn denial_names_the_missing_capability_and_logs_the_rule() {
         Ok(wait_until("the denial is logged", WAIT_TIMEOUT, async || {
             let logs = files.iter().map(std::fs::read_to_string);
             let logs: String = logs.collect::<Result<_, _>>()?;
-            let mut lines = logs
-                .lines()
-                .filter(|line| line.contains("request denied by policy"));
+            let mut lines = logs.lines().filter(|line| line.contains("request denied by policy"));
             let has_all_details = |line: &str| {
                 ["sys/mounts/secret", "delete", &accessor, "policy blind"]
                     .iter()
                     .all(|part| line.contains(part))
             };
-            ensure!(
-                lines.any(has_all_details),
-                "no log line has all the details"
-            );
+            ensure!(lines.any(has_all_details), "no log line has all the details");
             Ok(())
         })
         .await?)
@@ -93,15 +80,9 @@ fn http_denial_starts_with_vaults_phrase() {
                 && errors[1] == "permission denied: read on sys/mounts",
             "{errors}"
         );
-        let rejected = http
-            .with_token("hvs.unknown")
-            .request("GET", "sys/mounts", "")
-            .await?;
+        let rejected = http.with_token("hvs.unknown").request("GET", "sys/mounts", "").await?;
         let errors = rejected.must_be(403)?.json()["errors"].clone();
-        ensure!(
-            errors == serde_json::json!(["permission denied"]),
-            "{errors}"
-        );
+        ensure!(errors == serde_json::json!(["permission denied"]), "{errors}");
         Ok(())
     });
 }
@@ -128,20 +109,14 @@ fn capabilities_are_explained_through_every_node() {
         }
         let self_explanation =
             mounts_only_client.explain_capabilities(CapabilitiesOf::Caller, &paths);
-        let error = self_explanation
-            .await
-            .err()
-            .ok_or("an unauthorized caller received an explanation")?;
+        let error =
+            self_explanation.await.err().ok_or("an unauthorized caller received an explanation")?;
         ensure!(error.reason() == Some("PERMISSION_DENIED"), "{error}");
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let body =
             format!(r#"{{"accessor":"{accessor}","paths":["sys/mounts/a"],"explain":true}}"#);
-        let actual = http
-            .request("POST", "sys/capabilities-accessor", &body)
-            .await?;
-        let rule = actual
-            .must_be(200)?
-            .text("/data/rules/sys~1mounts~1a/path")?;
+        let actual = http.request("POST", "sys/capabilities-accessor", &body).await?;
+        let rule = actual.must_be(200)?.text("/data/rules/sys~1mounts~1a/path")?;
         ensure!(rule == "sys/mounts/*", "{rule}");
         Ok(())
     });

@@ -16,10 +16,8 @@ path "sys/capabilities*" { capabilities = ["update"] }
 
 /// Creates a token with this policy in addition to `default`.
 async fn token_with_policy(cluster: &ServerCluster, policy: &str) -> TestResult<(Secret, String)> {
-    let request = CreateTokenRequest {
-        policies: vec![policy.to_owned()],
-        ..token_request("holder")
-    };
+    let request =
+        CreateTokenRequest { policies: vec![policy.to_owned()], ..token_request("holder") };
     create_token(&cluster.client()?, request).await
 }
 
@@ -88,10 +86,7 @@ fn default_policy_allows_only_self_management() {
         let paths = ["auth/token/lookup-self", "auth/token/create", "sys/seal"];
         let actual = client.capabilities(CapabilitiesOf::Caller, &paths).await;
         let actual: Vec<_> = actual?.into_iter().map(|one| one.capabilities).collect();
-        ensure!(
-            actual == [vec!["read"], vec!["deny"], vec!["deny"]],
-            "{actual:?}"
-        );
+        ensure!(actual == [vec!["read"], vec!["deny"], vec!["deny"]], "{actual:?}");
         // The denied calls had no effect.
         cluster.node(2)?.ensure_accepts(&other).await?;
         client.revoke_self().await?;
@@ -115,24 +110,15 @@ fn sudo_allows_any_child_policy_except_root() {
         let policy_text = |capabilities: &str| {
             format!(r#"path "auth/token/create" {{ capabilities = [{capabilities}] }}"#)
         };
-        root.write_policy("maker", &policy_text(r#""update""#))
-            .await?;
+        root.write_policy("maker", &policy_text(r#""update""#)).await?;
         create_token(&client, child_request("maker")).await?;
-        ensure_denied(
-            "another policy",
-            client.create_token(child_request("other")),
-        )
-        .await?;
-        root.write_policy("maker", &policy_text(r#""update", "sudo""#))
-            .await?;
+        ensure_denied("another policy", client.create_token(child_request("other"))).await?;
+        root.write_policy("maker", &policy_text(r#""update", "sudo""#)).await?;
         create_token(&client, child_request("other")).await?;
         for spelling in ["root", "ROOT", " Root "] {
             ensure_denied(spelling, client.create_token(child_request(spelling))).await?;
         }
-        let orphan = CreateTokenRequest {
-            no_parent: true,
-            ..child_request("other")
-        };
+        let orphan = CreateTokenRequest { no_parent: true, ..child_request("other") };
         create_token(&client, orphan).await?;
         Ok(())
     });
@@ -159,20 +145,9 @@ fn parameters_of_a_typed_call_are_checked() {
         };
         create_token(&client, child_request("ci-job", None)).await?;
         ensure_denied("no name", client.create_token(child_request("", None))).await?;
-        ensure_denied(
-            "another name",
-            client.create_token(child_request("job", None)),
-        )
-        .await?;
-        let ttl = prost_types::Duration {
-            seconds: 60,
-            nanos: 0,
-        };
-        ensure_denied(
-            "a ttl",
-            client.create_token(child_request("ci-job", Some(ttl))),
-        )
-        .await
+        ensure_denied("another name", client.create_token(child_request("job", None))).await?;
+        let ttl = prost_types::Duration { seconds: 60, nanos: 0 };
+        ensure_denied("a ttl", client.create_token(child_request("ci-job", Some(ttl)))).await
     });
 }
 
@@ -187,48 +162,18 @@ fn parameter_rules_see_the_original_request_on_every_node() {
         let mut api = RoundRobinHttp::connect(&cluster, token.expose()).await?;
         let create = "auth/token/create";
         for (rule, path, body, passes) in [
-            (
-                r#"allowed_parameters = { "ttl" = ["8h"] }"#,
-                create,
-                r#"{"ttl":"8h"}"#,
-                true,
-            ),
-            (
-                r#"denied_parameters = { "ttl" = ["8h"] }"#,
-                create,
-                r#"{"ttl":"8h"}"#,
-                false,
-            ),
-            (
-                r#"denied_parameters = { "ttl" = ["8h"] }"#,
-                create,
-                r#"{"lease":"480m"}"#,
-                false,
-            ),
-            (
-                r#"allowed_parameters = { "period" = ["1d"] }"#,
-                create,
-                r#"{"period":"1d"}"#,
-                true,
-            ),
+            (r#"allowed_parameters = { "ttl" = ["8h"] }"#, create, r#"{"ttl":"8h"}"#, true),
+            (r#"denied_parameters = { "ttl" = ["8h"] }"#, create, r#"{"ttl":"8h"}"#, false),
+            (r#"denied_parameters = { "ttl" = ["8h"] }"#, create, r#"{"lease":"480m"}"#, false),
+            (r#"allowed_parameters = { "period" = ["1d"] }"#, create, r#"{"period":"1d"}"#, true),
             (
                 r#"denied_parameters = { "policies" = ["ops"] }"#,
                 create,
                 r#"{"policies":"ops"}"#,
                 false,
             ),
-            (
-                r#"denied_parameters = { "lease" = [] }"#,
-                create,
-                r#"{"lease":"8h"}"#,
-                false,
-            ),
-            (
-                r#"allowed_parameters = { "num_uses" = ["3"] }"#,
-                create,
-                r#"{"num_uses":"3"}"#,
-                true,
-            ),
+            (r#"denied_parameters = { "lease" = [] }"#, create, r#"{"lease":"8h"}"#, false),
+            (r#"allowed_parameters = { "num_uses" = ["3"] }"#, create, r#"{"num_uses":"3"}"#, true),
             (
                 r#"allowed_parameters = { "increment" = ["30m"] }"#,
                 "auth/token/renew-self",
@@ -260,10 +205,7 @@ fn parameter_rules_see_the_original_request_on_every_node() {
             root.write_policy("rule", &policy_text).await?;
             for _ in &cluster.nodes {
                 let response = api.send("POST", path, body).await?;
-                ensure!(
-                    (response.status != 403) == passes,
-                    "{rule} {path} {body}: {response:?}"
-                );
+                ensure!((response.status != 403) == passes, "{rule} {path} {body}: {response:?}");
             }
         }
         Ok(())
@@ -284,10 +226,7 @@ fn invalid_policies_are_rejected() {
             ("path", "POLICY_MALFORMED"),
             (r#"path "a" { capabilities = ["fly"] }"#, "POLICY_MALFORMED"),
             (r#"path "a" { colour = "red" }"#, "POLICY_MALFORMED"),
-            (
-                r#"path "a+*" { capabilities = ["read"] }"#,
-                "POLICY_MALFORMED",
-            ),
+            (r#"path "a+*" { capabilities = ["read"] }"#, "POLICY_MALFORMED"),
             (deep.as_str(), "POLICY_MALFORMED"),
             (large.as_str(), "POLICY_MALFORMED"),
         ];

@@ -21,13 +21,9 @@ async fn token_with_policy(
     name: &str,
     policy: &str,
 ) -> TestResult<String> {
-    let (path, body) = (
-        format!("sys/policies/acl/{name}"),
-        json!({ "policy": policy }).to_string(),
-    );
-    api.with_token(root)
-        .check(("PUT", &path, &body, 204, ""))
-        .await?;
+    let (path, body) =
+        (format!("sys/policies/acl/{name}"), json!({ "policy": policy }).to_string());
+    api.with_token(root).check(("PUT", &path, &body, 204, "")).await?;
     let request_body = json!({ "policies": [name], "ttl": "1h" }).to_string();
     let created = api.check(("POST", "auth/token/create", &request_body, 200, ""));
     created.await?.text("/auth/client_token")
@@ -53,21 +49,9 @@ fn openbao_restrictions_are_enforced() {
         api.with_token(&token)
             .check_all(&[
                 ("LIST", "kv", "", 200, r#"{"data":{"keys":["a","b"]}}"#),
-                (
-                    "LIST",
-                    "kv?after=b",
-                    "",
-                    200,
-                    r#"{"data":{"keys":["c","d/"]}}"#,
-                ),
+                ("LIST", "kv?after=b", "", 200, r#"{"data":{"keys":["c","d/"]}}"#),
                 ("LIST", "kv?limit=1", "", 200, r#"{"data":{"keys":["a"]}}"#),
-                (
-                    "LIST",
-                    "kv?limit=max",
-                    "",
-                    200,
-                    r#"{"data":{"keys":["a","b"]}}"#,
-                ),
+                ("LIST", "kv?limit=max", "", 200, r#"{"data":{"keys":["a","b"]}}"#),
                 ("LIST", "kv?limit=3", "", 403, ""),
             ])
             .await?;
@@ -108,9 +92,7 @@ path "kv/{{identity.groups.names.ops.id}}" { capabilities = ["read"] }"#;
         let expiring =
             format!("path \"kv/a\" {{ capabilities = [\"read\"] expiration = {expires_at} }}");
         let token = token_with_policy(&mut api, &root, "ends", &expiring).await?;
-        api.with_token(&token)
-            .check(("GET", "kv/a", "", 200, ""))
-            .await?;
+        api.with_token(&token).check(("GET", "kv/a", "", 200, "")).await?;
         let deadline = Instant::now() + RULE_TTL + EXPIRY_GRACE;
         let mut denials = 0;
         while denials < cluster.nodes.len() {

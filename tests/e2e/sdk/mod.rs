@@ -62,26 +62,15 @@ impl Fixture {
             "password": "admin-pw",
             "allowed_roles": "*",
         });
-        let fixture = Self {
-            cluster,
-            database,
-            root,
-            ca_file,
-        };
+        let fixture = Self { cluster, database, root, ca_file };
         let report = json!({"db_name": "pg", "username": "report", "rotation_period": "24h"});
         for (path, data) in [
-            (
-                "sys/mounts/secret",
-                json!({"type": "kv", "options": {"version": "2"}}),
-            ),
+            ("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}})),
             ("sys/mounts/transit", json!({"type": "transit"})),
             ("sys/mounts/database", json!({"type": "database"})),
             ("sys/auth/approle", json!({"type": "approle"})),
             // A lockout would change the error of a session that keeps failing to log in.
-            (
-                "sys/auth/approle/tune",
-                json!({"user_lockout_config": {"lockout_disable": true}}),
-            ),
+            ("sys/auth/approle/tune", json!({"user_lockout_config": {"lockout_disable": true}})),
             ("database/config/pg", connection),
             ("database/static-roles/report", report),
         ] {
@@ -99,22 +88,15 @@ impl Fixture {
             ..proto::WriteRequest::default()
         };
         let written = self.root.write(request).await;
-        written
-            .map(drop)
-            .map_err(|error| failure!("{path}: {error}"))
+        written.map(drop).map_err(|error| failure!("{path}: {error}"))
     }
 
     async fn write_approle(&self, name: &str, ttl: u64, max_ttl: u64) -> TestResult {
         let path = format!("auth/approle/role/{name}");
         let role = json!({"token_policies": "app", "token_ttl": ttl, "token_max_ttl": max_ttl});
         self.write(&path, role).await?;
-        self.write(&format!("{path}/role-id"), json!({"role_id": name}))
-            .await?;
-        self.write(
-            &format!("{path}/custom-secret-id"),
-            json!({"secret_id": SECRET_ID}),
-        )
-        .await
+        self.write(&format!("{path}/role-id"), json!({"role_id": name})).await?;
+        self.write(&format!("{path}/custom-secret-id"), json!({"secret_id": SECRET_ID})).await
     }
 
     async fn write_database_role(&self, name: &str, ttl: u64, max_ttl: u64) -> TestResult {

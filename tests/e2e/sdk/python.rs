@@ -24,23 +24,11 @@ fn the_wheel_passes_its_tests() {
         // The scenario's directory has colons, which `PYTHONPATH` takes as separators.
         let dist = tempfile::tempdir()?;
         let mut build = tenure_tests::command(&python);
-        build.args([
-            "-B",
-            "-m",
-            "hatchling",
-            "build",
-            "--target",
-            "wheel",
-            "--directory",
-        ]);
+        build.args(["-B", "-m", "hatchling", "build", "--target", "wheel", "--directory"]);
         require_success(build.arg(dist.path()).current_dir(&project))?;
         let wheel = std::fs::read_dir(dist.path())?.flatten().next();
         let wheel = wheel.ok_or("no wheel was built")?.path();
-        let expected = concat!(
-            "tenure_sdk-",
-            env!("CARGO_PKG_VERSION"),
-            "-py3-none-any.whl"
-        );
+        let expected = concat!("tenure_sdk-", env!("CARGO_PKG_VERSION"), "-py3-none-any.whl");
         ensure!(
             wheel.ends_with(expected),
             "update sdk/python's version: {wheel:?} is not {expected}"

@@ -56,11 +56,8 @@ async fn wait_for<T>(
 }
 
 async fn wait_for_value(handle: &mut Handle<proto::KvSecret>, value: &str) -> TestResult {
-    wait_for(handle, value, |next| {
-        next.as_ref()
-            .is_ok_and(|secret| secret.data["key"] == value)
-    })
-    .await
+    wait_for(handle, value, |next| next.as_ref().is_ok_and(|secret| secret.data["key"] == value))
+        .await
 }
 
 async fn wait_for_error<T>(handle: &mut Handle<T>, code: Code) -> TestResult {
@@ -76,18 +73,14 @@ async fn wait_for_replacement(
     handle: &Handle<DatabaseCredential>,
     old: &DatabaseCredential,
 ) -> TestResult<Arc<DatabaseCredential>> {
-    Ok(
-        wait_until("the credential is replaced", CALL_TIMEOUT, async || {
-            let new = handle.current()?;
-            let works = *new != *old
-                && fixture
-                    .database
-                    .can_log_in(&new.username, new.password.expose());
-            ensure!(works, "{new:?}");
-            Ok(new)
-        })
-        .await?,
-    )
+    Ok(wait_until("the credential is replaced", CALL_TIMEOUT, async || {
+        let new = handle.current()?;
+        let works =
+            *new != *old && fixture.database.can_log_in(&new.username, new.password.expose());
+        ensure!(works, "{new:?}");
+        Ok(new)
+    })
+    .await?)
 }
 
 async fn next_events(watch: &mut KvWatch) -> TestResult<Vec<proto::KvEvent>> {
@@ -120,16 +113,11 @@ async fn kv_and_transit_calls(fixture: &Fixture) -> TestResult {
     let stale = root.patch_secret(patch(1)).await.unwrap_err();
     assert_eq!(stale.reason(), Some("CAS_MISMATCH"));
     let secret = root.get_secret("secret", "calls").await?;
-    assert_eq!(
-        (&*secret.data["key"], &*secret.data["port"]),
-        ("canary", "5432")
-    );
+    assert_eq!((&*secret.data["key"], &*secret.data["port"]), ("canary", "5432"));
     assert!(!format!("{secret:?}").contains("canary"));
     let first = root.get_secret_version("secret", "calls", 1).await;
     assert_eq!(first?.data.len(), 1);
-    let listed = root
-        .list_secrets(proto::ListSecretsRequest::default())
-        .await;
+    let listed = root.list_secrets(proto::ListSecretsRequest::default()).await;
     assert_eq!(listed?.keys, ["calls"]);
 
     fixture.write("transit/keys/orders", json!({})).await?;
@@ -149,22 +137,14 @@ async fn kv_and_transit_calls(fixture: &Fixture) -> TestResult {
 
 async fn bad_logins_fail_at_once(fixture: &Fixture) -> TestResult {
     fixture.write_approle("limited", 60, 60).await?;
-    fixture
-        .write("auth/approle/role/limited", json!({"token_num_uses": 5}))
-        .await?;
+    fixture.write("auth/approle/role/limited", json!({"token_num_uses": 5})).await?;
     let missing_file = AuthMethod::kubernetes_with_token_file("app", "/nonexistent/token");
     for (method, expected) in [
         (approle("unknown"), "WRONG_CREDENTIALS"),
         (approle("limited"), "token_num_uses=0"),
         (missing_file, "/nonexistent/token"),
-        (
-            AuthMethod::token(fixture.cluster.root()).mount("x"),
-            "a mount cannot be set",
-        ),
-        (
-            AuthMethod::custom(|_| async { Err("no key".into()) }),
-            "no key",
-        ),
+        (AuthMethod::token(fixture.cluster.root()).mount("x"), "a mount cannot be set"),
+        (AuthMethod::custom(|_| async { Err("no key".into()) }), "no key"),
     ] {
         let error = fixture.root.session(method).await.unwrap_err().to_string();
         ensure!(error.contains(expected), "no {expected:?} in {error}");
@@ -178,11 +158,7 @@ async fn unusable_token_fails_the_login(fixture: &Fixture) -> TestResult {
     fixture.write("auth/approle/role/bound", cidrs).await?;
     // The login succeeds if a stall delays the first use of its token.
     wait_until("the login fails", CALL_TIMEOUT, async || {
-        let error = log_in(fixture, "bound")
-            .await
-            .err()
-            .ok_or("the login succeeded")?
-            .message;
+        let error = log_in(fixture, "bound").await.err().ok_or("the login succeeded")?.message;
         ensure!(error.contains("token_bound_cidrs"), "{error}");
         Ok(())
     })
@@ -196,30 +172,21 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> TestResult {
     assert_eq!(missing.code(), Code::NotFound);
     put(fixture, "tracked", "one").await?;
     let mut secret = session.track_secret("secret", "tracked").await?;
-    let report = session
-        .track_static_credential("database", "report")
-        .await?;
+    let report = session.track_static_credential("database", "report").await?;
     // The handles keep the session running.
     drop(session);
     wait_for_value(&mut secret, "one").await?;
     put(fixture, "tracked", "two").await?;
     wait_for_value(&mut secret, "two").await?;
-    let delete = proto::DeleteSecretRequest {
-        path: "tracked".to_owned(),
-        ..Default::default()
-    };
+    let delete = proto::DeleteSecretRequest { path: "tracked".to_owned(), ..Default::default() };
     fixture.root.delete_secret(delete).await?;
     wait_for_error(&mut secret, Code::NotFound).await?;
     put(fixture, "tracked", "three").await?;
     wait_for_value(&mut secret, "three").await?;
 
     let before = report.current()?;
-    fixture
-        .write("database/rotate-role/report", json!({}))
-        .await?;
-    wait_for_replacement(fixture, &report, &before)
-        .await
-        .map(drop)
+    fixture.write("database/rotate-role/report", json!({})).await?;
+    wait_for_replacement(fixture, &report, &before).await.map(drop)
 }
 
 /// The TTLs are one hour, so only the session's watch can find these revocations.
@@ -228,19 +195,14 @@ async fn revocations_cause_replacements(fixture: &Fixture) -> TestResult {
     let client = session.client();
     let mut watch = client.kv_watch(watch_request("relogin"));
     assert!(watch.next().await?.state_complete);
-    let handle = session
-        .maintain_database_credential("database", "orders")
-        .await?;
+    let handle = session.maintain_database_credential("database", "orders").await?;
     let first = handle.current()?;
     assert!(!format!("{first:?} {handle:?}").contains(first.password.expose()));
     let lease = first.lease_id.as_deref().ok_or("no lease")?;
     fixture.root.revoke_lease(lease).await?;
     let second = wait_for_replacement(fixture, &handle, &first).await?;
 
-    fixture
-        .root
-        .revoke_accessor(&accessor(&session).await?)
-        .await?;
+    fixture.root.revoke_accessor(&accessor(&session).await?).await?;
     let third = wait_for_replacement(fixture, &handle, &second).await?;
     // A client and a watch from before the revocation move to the new token.
     assert_eq!(put(fixture, "relogin", "after").await?, 1);
@@ -250,11 +212,7 @@ async fn revocations_cause_replacements(fixture: &Fixture) -> TestResult {
     session.logout().await?;
     assert!(handle.current().is_err());
     wait_until("the logout revokes the user", CALL_TIMEOUT, async || {
-        ensure!(
-            !fixture.database.users()?.contains(&third.username),
-            "{}",
-            third.username
-        );
+        ensure!(!fixture.database.users()?.contains(&third.username), "{}", third.username);
         Ok(())
     })
     .await?;
@@ -263,10 +221,7 @@ async fn revocations_cause_replacements(fixture: &Fixture) -> TestResult {
 
 async fn aws_handle_holds_temporary_credentials(fixture: &Fixture) -> TestResult {
     let session = log_in(fixture, "app").await?;
-    let request = proto::IssueAwsCredentialRequest {
-        role: "web".to_owned(),
-        ..Default::default()
-    };
+    let request = proto::IssueAwsCredentialRequest { role: "web".to_owned(), ..Default::default() };
     let handle = session.maintain_aws_credential(request).await?;
     let keys = handle.current()?;
     assert!(keys.session_token.is_some() && handle.expires_at().is_some());
@@ -282,9 +237,7 @@ async fn max_ttls_cause_replacements(fixture: &Fixture) -> TestResult {
     let check = async |approle: &str, database_role: &str| {
         let session = log_in(fixture, approle).await?;
         let (handle, first) = wait_until("a user is issued", CALL_TIMEOUT, async || {
-            let handle = session
-                .maintain_database_credential("database", database_role)
-                .await?;
+            let handle = session.maintain_database_credential("database", database_role).await?;
             handle.current().map(|first| (handle, first))
         })
         .await?;
@@ -316,9 +269,7 @@ async fn secret_is_polled_when_no_stream_is_available(fixture: &Fixture) -> Test
 async fn withdrawn_access_is_reported(fixture: &Fixture) -> TestResult {
     let session = log_in(fixture, "app").await?;
     let mut secret = session.track_secret("secret", "tracked").await?;
-    let mut database = session
-        .maintain_database_credential("database", "orders")
-        .await?;
+    let mut database = session.maintain_database_credential("database", "orders").await?;
     let without_kv = APP_POLICY.replace("secret/", "other/");
     fixture.root.write_policy("app", &without_kv).await?;
     wait_for_error(&mut secret, Code::PermissionDenied).await?;
@@ -331,8 +282,7 @@ async fn withdrawn_access_is_reported(fixture: &Fixture) -> TestResult {
     fixture.root.revoke_accessor(&accessor).await?;
     wait_for_error(&mut secret, Code::InvalidArgument).await?;
     wait_for(&mut database, "the expiry", |next| {
-        next.as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::Expired)
+        next.as_ref().is_err_and(|error| error.kind() == ErrorKind::Expired)
     })
     .await?;
     let cause = session.last_error().ok_or("the session reports no error")?;

@@ -36,9 +36,7 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
         let (ttl, max_ttl) = CREDENTIAL_TTLS;
         fixture.write_database_role("orders", ttl, max_ttl).await?;
         for name in ["rust", "python"] {
-            fixture
-                .write_approle(name, TOKEN_TTLS.0, TOKEN_TTLS.1)
-                .await?;
+            fixture.write_approle(name, TOKEN_TTLS.0, TOKEN_TTLS.1).await?;
         }
         // Both services start at the active node, so that they have to fail over.
         let active = fixture.cluster.wait_active().await?;
@@ -47,17 +45,10 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
         let mut command = fixture.python(Path::new(&python), "python");
         command
             .arg(repository().join("tests/clients/sdk/service.py"))
-            .env(
-                "TENURE_ADDR",
-                client.addresses().collect::<Vec<_>>().join(","),
-            );
+            .env("TENURE_ADDR", client.addresses().collect::<Vec<_>>().join(","));
         let mut service = Process::spawn(command, &scenario.logs(), "service")?;
         wait_until("the Python service queries", CALL_TIMEOUT, async || {
-            ensure!(
-                !python_queries(&service)?.is_empty(),
-                "{}",
-                service.log_tail(30)
-            );
+            ensure!(!python_queries(&service)?.is_empty(), "{}", service.log_tail(30));
             Ok(())
         })
         .await?;
@@ -81,18 +72,11 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
         };
         let (rust_queries, ()) =
             tokio::try_join!(rust_service(&session, database, &is_done), faults)?;
-        ensure!(
-            service.exited().is_none(),
-            "the Python service failed:\n{}",
-            service.log_tail(30)
-        );
+        ensure!(service.exited().is_none(), "the Python service failed:\n{}", service.log_tail(30));
         service.kill();
 
         let remaining = fixture.database.users()?;
-        for (name, queries) in [
-            ("Rust", rust_queries),
-            ("Python", python_queries(&service)?),
-        ] {
+        for (name, queries) in [("Rust", rust_queries), ("Python", python_queries(&service)?)] {
             let users: BTreeSet<_> = queries.iter().collect();
             let report = format!("{name}: {} queries as {} users", queries.len(), users.len());
             scenario.log(&report);
@@ -100,10 +84,7 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
             let exists = |user: Option<&String>| user.is_some_and(|user| remaining.contains(user));
             let is_current = !exists(queries.first()) && exists(queries.last());
             // Too many users would mean that credentials are replaced instead of renewed.
-            ensure!(
-                is_current && (3..=9).contains(&users.len()),
-                "{report}; {remaining:?} remain"
-            );
+            ensure!(is_current && (3..=9).contains(&users.len()), "{report}; {remaining:?} remain");
         }
         Ok(())
     });
@@ -121,9 +102,7 @@ async fn rust_service(
     database: std::net::SocketAddr,
     is_done: &AtomicBool,
 ) -> TestResult<Queries> {
-    let handle = session
-        .maintain_database_credential("database", "orders")
-        .await?;
+    let handle = session.maintain_database_credential("database", "orders").await?;
     let mut credential = handle.current()?;
     let mut connection = connect(database, &credential).await?;
     let mut queries = Queries::new();
@@ -161,8 +140,6 @@ async fn connect(
 
 async fn query(connection: &tokio_postgres::Client) -> TestResult<String> {
     let row = connection.query_one("SELECT current_user::text, count(*) FROM orders", &[]);
-    let row = row
-        .await
-        .map_err(|error| format!("a query failed: {error:?}"))?;
+    let row = row.await.map_err(|error| format!("a query failed: {error:?}"))?;
     Ok(row.get(0))
 }

@@ -33,11 +33,7 @@ pub fn static_seal_options(dir: &std::path::Path, nodes: usize) -> TestResult<Se
 }
 
 fn init_request(recovery_shares: u32, recovery_threshold: u32) -> InitRequest {
-    InitRequest {
-        recovery_shares,
-        recovery_threshold,
-        ..InitRequest::default()
-    }
+    InitRequest { recovery_shares, recovery_threshold, ..InitRequest::default() }
 }
 
 /// Initializes the first node and waits until all nodes have unsealed themselves.
@@ -45,11 +41,8 @@ pub async fn init_auto_unsealed(cluster: &mut ServerCluster) -> TestResult<Keys>
     let client = cluster.node(0)?.client();
     let before = client.seal_status().await?;
     ensure!(before.recovery_seal && before.sealed, "{before:?}");
-    let with_shares = InitRequest {
-        secret_shares: 5,
-        secret_threshold: 3,
-        ..InitRequest::default()
-    };
+    let with_shares =
+        InitRequest { secret_shares: 5, secret_threshold: 3, ..InitRequest::default() };
     for bad in [with_shares, InitRequest::default(), init_request(2, 3)] {
         let code = client.init_with(bad).await.err().map(|error| error.code());
         ensure!(code == Some(Code::InvalidArgument), "{code:?}");
@@ -60,11 +53,7 @@ pub async fn init_auto_unsealed(cluster: &mut ServerCluster) -> TestResult<Keys>
         "expected three recovery shares and no unseal shares"
     );
     let keys = Keys {
-        shares: initialized
-            .recovery_shares
-            .iter()
-            .map(|share| share.to_vec())
-            .collect(),
+        shares: initialized.recovery_shares.iter().map(|share| share.to_vec()).collect(),
         threshold: 2,
         root: initialized.root_token,
     };
@@ -108,15 +97,8 @@ fn cluster_with_a_static_seal_unseals_itself() {
         let active = cluster.wait_active().await?;
         cluster.root_at(active)?.seal().await?;
         // Submitting a recovery share to `unseal` has no effect.
-        cluster
-            .node(active)?
-            .client()
-            .unseal(&keys.shares[0])
-            .await?;
-        cluster
-            .node(active)?
-            .wait_health("tenure.ready", Health::Serving)
-            .await?;
+        cluster.node(active)?.client().unseal(&keys.shares[0]).await?;
+        cluster.node(active)?.wait_health("tenure.ready", Health::Serving).await?;
         cluster.node(active)?.ensure_accepts(&token).await?;
 
         rekey_recovery_shares(&cluster, &keys).await
@@ -136,11 +118,7 @@ fn default_token_request(name: &str) -> tenure_client::proto::CreateTokenRequest
 async fn rekey_root_key(cluster: &ServerCluster, keys: &Keys) -> TestResult {
     let (client, target) = (cluster.client()?, RekeyTarget::Root);
     for shares in [2, 5] {
-        let plan = StartRekeyRequest {
-            shares,
-            threshold: 2,
-            ..StartRekeyRequest::default()
-        };
+        let plan = StartRekeyRequest { shares, threshold: 2, ..StartRekeyRequest::default() };
         let code = client.start_rekey(plan).await.err();
         let code = code.map(|error| error.code());
         ensure!(code == Some(Code::InvalidArgument), "{code:?}");
@@ -182,10 +160,7 @@ async fn rekey_recovery_shares(cluster: &ServerCluster, keys: &Keys) -> TestResu
         let submitted = client.update_generate_root(&nonce, share).await;
         rejection = submitted.err().map(|error| error.code());
     }
-    ensure!(
-        rejection == Some(Code::InvalidArgument),
-        "old recovery shares: {rejection:?}"
-    );
+    ensure!(rejection == Some(Code::InvalidArgument), "old recovery shares: {rejection:?}");
     let mut complete = false;
     for share in &new_shares {
         let submitted = client.update_generate_root(&nonce, share).await;
@@ -205,10 +180,7 @@ fn static_seal_key_can_be_rotated() {
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         init_auto_unsealed(&mut cluster).await?;
         let (token, _) = create_token(&cluster.client()?, default_token_request("kept")).await?;
-        let (old, new) = (
-            scenario.dir().join("unseal.key"),
-            scenario.dir().join("new.key"),
-        );
+        let (old, new) = (scenario.dir().join("unseal.key"), scenario.dir().join("new.key"));
         std::fs::write(&new, hex::encode([9; 32]))?;
         let current = format!(
             "  current_key_id = \"second\"\n  current_key = \"file://{}\"\n",
@@ -225,15 +197,11 @@ fn static_seal_key_can_be_rotated() {
         };
         restart(&mut cluster, &both).await?;
         cluster.node(0)?.ensure_accepts(&token).await?;
-        wait_until(
-            "the root key is encrypted with the new key",
-            WAIT_TIMEOUT,
-            async || {
-                let log = first_node_log(&mut cluster)?;
-                ensure!(log.contains("rewrapped the root key"), "not yet");
-                Ok(())
-            },
-        )
+        wait_until("the root key is encrypted with the new key", WAIT_TIMEOUT, async || {
+            let log = first_node_log(&mut cluster)?;
+            ensure!(log.contains("rewrapped the root key"), "not yet");
+            Ok(())
+        })
         .await?;
         restart(&mut cluster, &format!("seal \"static\" {{\n{current}}}\n")).await?;
         cluster.node(0)?.ensure_accepts(&token).await?;
@@ -244,10 +212,7 @@ fn static_seal_key_can_be_rotated() {
         cluster.options.extra_config = String::new();
         cluster.launch(0)?;
         let exit_status = cluster.node_mut(0)?.process()?.wait_exit(WAIT_TIMEOUT)?;
-        ensure!(
-            !exit_status.success(),
-            "the node started without its seal stanza"
-        );
+        ensure!(!exit_status.success(), "the node started without its seal stanza");
         let log = first_node_log(&mut cluster)?;
         ensure!(
             log.contains("has no seal stanza"),
@@ -322,10 +287,7 @@ fn transit_response(
     };
     Ok(match reply.filter(|_| has_token) {
         Some(body) => ("200 OK", body.to_string()),
-        None => (
-            "403 Forbidden",
-            json!({"errors": ["permission denied"]}).to_string(),
-        ),
+        None => ("403 Forbidden", json!({"errors": ["permission denied"]}).to_string()),
     })
 }
 
@@ -362,11 +324,7 @@ fn nodes_unseal_once_the_transit_engine_returns() {
         }
         let mut http = Http::connect(&cluster, 0, "").await?;
         http.request("GET", "sys/health", "").await?.must_be(503)?;
-        let status = http
-            .request("GET", "sys/seal-status", "")
-            .await?
-            .must_be(200)?
-            .json();
+        let status = http.request("GET", "sys/seal-status", "").await?.must_be(200)?.json();
         ensure!(
             status["type"] == "transit"
                 && status["recovery_seal"] == true
@@ -379,15 +337,11 @@ fn nodes_unseal_once_the_transit_engine_returns() {
         ensure!(submitted?.sealed, "a recovery share unsealed the node");
         transit.unavailable.store(false, Ordering::Relaxed);
         for node in &cluster.nodes {
-            wait_until(
-                "the nodes unseal themselves",
-                UNSEAL_RETRY_TIMEOUT,
-                async || {
-                    let status = node.status().await?;
-                    ensure!(!status.sealed, "sealed");
-                    Ok(())
-                },
-            )
+            wait_until("the nodes unseal themselves", UNSEAL_RETRY_TIMEOUT, async || {
+                let status = node.status().await?;
+                ensure!(!status.sealed, "sealed");
+                Ok(())
+            })
             .await?;
             node.ensure_accepts(&client_token).await?;
         }

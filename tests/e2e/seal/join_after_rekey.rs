@@ -16,11 +16,7 @@ fn the_current_shares_unseal_a_joining_node_at_the_first_attempt() {
         let root = cluster.client()?;
         // Write enough data that the old and the new keyring are replicated in separate batches.
         write_large_secrets(&root, 32).await?;
-        let plan = StartRekeyRequest {
-            shares: 2,
-            threshold: 2,
-            ..StartRekeyRequest::default()
-        };
+        let plan = StartRekeyRequest { shares: 2, threshold: 2, ..StartRekeyRequest::default() };
         let nonce = root.start_rekey(plan).await?.nonce;
         let mut shares = Vec::new();
         for share in cluster.keys()?.quorum() {

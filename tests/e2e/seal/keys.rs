@@ -22,20 +22,13 @@ fn ensure_code<T>(label: &str, result: Result<T, Error>, expected: Code) -> Test
 }
 
 fn rekey_request(shares: u32, threshold: u32, require_verification: bool) -> StartRekeyRequest {
-    StartRekeyRequest {
-        shares,
-        threshold,
-        require_verification,
-        ..StartRekeyRequest::default()
-    }
+    StartRekeyRequest { shares, threshold, require_verification, ..StartRekeyRequest::default() }
 }
 
 /// Rekeys the cluster and returns the new keys.
 pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) -> TestResult<Keys> {
     let root = RekeyTarget::Root;
-    let started = client
-        .start_rekey(rekey_request(shares, threshold, false))
-        .await;
+    let started = client.start_rekey(rekey_request(shares, threshold, false)).await;
     let nonce = started?.nonce;
     for share in keys.quorum() {
         let result = client.update_rekey(root, &nonce, share).await?;
@@ -191,10 +184,7 @@ fn rekey_survives_an_immediate_crash() {
             let started = client.start_rekey(rekey_request(5, 3, false)).await?;
             let mut last_update = None;
             for share in old.quorum() {
-                last_update = client
-                    .update_rekey(target, &started.nonce, share)
-                    .await
-                    .ok();
+                last_update = client.update_rekey(target, &started.nonce, share).await.ok();
             }
             let last_update = last_update
                 .filter(|response| response.complete)
@@ -211,10 +201,7 @@ fn rekey_survives_an_immediate_crash() {
                 let other = client.update_rekey(target, &started.nonce, first).await;
                 ensure_code("another share", other, Code::FailedPrecondition)?;
             }
-            cluster.keys = Some(Keys {
-                shares: last_update.shares,
-                ..old.clone()
-            });
+            cluster.keys = Some(Keys { shares: last_update.shares, ..old.clone() });
             cluster.node_mut(0)?.kill();
             cluster.restart(0).await?;
             check_old_shares_are_rejected(&cluster, 0, &old).await?;
@@ -235,9 +222,7 @@ fn new_shares_take_effect_once_verified() {
         let target = RekeyTarget::Root;
         let old = cluster.keys()?.clone();
         for (shares, threshold) in [(0, 0), (5, 1), (3, 4), (256, 3), (1, 0), (u32::MAX, 2)] {
-            let started = client
-                .start_rekey(rekey_request(shares, threshold, true))
-                .await;
+            let started = client.start_rekey(rekey_request(shares, threshold, true)).await;
             ensure_code("an impossible split", started, Code::InvalidArgument)?;
         }
         let started = client.start_rekey(rekey_request(3, 2, true)).await?;
@@ -258,9 +243,7 @@ fn new_shares_take_effect_once_verified() {
             let submitted = client.update_rekey(target, &started.nonce, share).await;
             new = Some(submitted?);
         }
-        let new = new
-            .filter(|response| response.complete)
-            .ok_or("not complete")?;
+        let new = new.filter(|response| response.complete).ok_or("not complete")?;
         ensure!(new.shares.len() == 3, "not three shares");
 
         let verification = client.rekey_verification(target).await?;
@@ -268,18 +251,11 @@ fn new_shares_take_effect_once_verified() {
             async |nonce: &str, share: &[u8]| client.verify_rekey(target, nonce, share).await;
         verify(&verification.nonce, &new.shares[0]).await?;
         let reset = client.reset_rekey_verification(target, "").await?;
-        ensure!(
-            reset.progress == 0 && reset.nonce != verification.nonce,
-            "{reset:?}"
-        );
+        ensure!(reset.progress == 0 && reset.nonce != verification.nonce, "{reset:?}");
         let stale = verify(&verification.nonce, &new.shares[1]).await;
         ensure_code("the previous nonce", stale, Code::InvalidArgument)?;
         let wrong = verify(&reset.nonce, &old.shares[0]).await;
-        ensure_code(
-            "an old share for verification",
-            wrong,
-            Code::InvalidArgument,
-        )?;
+        ensure_code("an old share for verification", wrong, Code::InvalidArgument)?;
         let one = verify(&reset.nonce, &new.shares[1]).await?;
         ensure!(!one.complete, "one share completed verification");
 
@@ -288,22 +264,13 @@ fn new_shares_take_effect_once_verified() {
         cluster.restart(0).await?;
         cluster.unseal(0).await?;
         let client = cluster.client()?;
-        let lost_attempt = client
-            .verify_rekey(target, &reset.nonce, &new.shares[0])
-            .await;
-        ensure_code(
-            "the attempt from before the restart",
-            lost_attempt,
-            Code::FailedPrecondition,
-        )?;
+        let lost_attempt = client.verify_rekey(target, &reset.nonce, &new.shares[0]).await;
+        ensure_code("the attempt from before the restart", lost_attempt, Code::FailedPrecondition)?;
 
         let started = client.start_rekey(rekey_request(3, 2, true)).await?;
         let mut new = None;
         for share in old.quorum() {
-            new = client
-                .update_rekey(target, &started.nonce, share)
-                .await
-                .ok();
+            new = client.update_rekey(target, &started.nonce, share).await.ok();
         }
         let new = new.ok_or("not complete")?;
         let verification = new.status.ok_or("no status")?.verification_nonce;
@@ -313,11 +280,7 @@ fn new_shares_take_effect_once_verified() {
         cluster.node_mut(0)?.kill();
         cluster.restart(0).await?;
         check_old_shares_are_rejected(&cluster, 0, &old).await?;
-        let verified = Keys {
-            shares: new.shares,
-            threshold: 2,
-            root: old.root,
-        };
+        let verified = Keys { shares: new.shares, threshold: 2, root: old.root };
         Ok(cluster.node(0)?.unseal(verified.quorum()).await?)
     });
 }
@@ -343,38 +306,21 @@ fn root_token_is_generated_through_a_standby() {
         let started = client.start_generate_root("").await?;
         let status = started.status.ok_or("no status")?;
         let again = client.start_generate_root("").await;
-        ensure_code(
-            "a second concurrent attempt",
-            again,
-            Code::FailedPrecondition,
-        )?;
+        ensure_code("a second concurrent attempt", again, Code::FailedPrecondition)?;
         let actual = client.generate_root_status().await?;
-        ensure!(
-            actual.nonce == status.nonce && actual.required == 3,
-            "{actual:?}"
-        );
-        client
-            .update_generate_root(&status.nonce, &keys.shares[0])
-            .await?;
+        ensure!(actual.nonce == status.nonce && actual.required == 3, "{actual:?}");
+        client.update_generate_root(&status.nonce, &keys.shares[0]).await?;
 
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active_except(&[active]).await?;
         let client =
             cluster.client_for_nodes(&[other_nodes_of(active)[0], other_nodes_of(active)[1]])?;
-        let lost_attempt = client
-            .update_generate_root(&status.nonce, &keys.shares[1])
-            .await;
-        ensure_code(
-            "the killed node's attempt",
-            lost_attempt,
-            Code::FailedPrecondition,
-        )?;
+        let lost_attempt = client.update_generate_root(&status.nonce, &keys.shares[1]).await;
+        ensure_code("the killed node's attempt", lost_attempt, Code::FailedPrecondition)?;
         scenario.log("the attempt was lost with its node");
 
-        let standby = other_nodes_of(active)
-            .into_iter()
-            .find(|index| *index != next);
+        let standby = other_nodes_of(active).into_iter().find(|index| *index != next);
         let client = cluster.root_at(standby.ok_or("no standby")?)?;
         let started = wait_until("an attempt begins", SLOW_TIMEOUT, async || {
             client.start_generate_root("").await
@@ -385,9 +331,7 @@ fn root_token_is_generated_through_a_standby() {
         for share in keys.quorum() {
             last_update = Some(client.update_generate_root(&nonce, share).await?);
         }
-        let last_update = last_update
-            .filter(|response| response.complete)
-            .ok_or("not complete")?;
+        let last_update = last_update.filter(|response| response.complete).ok_or("not complete")?;
         let token = decode_root_token(&last_update.encoded_token, &started.otp)?;
         for index in other_nodes_of(active) {
             cluster.node(index)?.ensure_accepts(&token).await?;
@@ -446,10 +390,8 @@ async fn check_verification_is_protected(
 #[test]
 fn barrier_key_rotates_automatically() {
     run(async |scenario| {
-        let options = ServerOptions {
-            adjustable_clocks: true,
-            ..ServerOptions::new(3)?.with_elections()
-        };
+        let options =
+            ServerOptions { adjustable_clocks: true, ..ServerOptions::new(3)?.with_elections() };
         let mut cluster = start(scenario, options).await?;
         let client = cluster.client()?;
         let root = cluster.root();
@@ -470,9 +412,7 @@ fn barrier_key_rotates_automatically() {
         ] {
             http.request("POST", path, bad).await?.must_be(400)?;
         }
-        http.request("POST", path, r#"{"interval":"24h"}"#)
-            .await?
-            .must_be(204)?;
+        http.request("POST", path, r#"{"interval":"24h"}"#).await?.must_be(204)?;
         let response = http.request("GET", path, "").await?.must_be(200)?.json();
         ensure!(response["data"]["interval"] == "24h0m0s", "{response}");
         for expected in [2, 3] {
@@ -508,11 +448,7 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
             anonymous.start_rekey(rekey_request(1, 1, false)).await,
             Code::Unauthenticated,
         )?;
-        ensure_code(
-            "root",
-            anonymous.start_generate_root("").await,
-            Code::Unauthenticated,
-        )?;
+        ensure_code("root", anonymous.start_generate_root("").await, Code::Unauthenticated)?;
         ensure_code("rotate", anonymous.rotate().await, Code::Unauthenticated)?;
         let (unprivileged, _) =
             create_token(&default_cluster.client()?, token_request("weak")).await?;
@@ -522,16 +458,8 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
             unprivileged.start_rekey(rekey_request(1, 1, false)).await,
             Code::PermissionDenied,
         )?;
-        ensure_code(
-            "root",
-            unprivileged.start_generate_root("").await,
-            Code::PermissionDenied,
-        )?;
-        ensure_code(
-            "rotate",
-            unprivileged.rotate().await,
-            Code::PermissionDenied,
-        )?;
+        ensure_code("root", unprivileged.start_generate_root("").await, Code::PermissionDenied)?;
+        ensure_code("rotate", unprivileged.rotate().await, Code::PermissionDenied)?;
         let mut http = Http::connect(&default_cluster, 0, "").await?;
         for path in ["sys/rekey/init", "sys/generate-root/attempt", "sys/rotate"] {
             http.request("PUT", path, "{}").await?.must_be(403)?;
@@ -572,56 +500,28 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
             .await?;
 
         // An invalid token is treated as no token.
-        let invalid = permissive_cluster
-            .node(0)?
-            .client_with_token(&Secret::new("hvs.none"));
+        let invalid = permissive_cluster.node(0)?.client_with_token(&Secret::new("hvs.none"));
         let started = invalid.start_rekey(rekey_request(1, 1, true)).await?;
         check_verification_is_protected(&anonymous, &root, &keys, &started.nonce).await?;
         let started = invalid.start_rekey(rekey_request(1, 1, false)).await?;
-        anonymous
-            .cancel_rekey(RekeyTarget::Root, &started.nonce)
-            .await?;
+        anonymous.cancel_rekey(RekeyTarget::Root, &started.nonce).await?;
         let status = anonymous.rekey_status(RekeyTarget::Root).await?;
         ensure!(!status.started, "{status:?}");
         let recovery = StartRekeyRequest {
             target: RekeyTarget::Recovery.into(),
             ..rekey_request(1, 1, false)
         };
-        ensure_code(
-            "recovery",
-            anonymous.start_rekey(recovery).await,
-            Code::FailedPrecondition,
-        )?;
+        ensure_code("recovery", anonymous.start_rekey(recovery).await, Code::FailedPrecondition)?;
         let mut http = Http::connect(&permissive_cluster, 0, "").await?;
         for (path, body, status) in [
-            (
-                "sys/rekey/init",
-                r#"{"secret_shares":1,"secret_threshold":1,"pgp_keys":["x"]}"#,
-                400,
-            ),
-            (
-                "sys/rekey/init",
-                r#"{"secret_shares":1,"secret_threshold":1,"backup":true}"#,
-                400,
-            ),
-            (
-                "sys/rekey/init",
-                r#"{"secret_shares":2,"secret_threshold":3}"#,
-                400,
-            ),
-            (
-                "sys/rekey-recovery-key/init",
-                r#"{"secret_shares":1,"secret_threshold":1}"#,
-                400,
-            ),
+            ("sys/rekey/init", r#"{"secret_shares":1,"secret_threshold":1,"pgp_keys":["x"]}"#, 400),
+            ("sys/rekey/init", r#"{"secret_shares":1,"secret_threshold":1,"backup":true}"#, 400),
+            ("sys/rekey/init", r#"{"secret_shares":2,"secret_threshold":3}"#, 400),
+            ("sys/rekey-recovery-key/init", r#"{"secret_shares":1,"secret_threshold":1}"#, 400),
             ("sys/rekey/update", r#"{"nonce":"x","key":"zz"}"#, 400),
             ("sys/generate-root/attempt", r#"{"otp":"short"}"#, 400),
             ("sys/generate-root/attempt", r#"{"pgp_key":"x"}"#, 400),
-            (
-                "sys/generate-root/update",
-                r#"{"nonce":"x","key":"00"}"#,
-                400,
-            ),
+            ("sys/generate-root/update", r#"{"nonce":"x","key":"00"}"#, 400),
         ] {
             http.request("PUT", path, body).await?.must_be(status)?;
         }

@@ -44,11 +44,7 @@ impl Holder {
         let mut binary = Vec::new();
         public.to_writer(&mut binary)?;
         let armored = public.to_armored_bytes(ArmorOptions::default());
-        Ok(Self {
-            pair,
-            binary,
-            armored: armored?,
-        })
+        Ok(Self { pair, binary, armored: armored? })
     }
 
     fn fingerprint(&self) -> String {
@@ -83,9 +79,7 @@ fn decrypt_shares(holders: &[Holder], messages: &Value) -> TestResult<Vec<Vec<u8
     let messages = messages.as_array().ok_or("no messages")?;
     ensure!(messages.len() == holders.len(), "{messages:?}");
     let pairs = holders.iter().zip(messages);
-    pairs
-        .map(|(holder, message)| holder.decrypt_share(message))
-        .collect()
+    pairs.map(|(holder, message)| holder.decrypt_share(message)).collect()
 }
 
 /// Init, rekey and generate-root all encrypt their output to PGP keys, and the decrypted values
@@ -98,13 +92,7 @@ fn shares_and_tokens_under_pgp_keys() {
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?).await?;
         let holders = [Holder::new()?, Holder::new()?, Holder::new()?];
         let files: Vec<String> = (0..3)
-            .map(|index| {
-                scenario
-                    .dir()
-                    .join(format!("{index}.key"))
-                    .display()
-                    .to_string()
-            })
+            .map(|index| scenario.dir().join(format!("{index}.key")).display().to_string())
             .collect();
         std::fs::write(&files[0], &holders[0].binary)?;
         std::fs::write(&files[1], &holders[1].armored)?;
@@ -125,10 +113,7 @@ fn shares_and_tokens_under_pgp_keys() {
             ensure!(code == Some(1), "{bad}: {code:?}");
         }
         let exit_code = anonymous.exit_code(&["operator", "init", "-n", "4", &pgp_keys_flag])?;
-        ensure!(
-            exit_code == Some(2),
-            "four shares, three keys: {exit_code:?}"
-        );
+        ensure!(exit_code == Some(2), "four shares, three keys: {exit_code:?}");
         let token_key_flag = format!("-root-token-pgp-key={}", files[1]);
         let init = [
             "operator",
@@ -174,17 +159,7 @@ fn rekey(
 ) -> TestResult<Keys> {
     let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
     ensure!(retrieve_code == Some(2), "no backup yet: {retrieve_code:?}");
-    let started = [
-        "operator",
-        "rekey",
-        "-init",
-        "-n",
-        "3",
-        "-t",
-        "2",
-        pgp_keys_flag,
-        "-backup",
-    ];
+    let started = ["operator", "rekey", "-init", "-n", "3", "-t", "2", pgp_keys_flag, "-backup"];
     let started = admin.run_ok(&[&started[..], &["-format=json"]].concat())?;
     let started: Value = serde_json::from_str(&started)?;
     let fingerprints: Vec<String> = holders.iter().map(Holder::fingerprint).collect();
@@ -209,18 +184,12 @@ fn rekey(
     ensure!(backup["nonce"] == started["nonce"], "{backup}");
     for (index, fingerprint) in fingerprints.iter().enumerate() {
         let backup = &backup["keys_base64"][fingerprint];
-        ensure!(
-            *backup == json!([response["keys_base64"][index]]),
-            "{fingerprint}: {backup}"
-        );
+        ensure!(*backup == json!([response["keys_base64"][index]]), "{fingerprint}: {backup}");
     }
     admin.run_ok(&["operator", "rekey", "-backup-delete"])?;
     let retrieve_code = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
     ensure!(retrieve_code == Some(2), "deleted: {retrieve_code:?}");
-    Ok(Keys {
-        shares: new,
-        ..keys.clone()
-    })
+    Ok(Keys { shares: new, ..keys.clone() })
 }
 
 /// Checks invalid requests, a verified rekey and root token generation over HTTP.
@@ -242,25 +211,16 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         json!({"backup": true}),
     ] {
         let body = rekey_body(bad);
-        http.request("PUT", "sys/rotate/root/init", &body)
-            .await?
-            .must_be(400)?;
+        http.request("PUT", "sys/rotate/root/init", &body).await?.must_be(400)?;
     }
-    for path in [
-        "sys/rekey/backup",
-        "sys/rotate/root/backup",
-        "sys/rotate/recovery/backup",
-    ] {
+    for path in ["sys/rekey/backup", "sys/rotate/root/backup", "sys/rotate/recovery/backup"] {
         http.request("GET", path, "").await?.must_be(400)?;
     }
 
     let armored = String::from_utf8(holders[0].armored.clone())?;
     let body =
         rekey_body(json!({"pgp_keys": [armored], "backup": true, "require_verification": true}));
-    let started = http
-        .request("PUT", "sys/rekey/init", &body)
-        .await?
-        .must_be(200)?;
+    let started = http.request("PUT", "sys/rekey/init", &body).await?.must_be(200)?;
     let nonce = started.text("/nonce")?;
     let mut response = Value::Null;
     for share in keys.quorum() {
@@ -274,63 +234,32 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         "{response}"
     );
     // The new shares are not verified yet, so there is no backup.
-    http.request("GET", "sys/rekey/backup", "")
-        .await?
-        .must_be(400)?;
+    http.request("GET", "sys/rekey/backup", "").await?.must_be(400)?;
     let new = holders[0].decrypt_share(&response["keys_base64"][0])?;
     let body = json!({"nonce": response["verification_nonce"], "key": hex::encode(&new)});
-    let verified = http
-        .request("PUT", "sys/rekey/verify", &body.to_string())
-        .await?;
-    ensure!(
-        verified.must_be(200)?.json()["complete"] == true,
-        "verification did not complete"
-    );
-    let backup = http
-        .request("GET", "sys/rotate/root/backup", "")
-        .await?
-        .must_be(200)?
-        .json();
+    let verified = http.request("PUT", "sys/rekey/verify", &body.to_string()).await?;
+    ensure!(verified.must_be(200)?.json()["complete"] == true, "verification did not complete");
+    let backup = http.request("GET", "sys/rotate/root/backup", "").await?.must_be(200)?.json();
     let fingerprint = holders[0].fingerprint();
     ensure!(
         backup["data"]["keys"][&fingerprint] == response["keys"]
             && backup["data"]["keys_base64"][&fingerprint] == response["keys_base64"],
         "{backup}"
     );
-    http.request("DELETE", "sys/rekey/backup", "")
-        .await?
-        .must_be(204)?;
-    http.request("DELETE", "sys/rekey/backup", "")
-        .await?
-        .must_be(204)?;
-    http.request("GET", "sys/rekey/backup", "")
-        .await?
-        .must_be(400)?;
+    http.request("DELETE", "sys/rekey/backup", "").await?.must_be(204)?;
+    http.request("DELETE", "sys/rekey/backup", "").await?.must_be(204)?;
+    http.request("GET", "sys/rekey/backup", "").await?.must_be(400)?;
 
     let otp = "0".repeat(28);
     let attempt = "sys/generate-root/attempt";
-    for bad in [
-        json!({"pgp_key": "garbage"}),
-        json!({"pgp_key": valid_key, "otp": otp}),
-    ] {
-        http.request("PUT", attempt, &bad.to_string())
-            .await?
-            .must_be(400)?;
+    for bad in [json!({"pgp_key": "garbage"}), json!({"pgp_key": valid_key, "otp": otp})] {
+        http.request("PUT", attempt, &bad.to_string()).await?.must_be(400)?;
     }
     let body = json!({"pgp_key": valid_key}).to_string();
-    let started = http
-        .request("PUT", attempt, &body)
-        .await?
-        .must_be(200)?
-        .json();
-    ensure!(
-        started["pgp_fingerprint"] == fingerprint && started["otp"] == "",
-        "{started}"
-    );
+    let started = http.request("PUT", attempt, &body).await?.must_be(200)?.json();
+    ensure!(started["pgp_fingerprint"] == fingerprint && started["otp"] == "", "{started}");
     let body = json!({"nonce": started["nonce"], "key": hex::encode(&new)}).to_string();
-    let created = http
-        .request("PUT", "sys/generate-root/update", &body)
-        .await?;
+    let created = http.request("PUT", "sys/generate-root/update", &body).await?;
     let token = holders[0].decrypt_token(&created.must_be(200)?.json()["encoded_token"])?;
     cluster.node(0)?.ensure_accepts(&token).await?;
     Ok(())

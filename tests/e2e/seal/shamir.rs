@@ -38,10 +38,7 @@ fn every_rpc_while_sealed() {
         for index in 0..3 {
             let again = cluster.node(index)?.client().init(5, 3).await;
             let code = again.err().map(|error| error.code());
-            ensure!(
-                code == Some(Code::FailedPrecondition),
-                "init again: {code:?}"
-            );
+            ensure!(code == Some(Code::FailedPrecondition), "init again: {code:?}");
         }
         Ok(())
     });
@@ -83,18 +80,9 @@ async fn check_rejects_all_methods(
     }
     // Seal status and health checks still work.
     cluster.node(index)?.status().await?;
-    cluster
-        .node(index)?
-        .wait_health("", Health::Serving)
-        .await?;
-    cluster
-        .node(index)?
-        .wait_health("tenure.ready", Health::NotServing)
-        .await?;
-    cluster
-        .node(index)?
-        .wait_health("tenure.active", Health::NotServing)
-        .await?;
+    cluster.node(index)?.wait_health("", Health::Serving).await?;
+    cluster.node(index)?.wait_health("tenure.ready", Health::NotServing).await?;
+    cluster.node(index)?.wait_health("tenure.active", Health::NotServing).await?;
     Ok(())
 }
 
@@ -117,16 +105,9 @@ fn unsealing_step_by_step() {
         let first = client.unseal(&keys.shares[0]).await?;
         ensure!(first.progress == 1 && !first.nonce.is_empty(), "{first:?}");
         let twice = client.unseal(&keys.shares[0]).await?;
-        ensure!(
-            twice.progress == 1 && twice.nonce == first.nonce,
-            "{twice:?}"
-        );
+        ensure!(twice.progress == 1 && twice.nonce == first.nonce, "{twice:?}");
         for garbage in [Vec::new(), vec![7], vec![7; 5000]] {
-            let code = client
-                .unseal(&garbage)
-                .await
-                .err()
-                .map(|error| error.code());
+            let code = client.unseal(&garbage).await.err().map(|error| error.code());
             ensure!(code == Some(Code::InvalidArgument), "garbage: {code:?}");
         }
         let status = node.status().await?;
@@ -148,15 +129,9 @@ fn unsealing_step_by_step() {
             client.unseal(share).await?;
         }
         let unsealed = node.status().await?;
-        ensure!(
-            !unsealed.sealed && unsealed.cluster_name == "tenure-test",
-            "{unsealed:?}"
-        );
+        ensure!(!unsealed.sealed && unsealed.cluster_name == "tenure-test", "{unsealed:?}");
         let already_unsealed = client.unseal(&[1]).await?;
-        ensure!(
-            !already_unsealed.sealed && already_unsealed.progress == 0,
-            "{already_unsealed:?}"
-        );
+        ensure!(!already_unsealed.sealed && already_unsealed.progress == 0, "{already_unsealed:?}");
         Ok(())
     });
 }
@@ -178,10 +153,7 @@ fn seal_and_unseal_preserve_data() {
         // Sealing the active node makes another one take over.
         let active = cluster.wait_active().await?;
         cluster.root_at(active)?.seal().await?;
-        cluster
-            .node(active)?
-            .wait_health("tenure.ready", Health::NotServing)
-            .await?;
+        cluster.node(active)?.wait_health("tenure.ready", Health::NotServing).await?;
         let next = cluster.wait_active().await?;
         ensure!(next != active, "a sealed node is active");
         cluster.node(next)?.ensure_accepts(&token).await?;

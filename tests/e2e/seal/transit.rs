@@ -26,14 +26,8 @@ pub struct TransitServer {
 
 impl TransitServer {
     pub async fn start(scenario: &Scenario) -> TestResult<Self> {
-        let options = ServerOptions {
-            tls: false,
-            ..ServerOptions::new(1)?.with_debug_logs()
-        };
-        let (dir, logs) = (
-            scenario.dir().join("transit"),
-            scenario.logs().join("transit"),
-        );
+        let options = ServerOptions { tls: false, ..ServerOptions::new(1)?.with_debug_logs() };
+        let (dir, logs) = (scenario.dir().join("transit"), scenario.logs().join("transit"));
         let server = Self {
             cluster: ServerCluster::start(&dir, &logs, options).await?,
             token_file: scenario.dir().join("transit.token"),
@@ -41,14 +35,10 @@ impl TransitServer {
         let policy = r#"
             path "transit/encrypt/unseal*" { capabilities = ["update"] }
             path "transit/decrypt/unseal*" { capabilities = ["update"] }"#;
-        server
-            .post("sys/mounts/transit", json!({"type": "transit"}))
-            .await?;
+        server.post("sys/mounts/transit", json!({"type": "transit"})).await?;
         server.post("transit/keys/unseal", json!({})).await?;
         server.post("transit/keys/unseal-new", json!({})).await?;
-        server
-            .post("sys/policies/acl/unseal", json!({ "policy": policy }))
-            .await?;
+        server.post("sys/policies/acl/unseal", json!({ "policy": policy })).await?;
         Ok(server)
     }
 
@@ -64,24 +54,18 @@ impl TransitServer {
     pub async fn issue_token(&self, renewable: bool) -> TestResult<String> {
         let request = json!({"policies": ["unseal"], "ttl": "1h", "renewable": renewable});
         let response = self.post("auth/token/create", request).await?;
-        let token = response["auth"]["client_token"]
-            .as_str()
-            .ok_or("no token")?;
+        let token = response["auth"]["client_token"].as_str().ok_or("no token")?;
         std::fs::write(&self.token_file, token)?;
         Ok(token.to_owned())
     }
 
     pub async fn rotate(&self) -> TestResult {
-        self.post("transit/keys/unseal/rotate", json!({}))
-            .await
-            .map(drop)
+        self.post("transit/keys/unseal/rotate", json!({})).await.map(drop)
     }
 
     async fn set_min_version(&self, version: u32) -> TestResult {
         let config = json!({ "min_decryption_version": version });
-        self.post("transit/keys/unseal/config", config)
-            .await
-            .map(drop)
+        self.post("transit/keys/unseal/config", config).await.map(drop)
     }
 
     /// Returns the seal stanza for one of this server's keys.
@@ -115,10 +99,7 @@ async fn logged(cluster: &mut ServerCluster, parts: &[&str]) -> TestResult {
 
 async fn restart_and_unseal(cluster: &mut ServerCluster) -> TestResult {
     cluster.restart(0).await?;
-    cluster
-        .node(0)?
-        .wait_health("tenure.active", Health::Serving)
-        .await?;
+    cluster.node(0)?.wait_health("tenure.active", Health::Serving).await?;
     Ok(())
 }
 
@@ -165,9 +146,7 @@ fn renewal_stops_until_a_non_renewable_token_is_replaced() {
         init_auto_unsealed(&mut cluster).await?;
         let token = transit.issue_token(true).await?;
         wait_until("the new token is renewed", WAIT_TIMEOUT, async || {
-            let info = transit
-                .post("auth/token/lookup", json!({ "token": token }))
-                .await?;
+            let info = transit.post("auth/token/lookup", json!({ "token": token })).await?;
             ensure!(info["data"]["last_renewal_time"].is_number(), "{info}");
             Ok(())
         })
@@ -199,31 +178,17 @@ fn a_failed_init_leaves_nothing_behind() {
         std::fs::write(&transit.token_file, "hvs.unknown")?;
         let mut cluster = transit.spawn_node(scenario).await?;
         let second = cluster.add_node().await?;
-        let request = InitRequest {
-            recovery_shares: 1,
-            recovery_threshold: 1,
-            ..InitRequest::default()
-        };
-        let client = cluster
-            .node(second)?
-            .client()
-            .with_retry_window(Duration::ZERO);
-        let error = client
-            .init_with(request.clone())
-            .await
-            .err()
-            .ok_or("init succeeded")?;
+        let request =
+            InitRequest { recovery_shares: 1, recovery_threshold: 1, ..InitRequest::default() };
+        let client = cluster.node(second)?.client().with_retry_window(Duration::ZERO);
+        let error = client.init_with(request.clone()).await.err().ok_or("init succeeded")?;
         ensure!(error.to_string().contains("permission denied"), "{error}");
 
         // Retry init on the first node, now with a valid transit token. `init_auto_unsealed` waits
         // until both nodes are voters, so the node whose init failed must be able to join.
         transit.issue_token(true).await?;
         init_auto_unsealed(&mut cluster).await?;
-        let error = client
-            .init_with(request)
-            .await
-            .err()
-            .ok_or("a second init succeeded")?;
+        let error = client.init_with(request).await.err().ok_or("a second init succeeded")?;
         ensure!(error.reason() == Some("ALREADY_INITIALIZED"), "{error}");
         Ok(())
     });

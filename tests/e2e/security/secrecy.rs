@@ -50,9 +50,7 @@ pub fn ensure_not_leaked(
         node.process()?.terminate();
     }
     for node in &mut cluster.nodes {
-        let exit = node
-            .process()?
-            .wait_exit(std::time::Duration::from_secs(30))?;
+        let exit = node.process()?.wait_exit(std::time::Duration::from_secs(30))?;
         ensure!(exit.success(), "{} exited with {exit}", node.name);
     }
     let mut files = Vec::new();
@@ -60,25 +58,15 @@ pub fn ensure_not_leaked(
         list_files(&node.data, &mut files)?;
     }
     let data_file_count = files.len();
-    ensure!(
-        data_file_count > 10,
-        "only {data_file_count} data files: the scan proves nothing"
-    );
+    ensure!(data_file_count > 10, "only {data_file_count} data files: the scan proves nothing");
     list_files(&scenario.logs(), &mut files)?;
     let searched = Canaries::new(canaries);
     let mut bytes = 0;
     for file in &files {
         bytes += searched.scan(file)?;
     }
-    scenario.log(format!(
-        "{} canaries, {} files, {bytes} bytes",
-        canaries.len(),
-        files.len()
-    ));
-    ensure!(
-        bytes > 100_000,
-        "only {bytes} bytes: the scan proves nothing"
-    );
+    scenario.log(format!("{} canaries, {} files, {bytes} bytes", canaries.len(), files.len()));
+    ensure!(bytes > 100_000, "only {bytes} bytes: the scan proves nothing");
     Ok(())
 }
 
@@ -97,18 +85,12 @@ async fn exercise_leases(cluster: &ServerCluster, index: usize) -> TestResult {
     let other_node = cluster.root_at((index + 1) % 3)?;
     let found = other_node.lookup_lease(&granted.lease_id).await;
     let payload = found?.payload;
-    ensure!(
-        payload == Some(name("payload").into_bytes()),
-        "the payload read back differs"
-    );
+    ensure!(payload == Some(name("payload").into_bytes()), "the payload read back differs");
     let listed = other_node.list_leases(&path, 0, "").await?;
     ensure!(listed.leases.len() == 1, "{} leases", listed.leases.len());
     other_node.renew_lease(&granted.lease_id, None).await?;
     let unknown = format!("{path}/{}", "a".repeat(24));
-    ensure!(
-        root.lookup_lease(&unknown).await.is_err(),
-        "an unknown lease was returned"
-    );
+    ensure!(root.lookup_lease(&unknown).await.is_err(), "an unknown lease was returned");
     Ok(root.revoke_prefix(&path).await?)
 }
 
@@ -135,39 +117,18 @@ async fn exercise_http(cluster: &ServerCluster, index: usize) -> TestResult {
     for (method, path, body, status) in [
         ("GET", name("mount"), String::new(), 404),
         ("GET", format!("a/../{}", name("dots")), String::new(), 400),
-        (
-            "POST",
-            "auth/token/create".to_owned(),
-            format!(r#"{{"ttl":"{}""#, name("broken")),
-            400,
-        ),
-        (
-            "POST",
-            "auth/token/create".to_owned(),
-            format!(r#"{{"ttl":"{}"}}"#, name("ttl")),
-            400,
-        ),
-        (
-            "POST",
-            "sys/unseal".to_owned(),
-            format!(r#"{{"key":"{}"}}"#, name("share")),
-            400,
-        ),
+        ("POST", "auth/token/create".to_owned(), format!(r#"{{"ttl":"{}""#, name("broken")), 400),
+        ("POST", "auth/token/create".to_owned(), format!(r#"{{"ttl":"{}"}}"#, name("ttl")), 400),
+        ("POST", "sys/unseal".to_owned(), format!(r#"{{"key":"{}"}}"#, name("share")), 400),
     ] {
         http.request(method, &path, &body).await?.must_be(status)?;
     }
-    let headers = format!(
-        "x-vault-token: {}\r\nx-vault-namespace: {}\r\n",
-        name("token"),
-        name("namespace")
-    );
+    let headers =
+        format!("x-vault-token: {}\r\nx-vault-namespace: {}\r\n", name("token"), name("namespace"));
     let target = "/v1/auth/token/lookup-self";
     http.send("GET", target, &headers, "").await?.must_be(404)?;
     let wrong = name("wrong");
-    http.with_token(&wrong)
-        .request("GET", "auth/token/lookup-self", "")
-        .await?
-        .must_be(403)?;
+    http.with_token(&wrong).request("GET", "auth/token/lookup-self", "").await?.must_be(403)?;
     Ok(())
 }
 
@@ -205,10 +166,7 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> TestResult {
         let broken = format!("{body}{}", name("broken"));
         let wrong = root.write(write(&format!("{path}x"), &broken)).await;
         let unknown = root.read(&name("nomount"), b"").await;
-        ensure!(
-            wrong.is_err() && unknown.is_err(),
-            "invalid input was accepted"
-        );
+        ensure!(wrong.is_err() && unknown.is_err(), "invalid input was accepted");
     }
     let cubbyhole_write = WriteRequest {
         path: format!("cubbyhole/{}", name("cubbyhole")),
@@ -277,18 +235,11 @@ async fn exercise_all_fields(
     let mut canaries: Vec<(&'static str, Vec<u8>)> = Vec::new();
     for index in 0..3 {
         let root = cluster.root_at(index)?;
-        let (id, other) = (
-            format!("QZJXKcustom{index}VWPTGH"),
-            format!("QZJXKwrong{index}VWPTGH"),
-        );
+        let (id, other) = (format!("QZJXKcustom{index}VWPTGH"), format!("QZJXKwrong{index}VWPTGH"));
         let request = CreateTokenRequest {
             id: Some(id.clone()),
             policies: vec![format!("qzjxkpolicy{index}vwptgh"), "service".to_owned()],
-            meta: [(
-                format!("QZJXKkey{index}VWPTGH"),
-                format!("QZJXKvalue{index}VWPTGH"),
-            )]
-            .into(),
+            meta: [(format!("QZJXKkey{index}VWPTGH"), format!("QZJXKvalue{index}VWPTGH"))].into(),
             display_name: format!("QZJXKdisplay{index}VWPTGH"),
             request_id: format!("QZJXKrequest{index}VWPTGH"),
             ..token_request("")
@@ -296,23 +247,16 @@ async fn exercise_all_fields(
         let rule = format!(r#"path "sys/QZJXKrule{index}VWPTGH/*" {{ capabilities = ["read"] }}"#);
         let policy = format!("qzjxkpolicy{index}vwptgh");
         root.write_policy(&policy, &rule).await?;
+        ensure!(root.read_policy(&policy).await? == rule, "the policy read back differs");
         ensure!(
-            root.read_policy(&policy).await? == rule,
-            "the policy read back differs"
-        );
-        ensure!(
-            root.write_policy(&policy, &format!("{rule} QZJXKrule{index}VWPTGH"))
-                .await
-                .is_err(),
+            root.write_policy(&policy, &format!("{rule} QZJXKrule{index}VWPTGH")).await.is_err(),
             "a malformed policy was written"
         );
         let (token, accessor) = create_token(&root, request.clone()).await?;
         create_token(&root, request).await?;
-        let (child, child_accessor) = create_token(
-            &cluster.node(index)?.client_with_token(&token),
-            token_request(""),
-        )
-        .await?;
+        let (child, child_accessor) =
+            create_token(&cluster.node(index)?.client_with_token(&token), token_request(""))
+                .await?;
         for token in [&token, &child] {
             cluster.node((index + 1) % 3)?.ensure_accepts(token).await?;
             root.renew_token(token, None).await?;
@@ -325,27 +269,12 @@ async fn exercise_all_fields(
         // Invalid input must not be logged either.
         let wrong = Secret::new(other.clone());
         let all_rejected = root.lookup_token(&wrong).await.is_err()
-            && root
-                .lookup_accessor(&format!("QZJXKaccessor{index}VWPTGH"))
-                .await
-                .is_err()
-            && cluster
-                .node(index)?
-                .client_with_token(&wrong)
-                .lookup_self()
-                .await
-                .is_err()
-            && cluster
-                .node(index)?
-                .client_with_token(&revoked)
-                .lookup_self()
-                .await
-                .is_err();
+            && root.lookup_accessor(&format!("QZJXKaccessor{index}VWPTGH")).await.is_err()
+            && cluster.node(index)?.client_with_token(&wrong).lookup_self().await.is_err()
+            && cluster.node(index)?.client_with_token(&revoked).lookup_self().await.is_err();
         ensure!(all_rejected, "a wrong token is accepted");
         let join_token = root.create_join_token(None).await?;
-        let _ = root
-            .unseal(format!("QZJXKshare{index}VWPTGH").as_bytes())
-            .await;
+        let _ = root.unseal(format!("QZJXKshare{index}VWPTGH").as_bytes()).await;
         for (label, token) in [("a token", &child), ("a revoked token", &revoked)] {
             canaries.push((label, token.expose().as_bytes().to_vec()));
             // Also search for the random part without its prefix.
@@ -355,10 +284,7 @@ async fn exercise_all_fields(
         for accessor in [accessor, child_accessor, revoked_accessor] {
             canaries.push(("an accessor", accessor.into_bytes()));
         }
-        canaries.push((
-            "a join token",
-            join_token.token.expose().as_bytes().to_vec(),
-        ));
+        canaries.push(("a join token", join_token.token.expose().as_bytes().to_vec()));
     }
     canaries.push(("a canary", b"QZJXK".to_vec()));
     canaries.push(("a canary", b"qzjxk".to_vec()));
@@ -430,9 +356,7 @@ fn encodings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
         ] {
             let inner = coded.as_bytes();
             let from = if shift == 0 { 0 } else { shift + 1 };
-            let to = inner
-                .len()
-                .saturating_sub(usize::from(padded.len() % 3 != 0));
+            let to = inner.len().saturating_sub(usize::from(padded.len() % 3 != 0));
             // Skip fragments short enough to match by chance. Each short canary is also part of a
             // longer one.
             if to > from + 6 {
@@ -458,10 +382,7 @@ fn check_scanner_finds_canaries(scenario: &Scenario) -> TestResult {
         ];
         for bytes in encoded_forms {
             fs::write(&file, [b"noise ".as_slice(), &bytes, b" noise"].concat())?;
-            ensure!(
-                Canaries::new(&canary).scan(&file).is_err(),
-                "the scan misses a canary"
-            );
+            ensure!(Canaries::new(&canary).scan(&file).is_err(), "the scan misses a canary");
         }
     }
     Ok(fs::remove_file(&file)?)

@@ -82,13 +82,8 @@ fn write_request(path: &str, data: &str) -> WriteRequest {
 }
 
 fn pairs(accessor: &str) -> Vec<Pair> {
-    let read = |path: &str| ReadRequest {
-        path: path.to_owned(),
-        ..ReadRequest::default()
-    };
-    let lookup = |accessor: &str| LookupAccessorRequest {
-        accessor: accessor.to_owned(),
-    };
+    let read = |path: &str| ReadRequest { path: path.to_owned(), ..ReadRequest::default() };
+    let lookup = |accessor: &str| LookupAccessorRequest { accessor: accessor.to_owned() };
     const READ: &str = "/tenure.v1.SecretsService/Read";
     const WRITE: &str = "/tenure.v1.SecretsService/Write";
     const LOOKUP: &str = "/tenure.v1.TokenService/LookupAccessor";
@@ -103,12 +98,7 @@ fn pairs(accessor: &str) -> Vec<Pair> {
             &write_request("known/aaaaaaaa", "{}"),
             &write_request("known/bbbbbbbb", "{}"),
         ),
-        pair(
-            "an accessor",
-            LOOKUP,
-            &lookup(accessor),
-            &lookup(&"x".repeat(accessor.len())),
-        ),
+        pair("an accessor", LOOKUP, &lookup(accessor), &lookup(&"x".repeat(accessor.len()))),
     ]
 }
 
@@ -132,20 +122,12 @@ async fn run_trial(
     let samples = if is_slow_run() { SAMPLES * scale() } else { 10 };
     while present.len() < samples || absent.len() < samples {
         let is_present = random.below(2) == 0;
-        let message = if is_present {
-            &pair.present
-        } else {
-            &pair.absent
-        };
+        let message = if is_present { &pair.present } else { &pair.absent };
         let started = Instant::now();
         let result = raw_grpc::call(channel, pair.method, message.clone(), Some(token)).await;
         let took = started.elapsed();
         let code = result.err().map(|status| status.code());
-        ensure!(
-            code == Some(tonic::Code::PermissionDenied),
-            "{}: {code:?}",
-            pair.label
-        );
+        ensure!(code == Some(tonic::Code::PermissionDenied), "{}: {code:?}", pair.label);
         if is_present {
             present.push(took);
         } else {

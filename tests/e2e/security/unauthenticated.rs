@@ -33,10 +33,7 @@ struct ShareFlood {
 
 impl ShareFlood {
     fn start(client: &Client) -> Self {
-        let flood = Self {
-            stop: Arc::default(),
-            sent: Arc::default(),
-        };
+        let flood = Self { stop: Arc::default(), sent: Arc::default() };
         for sender in 0..FLOOD_CLIENTS {
             let client = client.with_retry_window(Duration::ZERO);
             let (stop, sent) = (Arc::clone(&flood.stop), Arc::clone(&flood.sent));
@@ -123,9 +120,7 @@ fn nodes_unseal_in_sequence_without_retries() {
             let mut sealed = true;
             for share in cluster.keys()?.quorum() {
                 let submitted = client.unseal(share).await;
-                sealed = submitted
-                    .map_err(|error| format!("{}: {error}", node.name))?
-                    .sealed;
+                sealed = submitted.map_err(|error| format!("{}: {error}", node.name))?.sealed;
             }
             ensure!(!sealed, "{} is sealed", node.name);
         }
@@ -158,43 +153,23 @@ fn duplicate_name_does_not_evict_a_live_member() {
         let status = client.seal_status().await?;
         ensure!(status.join_error.contains(&name), "{status:?}");
         let members = cluster.members().await?.members;
-        let is_still_member = members
-            .iter()
-            .any(|member| member.node_id == before.node_id);
-        ensure!(
-            members.len() == 3 && is_still_member,
-            "{before:?} isn't among {members:?}"
-        );
+        let is_still_member = members.iter().any(|member| member.node_id == before.node_id);
+        ensure!(members.len() == 3 && is_still_member, "{before:?} isn't among {members:?}");
         let victim_node = cluster.node(victim)?;
-        victim_node
-            .wait_health("tenure.ready", Health::Serving)
-            .await?;
-        create_token(
-            &cluster.root_at(victim)?,
-            token_request("through-the-living"),
-        )
-        .await?;
+        victim_node.wait_health("tenure.ready", Health::Serving).await?;
+        create_token(&cluster.root_at(victim)?, token_request("through-the-living")).await?;
         let active = cluster.wait_active().await?;
-        cluster
-            .node(active)?
-            .wait_for_log("uses the name of a running member")
-            .await?;
+        cluster.node(active)?.wait_for_log("uses the name of a running member").await?;
         scenario.log("the live member was kept");
 
         cluster.node_mut(victim)?.kill();
         cluster.unseal(copy).await?;
-        Ok(wait_until(
-            "the new node replaces the dead one",
-            WAIT_TIMEOUT,
-            async || {
-                let members = cluster.members().await?.members;
-                let is_gone = members
-                    .iter()
-                    .all(|member| member.node_id != before.node_id);
-                ensure!(is_gone && members.len() == 3, "{members:?}");
-                Ok(())
-            },
-        )
+        Ok(wait_until("the new node replaces the dead one", WAIT_TIMEOUT, async || {
+            let members = cluster.members().await?.members;
+            let is_gone = members.iter().all(|member| member.node_id != before.node_id);
+            ensure!(is_gone && members.len() == 3, "{members:?}");
+            Ok(())
+        })
         .await?)
     });
 }
@@ -212,9 +187,7 @@ async fn decrypt_join_challenge(
     let address = cluster.node(index)?.peer.to_string();
     let joined = peers.join_channel(&address, JoinPin::Unpinned).await;
     let (channel, _) = joined?;
-    let challenge_data = JoinServiceClient::new(channel)
-        .challenge(ChallengeRequest {})
-        .await;
+    let challenge_data = JoinServiceClient::new(channel).challenge(ChallengeRequest {}).await;
     let challenge_data = challenge_data?.into_inner().challenge;
     // The first byte is the format version.
     let challenge_data = JoinChallenge::decode(challenge_data.slice(1..))?;
@@ -237,10 +210,7 @@ fn join_challenge_does_not_reveal_the_root_key() {
             decrypt_join_challenge(scenario, &cluster, 0).await?,
             decrypt_join_challenge(scenario, &cluster, 1).await?,
         ];
-        ensure!(
-            challenge_data[0] != challenge_data[1],
-            "both nodes returned the same key"
-        );
+        ensure!(challenge_data[0] != challenge_data[1], "both nodes returned the same key");
         let warning = "admitted a new node that has access to the seal provider";
         cluster.node(0)?.wait_for_log(warning).await?;
 

@@ -29,19 +29,11 @@ async fn open_streams(cluster: &ServerCluster, node: usize, token: &Secret) -> T
     renew(&mut keep_alive, &lease)
         .await
         .map_err(|reason| format!("keep-alive with a valid token: {reason}"))?;
-    Ok(Streams {
-        node,
-        watch: open_watch(watch(&client, "ends", None)).await?,
-        keep_alive,
-        lease,
-    })
+    Ok(Streams { node, watch: open_watch(watch(&client, "ends", None)).await?, keep_alive, lease })
 }
 
 async fn renew(keep_alive: &mut KeepAlive, lease: &str) -> Result<(), tenure_client::Error> {
-    let renewal = LeaseRenewal {
-        lease_id: lease.to_owned(),
-        increment: None,
-    };
+    let renewal = LeaseRenewal { lease_id: lease.to_owned(), increment: None };
     keep_alive.renew(vec![renewal]).await.map(drop)
 }
 
@@ -57,19 +49,13 @@ async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> 
         let error = error.map_err(|cause| format!("node {node}: {cause}"))?;
         ensure!(error.reason() == Some(reason), "node {node}: {error}");
         if reason == "INVALID_TOKEN" {
-            let error = renew(&mut node_streams.keep_alive, &node_streams.lease)
-                .await
-                .err();
+            let error = renew(&mut node_streams.keep_alive, &node_streams.lease).await.err();
             let error =
                 error.ok_or_else(|| format!("node {node}: a keep-alive stream is still open"))?;
             ensure!(error.reason() == Some(reason), "node {node}: {error}");
         }
     }
-    ensure!(
-        started.elapsed() < time_bound(3 * CLOSE_TIMEOUT),
-        "{:?}",
-        started.elapsed()
-    );
+    ensure!(started.elapsed() < time_bound(3 * CLOSE_TIMEOUT), "{:?}", started.elapsed());
     Ok(())
 }
 
@@ -118,10 +104,7 @@ fn streams_close_with_their_token() {
             .map_err(|reason| format!("expiry: {reason}"))?;
 
         // The `default` policy would still allow watching the token's own leases.
-        let no_default_request = CreateTokenRequest {
-            no_default_policy: true,
-            ..request(3600)
-        };
+        let no_default_request = CreateTokenRequest { no_default_policy: true, ..request(3600) };
         let (restricted, _) = create_token(&root, no_default_request).await?;
         let streams = open_on_all_nodes(&restricted).await?;
         root.delete_policy("ends").await?;
@@ -139,12 +122,8 @@ fn streams_close_when_their_node_is_sealed() {
         let standby = cluster.standby().await?;
         let third = 3 - standby - cluster.wait_active().await?;
         let mut pinned = open_watch(watch(&cluster.root_at(standby)?, "node", None)).await?;
-        let mut failover_watch = open_watch(watch(
-            &cluster.client_for_nodes(&[standby, third])?,
-            "node",
-            None,
-        ))
-        .await?;
+        let mut failover_watch =
+            open_watch(watch(&cluster.client_for_nodes(&[standby, third])?, "node", None)).await?;
         cluster.root_at(standby)?.seal().await?;
         // A client with only this node retries until its deadline.
         let error = wait_for_close(&mut pinned, Duration::from_secs(15)).await?;
@@ -158,9 +137,7 @@ fn streams_close_when_their_node_is_sealed() {
                 }
             }
         });
-        let actual = actual
-            .await
-            .map_err(|_| "the watch did not resume on another node")??;
+        let actual = actual.await.map_err(|_| "the watch did not resume on another node")??;
         ensure!(actual == [format!("granted {id}")], "{actual:?}");
         Ok(())
     });

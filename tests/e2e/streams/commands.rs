@@ -34,19 +34,13 @@ pub fn command(
 
 fn describe(output: &Output) -> String {
     let out = String::from_utf8_lossy(&output.stdout);
-    format!(
-        "{}: {out}{}",
-        output.status,
-        String::from_utf8_lossy(&output.stderr)
-    )
+    format!("{}: {out}{}", output.status, String::from_utf8_lossy(&output.stderr))
 }
 
 /// Parses each complete output line of a process as JSON.
 pub fn json_lines(process: &Process) -> TestResult<Vec<serde_json::Value>> {
     let written = std::fs::read_to_string(process.stdout())?;
-    let complete_lines = written
-        .split_inclusive('\n')
-        .filter(|line| line.ends_with('\n'));
+    let complete_lines = written.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     complete_lines
         .map(|line| serde_json::from_str(line).map_err(|error| failure!("{line}: {error}")))
         .collect()
@@ -79,10 +73,7 @@ fn cli_watch_prints_each_event_once() {
         expected.push(format!("revoked {}", ids[0]));
         wait_until("all events are printed", WAIT_TIMEOUT, async || {
             if let Some(exit) = watch.exited() {
-                return Ok(Err(failure!(
-                    "the command exited: {exit} {}",
-                    watch.log_tail(9)
-                )));
+                return Ok(Err(failure!("the command exited: {exit} {}", watch.log_tail(9))));
             }
             let field = |line: &serde_json::Value, key: &str| {
                 line[key].as_str().unwrap_or_default().to_owned()
@@ -130,14 +121,7 @@ fn cli_keep_alive_renews_across_failover() {
             grant_lease(&token_client, "kept/first", 10).await?,
             grant_lease(&token_client, "kept/second", 10).await?,
         );
-        let args = [
-            "lease",
-            "keep-alive",
-            "-and-token",
-            "-format=json",
-            &first,
-            &second,
-        ];
+        let args = ["lease", "keep-alive", "-and-token", "-format=json", &first, &second];
         let keep_alive = command(scenario, &cluster, &token, &args)?;
         let mut keep_alive = Process::spawn(keep_alive, &scenario.logs(), "keep")?;
         tokio::time::sleep(std::time::Duration::from_secs(4)).await;
@@ -162,12 +146,8 @@ fn cli_keep_alive_renews_across_failover() {
         expected.sort();
         ensure!(gone == expected, "{}", keep_alive.log_tail(20));
         // Lease IDs can also come from standard input.
-        let mut unknown = command(
-            scenario,
-            &cluster,
-            &cluster.root(),
-            &["lease", "keep-alive", "-"],
-        )?;
+        let mut unknown =
+            command(scenario, &cluster, &cluster.root(), &["lease", "keep-alive", "-"])?;
         let output = run_with_input(&mut unknown, "no/such/lease\nand/this\n")?;
         ensure!(
             output.status.code() == Some(2) && describe(&output).contains("gone  and/this"),

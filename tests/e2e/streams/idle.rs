@@ -58,10 +58,8 @@ async fn check_streams_end(
     let client = root.with_token(token.clone())?;
     let mut watch = open_watch(client.watch(WatchRequest::default())).await?;
     let mut keep_alive = open_idle_stream(channel, token.expose()).await?;
-    let mut naming = root.watch(WatchRequest {
-        tokens: vec![token.expose().to_owned()],
-        ..WatchRequest::default()
-    });
+    let mut naming = root
+        .watch(WatchRequest { tokens: vec![token.expose().to_owned()], ..WatchRequest::default() });
     let first = naming.next().await?;
     ensure!(first.tokens.is_empty(), "{first:?}");
     end_token().await?;

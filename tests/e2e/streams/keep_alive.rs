@@ -17,10 +17,7 @@ const LEASES: usize = 2_000;
 const TTL: i64 = 15;
 
 fn renewals(ids: &[String]) -> Vec<LeaseRenewal> {
-    let renewal = |id: &String| LeaseRenewal {
-        lease_id: id.clone(),
-        increment: seconds(TTL),
-    };
+    let renewal = |id: &String| LeaseRenewal { lease_id: id.clone(), increment: seconds(TTL) };
     ids.iter().map(renewal).collect()
 }
 
@@ -65,17 +62,12 @@ fn thousands_of_leases_survive_failover() {
             rounds += 1;
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        scenario.log(format!(
-            "{rounds} rounds of {LEASES}, the longest took {longest:?}"
-        ));
+        scenario.log(format!("{rounds} rounds of {LEASES}, the longest took {longest:?}"));
         let count = cluster.client()?.count_leases("fleet").await?;
         ensure!(count == LEASES as u64, "{count} leases remain");
         let (mut rows, mut page_token) = (Vec::new(), String::new());
         loop {
-            let page = cluster
-                .client()?
-                .list_leases("fleet", 500, &page_token)
-                .await?;
+            let page = cluster.client()?.list_leases("fleet", 500, &page_token).await?;
             rows.extend(page.leases);
             page_token = page.next_page_token;
             if page_token.is_empty() {
@@ -85,11 +77,7 @@ fn thousands_of_leases_survive_failover() {
         let unrenewed = rows.iter().find(|row| {
             row.last_renewal_time.is_none() || row.ttl.is_none_or(|ttl| ttl.seconds > TTL)
         });
-        ensure!(
-            rows.len() == LEASES && unrenewed.is_none(),
-            "{}: {unrenewed:?}",
-            rows.len()
-        );
+        ensure!(rows.len() == LEASES && unrenewed.is_none(), "{}: {unrenewed:?}", rows.len());
         Ok(())
     });
 }
@@ -113,21 +101,11 @@ fn errors_are_reported_per_lease() {
             ..GrantLeaseRequest::default()
         };
         let non_renewable = owner_client.grant_lease(non_renewable).await?.lease_id;
-        let ids = [
-            valid.clone(),
-            revoked,
-            foreign,
-            non_renewable,
-            "nothing".into(),
-            valid.clone(),
-        ];
+        let ids = [valid.clone(), revoked, foreign, non_renewable, "nothing".into(), valid.clone()];
         for index in 0..3 {
             let mut keep_alive = cluster.node(index)?.client_with_token(&owner).keep_alive();
             let results = keep_alive.renew(renewals(&ids)).await?;
-            let reasons: Vec<_> = results
-                .iter()
-                .map(|result| result.reason.as_str())
-                .collect();
+            let reasons: Vec<_> = results.iter().map(|result| result.reason.as_str()).collect();
             let expected = [
                 "",
                 "LEASE_NOT_FOUND",
@@ -140,17 +118,12 @@ fn errors_are_reported_per_lease() {
             let ttl = results[0].lease_duration.map(|ttl| ttl.seconds);
             ensure!(ttl == Some(TTL), "{ttl:?}");
         }
-        let limited = CreateTokenRequest {
-            num_uses: Some(3),
-            ..token_request("few")
-        };
+        let limited = CreateTokenRequest { num_uses: Some(3), ..token_request("few") };
         let (limited, _) = create_token(&root, limited).await?;
         let limited = cluster.node(2)?.client_with_token(&limited);
         let id = grant_lease(&limited, "one/few", 3600).await?;
         let mut keep_alive = limited.keep_alive();
-        keep_alive
-            .renew(renewals(std::slice::from_ref(&id)))
-            .await?;
+        keep_alive.renew(renewals(std::slice::from_ref(&id))).await?;
         // This is the token's third and last use, which revokes the token and its lease, so the
         // renewal itself may fail.
         let _ = keep_alive.renew(renewals(std::slice::from_ref(&id))).await;

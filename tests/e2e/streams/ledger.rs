@@ -60,11 +60,7 @@ async fn run_lease_client(
 }
 
 fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<TestResult<Vec<LeaseEvent>>> {
-    let mut watch = watch(
-        &client.with_deadline(Duration::from_secs(60)),
-        "ledger",
-        Some(start),
-    );
+    let mut watch = watch(&client.with_deadline(Duration::from_secs(60)), "ledger", Some(start));
     tokio::spawn(async move {
         let mut seen = Vec::new();
         loop {
@@ -93,19 +89,12 @@ fn no_event_is_lost_or_duplicated() {
         let mut watches = Vec::new();
         for first in 0..3 {
             let order = [first, (first + 1) % 3, (first + 2) % 3];
-            watches.push(spawn_event_collector(
-                &cluster.client_for_nodes(&order)?,
-                start,
-            ));
+            watches.push(spawn_event_collector(&cluster.client_for_nodes(&order)?, start));
         }
         let stop = Arc::new(AtomicBool::new(false));
         let workers: TestResult<Vec<_>> = (0..4)
             .map(|number| {
-                Ok(tokio::spawn(run_lease_client(
-                    cluster.client()?,
-                    number,
-                    Arc::clone(&stop),
-                )))
+                Ok(tokio::spawn(run_lease_client(cluster.client()?, number, Arc::clone(&stop))))
             })
             .collect();
         let workers = workers?;
@@ -133,10 +122,7 @@ fn no_event_is_lost_or_duplicated() {
         for (number, seen) in delivered.iter().enumerate() {
             check_events_match_histories(seen, &histories)
                 .map_err(|reason| format!("watch {number}: {reason}"))?;
-            ensure!(
-                *seen == delivered[0],
-                "watch {number} delivered different events"
-            );
+            ensure!(*seen == delivered[0], "watch {number} delivered different events");
         }
         scenario.log(format!(
             "{} leases, {} events on each of three watches",
@@ -151,10 +137,7 @@ fn check_events_match_histories(
     seen: &[LeaseEvent],
     histories: &BTreeMap<String, LeaseHistory>,
 ) -> TestResult {
-    ensure!(
-        seen.is_sorted_by_key(|event| event.revision),
-        "not in order"
-    );
+    ensure!(seen.is_sorted_by_key(|event| event.revision), "not in order");
     let mut counts: BTreeMap<&str, [usize; 5]> = BTreeMap::new();
     for event in seen {
         let Some(Subject::LeaseId(id)) = &event.subject else {
@@ -163,9 +146,7 @@ fn check_events_match_histories(
         counts.entry(id).or_default()[event.kind() as usize] += 1;
     }
     for (id, history) in histories {
-        let count = counts
-            .get(id.as_str())
-            .ok_or_else(|| format!("{id} has no events"))?;
+        let count = counts.get(id.as_str()).ok_or_else(|| format!("{id} has no events"))?;
         let [_, granted, renewed, expired, revoked] = *count;
         let renewals = history.renewed..=history.renewed + history.maybe_renewed;
         let revocations =
@@ -179,14 +160,7 @@ fn check_events_match_histories(
             "{id}: {count:?}, expected {renewals:?} renewals and {revocations:?} revocations"
         );
     }
-    let grants = seen
-        .iter()
-        .filter(|event| event.kind() == LeaseEventKind::Granted)
-        .count();
-    ensure!(
-        grants == counts.len(),
-        "{grants} grants of {} leases",
-        counts.len()
-    );
+    let grants = seen.iter().filter(|event| event.kind() == LeaseEventKind::Granted).count();
+    ensure!(grants == counts.len(), "{grants} grants of {} leases", counts.len());
     Ok(())
 }

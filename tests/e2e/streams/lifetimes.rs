@@ -35,10 +35,7 @@ async fn register_one(
     ttl: i64,
 ) -> TestResult<(Secret, String, String)> {
     let requested_at = std::time::Instant::now();
-    let request = CreateTokenRequest {
-        ttl: seconds(ttl),
-        ..token_request("kept")
-    };
+    let request = CreateTokenRequest { ttl: seconds(ttl), ..token_request("kept") };
     let (token, accessor) = create_token(root, request).await?;
     (lifetimes.track_token(&token, &accessor, lease_terms(requested_at, ttl)))?;
     let owner = root.with_token(token.clone())?;
@@ -86,17 +83,11 @@ fn revocation_through_any_node_is_reported() {
             let revoker = cluster.root_at(index % 3)?;
             revoker.revoke_lease(lease).await?;
             let took = wait_until_gone(&lifetimes, &Renewable::Lease(lease.clone())).await?;
-            ensure!(
-                took < first_renewal,
-                "lease {index}: reported after {took:?}"
-            );
+            ensure!(took < first_renewal, "lease {index}: reported after {took:?}");
             revoker.revoke_token(token).await?;
             let took =
                 wait_until_gone(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
-            ensure!(
-                took < first_renewal,
-                "token {index}: reported after {took:?}"
-            );
+            ensure!(took < first_renewal, "token {index}: reported after {took:?}");
         }
         let (token, _, lease) = &registered[5];
         tokio::time::sleep(Duration::from_secs(15)).await;
@@ -145,25 +136,15 @@ fn ten_thousand_tokens_survive_failover() {
         scenario.log("the active node is killed");
         let killed_at = Instant::now();
         let count = async || root.count_leases("many").await;
-        wait_until(
-            "all have outlived their TTL",
-            TTL_WAIT_TIMEOUT,
-            async || {
-                ensure!(
-                    !reader.is_finished(),
-                    "a token or lease expired or was revoked"
-                );
-                let lived = killed_at.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
-                ensure!(lived, "not yet");
-                Ok(())
-            },
-        )
+        wait_until("all have outlived their TTL", TTL_WAIT_TIMEOUT, async || {
+            ensure!(!reader.is_finished(), "a token or lease expired or was revoked");
+            let lived = killed_at.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
+            ensure!(lived, "not yet");
+            Ok(())
+        })
         .await?;
         let count = count().await?;
-        ensure!(
-            !reader.is_finished() && count == TOKEN_COUNT as u64,
-            "{count} leases remain"
-        );
+        ensure!(!reader.is_finished() && count == TOKEN_COUNT as u64, "{count} leases remain");
         Ok(())
     });
 }

@@ -23,18 +23,12 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const GRANTER_POLICY: &str = r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#;
 
 fn granter_request() -> CreateTokenRequest {
-    CreateTokenRequest {
-        policies: vec!["granter".into()],
-        ..token_request("named")
-    }
+    CreateTokenRequest { policies: vec!["granter".into()], ..token_request("named") }
 }
 
 fn watch_request_for(tokens: &[&Secret]) -> WatchRequest {
     WatchRequest {
-        tokens: tokens
-            .iter()
-            .map(|token| token.expose().to_owned())
-            .collect(),
+        tokens: tokens.iter().map(|token| token.expose().to_owned()).collect(),
         ..WatchRequest::default()
     }
 }
@@ -89,35 +83,25 @@ fn revocations_of_named_tokens_are_reported() {
             let (revoked, _) = create_token(&root, granter_request()).await?;
             let (one, _) = create_token(&root, granter_request()).await?;
             let (two, _) = create_token(&root, granter_request()).await?;
-            let without_watch_permission = CreateTokenRequest {
-                no_default_policy: true,
-                ..granter_request()
-            };
+            let without_watch_permission =
+                CreateTokenRequest { no_default_policy: true, ..granter_request() };
             let (without_watch_permission, _) =
                 create_token(&root, without_watch_permission).await?;
             let (child, _) = create_token(
                 &root,
-                CreateTokenRequest {
-                    policies: vec!["service".into()],
-                    ..token_request("parent")
-                },
+                CreateTokenRequest { policies: vec!["service".into()], ..token_request("parent") },
             )
             .await?;
             let (parent, child) = (
                 child.clone(),
-                create_token(&client_at(&child, 1)?, token_request("child"))
-                    .await?
-                    .0,
+                create_token(&client_at(&child, 1)?, token_request("child")).await?.0,
             );
             root.revoke_token(&revoked).await?;
             let prefix = format!("named/{index}");
             let mut leases = Vec::new();
-            for (owner, name) in [
-                (&one, "one"),
-                (&two, "two"),
-                (&two, "other"),
-                (&stream_token, "no"),
-            ] {
+            for (owner, name) in
+                [(&one, "one"), (&two, "two"), (&two, "other"), (&stream_token, "no")]
+            {
                 leases.push(
                     grant_lease(&client_at(owner, 0)?, &format!("{prefix}/{name}"), 3600).await?,
                 );
@@ -126,18 +110,12 @@ fn revocations_of_named_tokens_are_reported() {
             let watched_tokens = [&revoked, &one, &two, &without_watch_permission, &child];
             let mut watch = client_at(&stream_token, 0)?.watch(watch_request_for(&watched_tokens));
             let (_, first) = read_until(&mut watch, "the first message", |_| true).await?;
-            let expected = [
-                (0, "INVALID_TOKEN".to_owned()),
-                (3, "PERMISSION_DENIED".to_owned()),
-            ];
+            let expected = [(0, "INVALID_TOKEN".to_owned()), (3, "PERMISSION_DENIED".to_owned())];
             ensure!(first == expected, "{first:?}");
 
             // The leases of the token that opened the stream are not reported.
             root.revoke_lease(&leases[3]).await?;
-            cluster
-                .root_at((index + 1) % 3)?
-                .revoke_lease(&leases[1])
-                .await?;
+            cluster.root_at((index + 1) % 3)?.revoke_lease(&leases[1]).await?;
             let (events, _) =
                 read_until(&mut watch, "a lease", |message| !message.events.is_empty()).await?;
             ensure!(
@@ -160,11 +138,7 @@ fn revocations_of_named_tokens_are_reported() {
                 summaries(&message.events).contains(&format!("granted {last}"))
             };
             let (events, tokens) = read_until(&mut watch, "a grant", is_last).await?;
-            ensure!(
-                events.len() == 1 && tokens.is_empty(),
-                "{:?} {tokens:?}",
-                summaries(&events)
-            );
+            ensure!(events.len() == 1 && tokens.is_empty(), "{:?} {tokens:?}", summaries(&events));
             revoker.revoke_prefix(&prefix).await?;
             let deadline = Instant::now() + WAIT_TIMEOUT;
             let mut revocations = Vec::new();
@@ -182,10 +156,7 @@ fn revocations_of_named_tokens_are_reported() {
 }
 
 fn acting_for(token: &Secret, leases: &[&String]) -> TokenRenewal {
-    let renewal = |id: &&String| LeaseRenewal {
-        lease_id: (*id).clone(),
-        increment: None,
-    };
+    let renewal = |id: &&String| LeaseRenewal { lease_id: (*id).clone(), increment: None };
     TokenRenewal {
         token: token.expose().to_owned(),
         renewals: leases.iter().map(renewal).collect(),
@@ -210,24 +181,15 @@ fn keep_alive_acts_for_named_tokens() {
             root.revoke_token(&revoked).await?;
             let (good, _) = create_token(&root, granter_request()).await?;
             let lease = grant_lease(&node.client_with_token(&good), "acts/good", 3600).await?;
-            let limited = CreateTokenRequest {
-                num_uses: Some(4),
-                ..granter_request()
-            };
+            let limited = CreateTokenRequest { num_uses: Some(4), ..granter_request() };
             let (limited, _) = create_token(&root, limited).await?;
             let non_renewable = GrantLeaseRequest {
                 path: "acts/fixed".into(),
                 renewable: Some(false),
                 ..GrantLeaseRequest::default()
             };
-            let non_renewable = node
-                .client_with_token(&limited)
-                .grant_lease(non_renewable)
-                .await?;
-            let batch = CreateTokenRequest {
-                r#type: TokenType::Batch.into(),
-                ..granter_request()
-            };
+            let non_renewable = node.client_with_token(&limited).grant_lease(non_renewable).await?;
+            let batch = CreateTokenRequest { r#type: TokenType::Batch.into(), ..granter_request() };
             let (batch, _) = create_token(&root, batch).await?;
             let batch_lease =
                 grant_lease(&node.client_with_token(&batch), "acts/batch", 600).await?;
@@ -272,10 +234,7 @@ fn keep_alive_acts_for_named_tokens() {
             let response = stream.exchange(&again, WAIT_TIMEOUT).await?;
             let mut sorted_reasons = reasons(&response);
             sorted_reasons.sort();
-            ensure!(
-                sorted_reasons == ["INVALID_TOKEN:", "LAST_USE:"],
-                "{sorted_reasons:?}"
-            );
+            ensure!(sorted_reasons == ["INVALID_TOKEN:", "LAST_USE:"], "{sorted_reasons:?}");
 
             let many = KeepAliveRequest {
                 renewals: Vec::new(),
@@ -284,9 +243,8 @@ fn keep_alive_acts_for_named_tokens() {
             let rejection = stream.exchange(&many, WAIT_TIMEOUT).await.err();
             let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure!(reason == Some("INVALID_ARGUMENT"), "{rejection:?}");
-            let many = node
-                .client_with_token(&stream_token)
-                .watch(watch_request_for(&vec![&good; 1_001]));
+            let many =
+                node.client_with_token(&stream_token).watch(watch_request_for(&vec![&good; 1_001]));
             let rejection = open_watch(many).await.err();
             ensure!(
                 rejection.is_some_and(|error| error.message.contains("at most 1000")),
@@ -312,12 +270,9 @@ fn no_named_token_is_written_anywhere() {
         let unknown = Secret::new("hvs.QZJXKunknownVWPTGH");
         for index in 0..3 {
             let client = cluster.node(index)?.client_with_token(&stream_token);
-            let lease = grant_lease(
-                &cluster.node(index)?.client_with_token(&named),
-                "named/a",
-                600,
-            )
-            .await?;
+            let lease =
+                grant_lease(&cluster.node(index)?.client_with_token(&named), "named/a", 600)
+                    .await?;
             open_watch(client.watch(watch_request_for(&[&named, &unknown]))).await?;
             let message = KeepAliveRequest {
                 renewals: Vec::new(),
@@ -337,10 +292,7 @@ fn no_named_token_is_written_anywhere() {
                     && record["auth"]["display_name"] == "token-named"
                     && record["request"]["path"] == "auth/token/renew-self"
             };
-            renewed += audit::read_records(&log)?
-                .iter()
-                .filter(is_named_renewal)
-                .count();
+            renewed += audit::read_records(&log)?.iter().filter(is_named_renewal).count();
         }
         // Each renewal is audited as a call by the named token.
         ensure!(renewed == 3, "{renewed} records of renewals");

@@ -17,10 +17,7 @@ const TTL: i64 = 8;
 
 /// Returns a request for a token with the same TTL as the leases.
 fn short_token_request(name: &str) -> CreateTokenRequest {
-    CreateTokenRequest {
-        ttl: seconds(TTL),
-        ..token_request(name)
-    }
+    CreateTokenRequest { ttl: seconds(TTL), ..token_request(name) }
 }
 
 /// Returns the result of `matcher` for the first event that it accepts.
@@ -80,10 +77,8 @@ fn renews_across_failover_until_dropped() {
         // terminal.
         for _ in 0..=LEASES {
             let (item, event) = timeout(WAIT_TIMEOUT, renewer.next()).await?;
-            let is_not_terminal = matches!(
-                event,
-                RenewalEvent::Renewed { .. } | RenewalEvent::Failing { .. }
-            );
+            let is_not_terminal =
+                matches!(event, RenewalEvent::Renewed { .. } | RenewalEvent::Failing { .. });
             ensure!(is_not_terminal, "{item:?}: {event:?}");
         }
         let renewer = std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
@@ -115,10 +110,7 @@ fn renewer_reports_status_changes() {
         let root = cluster.client()?;
         let root_renewer = root.renewer().and_token(None);
         wait_for_event(&root_renewer, "a root token", |valid, event| {
-            let found = (
-                valid,
-                matches!(event, RenewalEvent::NotRenewable { ends_at: None }),
-            );
+            let found = (valid, matches!(event, RenewalEvent::NotRenewable { ends_at: None }));
             (found == (&Renewable::Token, true)).then_some(())
         })
         .await?;
@@ -158,22 +150,13 @@ fn renewer_reports_status_changes() {
         }
         all.sort();
         let reason = "INVALID_TOKEN".to_owned();
-        let expected = [
-            (Renewable::Token, reason.clone()),
-            (Renewable::Lease(valid), reason),
-        ];
+        let expected = [(Renewable::Token, reason.clone()), (Renewable::Lease(valid), reason)];
         ensure!(all == expected, "{all:?}");
 
-        let capped = CreateTokenRequest {
-            explicit_max_ttl: seconds(20),
-            ..short_token_request("capped")
-        };
+        let capped =
+            CreateTokenRequest { explicit_max_ttl: seconds(20), ..short_token_request("capped") };
         let (token, _) = create_token(&root, capped).await?;
-        let renewer = cluster
-            .node(2)?
-            .client_with_token(&token)
-            .renewer()
-            .and_token(None);
+        let renewer = cluster.node(2)?.client_with_token(&token).renewer().and_token(None);
         let time_left =
             wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
                 RenewalEvent::ReachedMax { ends_at } => {
@@ -182,12 +165,7 @@ fn renewer_reports_status_changes() {
                 _ => None,
             })
             .await?;
-        ensure!(
-            time_left > Duration::from_secs(2),
-            "reported only {time_left:?} before expiry"
-        );
-        wait_for_event(&renewer, "the token's expiry", match_gone)
-            .await
-            .map(drop)
+        ensure!(time_left > Duration::from_secs(2), "reported only {time_left:?} before expiry");
+        wait_for_event(&renewer, "the token's expiry", match_gone).await.map(drop)
     });
 }

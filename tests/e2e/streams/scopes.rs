@@ -33,17 +33,12 @@ fn watch_delivers_only_authorized_events() {
         for index in 0..3 {
             let base = format!("scopes/{index}");
             let node = cluster.node(index)?;
-            let (owner, other_owner) = (
-                node.client_with_token(&owner),
-                node.client_with_token(&other_owner),
-            );
+            let (owner, other_owner) =
+                (node.client_with_token(&owner), node.client_with_token(&other_owner));
             let mut own_watch = open_watch(watch(&owner, &base, None)).await?;
             let mut root_watch =
                 open_watch(watch(&cluster.root_at((index + 1) % 3)?, &base, None)).await?;
-            let by_token = WatchRequest {
-                accessor: accessor.clone(),
-                ..WatchRequest::default()
-            };
+            let by_token = WatchRequest { accessor: accessor.clone(), ..WatchRequest::default() };
             let mut token_watch =
                 open_watch(cluster.root_at((index + 2) % 3)?.watch(by_token.clone())).await?;
             let error = other_owner
@@ -71,21 +66,11 @@ fn watch_delivers_only_authorized_events() {
                 format!("granted {expiring_lease}"),
                 format!("expired {expiring_lease}"),
             ];
-            ensure!(
-                summaries(&own_events) == expected,
-                "{:?}",
-                summaries(&own_events)
-            );
+            ensure!(summaries(&own_events) == expected, "{:?}", summaries(&own_events));
             let all_events = summaries(&read_events(&mut root_watch, 6).await?);
-            ensure!(
-                all_events[1] == format!("granted {other_lease}"),
-                "{all_events:?}"
-            );
+            ensure!(all_events[1] == format!("granted {other_lease}"), "{all_events:?}");
             let token_events = summaries(&read_events(&mut token_watch, 6).await?);
-            ensure!(
-                token_events[1] == format!("granted {sibling}"),
-                "{token_events:?}"
-            );
+            ensure!(token_events[1] == format!("granted {sibling}"), "{token_events:?}");
         }
         Ok(())
     });
@@ -144,11 +129,8 @@ fn tombstones_are_reported_once() {
             ..token_request("parent")
         };
         let (parent, parent_accessor) = create_token(&root, request.clone()).await?;
-        let (child, _) = create_token(
-            &cluster.node(0)?.client_with_token(&parent),
-            request.clone(),
-        )
-        .await?;
+        let (child, _) =
+            create_token(&cluster.node(0)?.client_with_token(&parent), request.clone()).await?;
         let (owner, _) = create_token(&root, request).await?;
         let (child, owner) = (
             cluster.node(1)?.client_with_token(&child),
@@ -169,14 +151,10 @@ fn tombstones_are_reported_once() {
         // and 300 removals.
         let seen = summaries(&read_events(&mut root_watch, 682).await?);
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        seen.iter()
-            .for_each(|event| *counts.entry(event).or_default() += 1);
+        seen.iter().for_each(|event| *counts.entry(event).or_default() += 1);
         for id in fleet.iter().chain(&tree) {
             for expected in [format!("granted {id}"), format!("revoked {id}")] {
-                ensure!(
-                    counts.get(expected.as_str()) == Some(&1),
-                    "{expected}: not once"
-                );
+                ensure!(counts.get(expected.as_str()) == Some(&1), "{expected}: not once");
             }
         }
         let position_of = |expected: &str| seen.iter().position(|event| event == expected);
@@ -184,22 +162,14 @@ fn tombstones_are_reported_once() {
             position_of("revoked prefix fleet"),
             position_of(&format!("revoked token {parent_accessor}")),
         );
-        let first_removal = seen
-            .iter()
-            .position(|event| event.starts_with("revoked fleet"));
+        let first_removal = seen.iter().position(|event| event.starts_with("revoked fleet"));
         ensure!(
             prefix.is_some() && token.is_some() && prefix < first_removal,
             "{prefix:?} {token:?} {first_removal:?}"
         );
         let own_watch = summaries(&read_events(&mut own_watch, 600).await?);
-        ensure!(
-            own_watch.iter().all(|event| event.contains(" fleet/")),
-            "a foreign event"
-        );
-        let removals = own_watch
-            .iter()
-            .filter(|event| event.starts_with("revoked "))
-            .count();
+        ensure!(own_watch.iter().all(|event| event.contains(" fleet/")), "a foreign event");
+        let removals = own_watch.iter().filter(|event| event.starts_with("revoked ")).count();
         ensure!(removals == 300, "{removals} removals");
         Ok(())
     });

@@ -59,41 +59,25 @@ fn slow_consumer_is_disconnected_and_can_resume() {
         }
         let token = root_token(&cluster);
         let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 1)?);
-        let mut unread_stream = service
-            .watch(watch_request(&token, None)?)
-            .await?
-            .into_inner();
+        let mut unread_stream = service.watch(watch_request(&token, None)?).await?.into_inner();
         let mut keep_alive = root.keep_alive();
-        let renewal = |id: &String| LeaseRenewal {
-            lease_id: id.clone(),
-            increment: None,
-        };
+        let renewal = |id: &String| LeaseRenewal { lease_id: id.clone(), increment: None };
         for _ in 0..ROUNDS {
             keep_alive.renew(ids.iter().map(renewal).collect()).await?;
         }
         // Longer than the node waits for buffer space.
         tokio::time::sleep(Duration::from_secs(13)).await;
         let (mut seen, mut last_revision, total_events) = (Vec::new(), 0, LEASES * ROUNDS);
-        let result = read_events(
-            &mut unread_stream,
-            &mut seen,
-            &mut last_revision,
-            total_events + 1,
-        )
-        .await;
+        let result =
+            read_events(&mut unread_stream, &mut seen, &mut last_revision, total_events + 1).await;
         let status = result.err().ok_or("all events were buffered")?;
         let details = status.get_error_details();
         let reason = details.error_info().map(|info| info.reason.clone());
         ensure!(reason.as_deref() == Some("SLOW_CONSUMER"), "{status:?}");
-        scenario.log(format!(
-            "closed after {} of {total_events} events",
-            seen.len()
-        ));
+        scenario.log(format!("closed after {} of {total_events} events", seen.len()));
         // Resume through another node.
         let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 2)?);
-        let resumed = service
-            .watch(watch_request(&token, Some(last_revision + 1))?)
-            .await;
+        let resumed = service.watch(watch_request(&token, Some(last_revision + 1))?).await;
         let mut resumed = resumed?.into_inner();
         read_events(&mut resumed, &mut seen, &mut last_revision, total_events).await?;
         let distinct: BTreeSet<(u64, String)> = seen

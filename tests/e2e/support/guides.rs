@@ -30,17 +30,13 @@ pub async fn send_requests_with(
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
     let requests = page.split("```http\n").skip(1);
-    let requests: Vec<_> = requests
-        .filter_map(|rest| rest.split("```").next())
-        .collect();
+    let requests: Vec<_> = requests.filter_map(|rest| rest.split("```").next()).collect();
     ensure!(requests.len() > 10, "the page has no requests");
     for (index, request) in requests.into_iter().enumerate() {
         let (request, directives) = request.split_once("\n# ").unwrap_or((request, ""));
-        let request = variables
-            .iter()
-            .fold(request.to_owned(), |text, (name, value)| {
-                text.replace(&format!("{{{{{name}}}}}"), value)
-            });
+        let request = variables.iter().fold(request.to_owned(), |text, (name, value)| {
+            text.replace(&format!("{{{{{name}}}}}"), value)
+        });
         let (head, body) = request.split_once("\n\n").unwrap_or((&request, ""));
         let (line, headers) = head.trim().split_once('\n').unwrap_or((head.trim(), ""));
         let (method, target) = line.split_once(' ').ok_or("no request line")?;
@@ -48,10 +44,7 @@ pub async fn send_requests_with(
         let mut http = Http::connect(cluster, index % cluster.nodes.len(), "").await?;
         let response = http.send(method, target, &headers, body.trim()).await?;
         let mut failed_as_expected = false;
-        for directive in directives
-            .lines()
-            .map(|directive| directive.trim_start_matches("# "))
-        {
+        for directive in directives.lines().map(|directive| directive.trim_start_matches("# ")) {
             if let Some(status) = directive.strip_prefix("refused: ") {
                 failed_as_expected = response.status.to_string() == status;
             } else if let Some((name, json_path)) = directive.split_once(" = ") {
@@ -59,10 +52,7 @@ pub async fn send_requests_with(
                 variables.insert(name.to_owned(), value);
             }
         }
-        ensure!(
-            failed_as_expected || response.status < 300,
-            "{line}: {response:?}"
-        );
+        ensure!(failed_as_expected || response.status < 300, "{line}: {response:?}");
     }
     Ok(variables)
 }

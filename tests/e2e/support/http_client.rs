@@ -54,9 +54,7 @@ impl HttpResponse {
     pub fn text(&self, pointer: &str) -> TestResult<String> {
         let found = self.json();
         let found = found.pointer(pointer).and_then(Value::as_str);
-        Ok(found
-            .ok_or_else(|| format!("no {pointer} in {self:?}"))?
-            .to_owned())
+        Ok(found.ok_or_else(|| format!("no {pointer} in {self:?}"))?.to_owned())
     }
 
     /// Fails unless the response has this status.
@@ -116,19 +114,13 @@ impl Http {
         if protocol.as_deref() != Some(b"http/1.1") {
             bail!("ALPN chose {protocol:?}");
         }
-        Ok(Self {
-            server: Some((address, Some(connector))),
-            ..Self::from_stream(tls, token)
-        })
+        Ok(Self { server: Some((address, Some(connector))), ..Self::from_stream(tls, token) })
     }
 
     /// Connects without TLS.
     pub async fn plain(address: SocketAddr, token: &str) -> TestResult<Self> {
         let tcp = TcpStream::connect(address).await?;
-        Ok(Self {
-            server: Some((address, None)),
-            ..Self::from_stream(tcp, token)
-        })
+        Ok(Self { server: Some((address, None)), ..Self::from_stream(tcp, token) })
     }
 
     /// Connects to a Unix socket.
@@ -181,8 +173,7 @@ impl Http {
             Some(token) => format!("x-vault-token: {token}\r\n"),
             None => String::new(),
         };
-        self.send(method, &format!("/v1/{path}"), &token, body)
-            .await
+        self.send(method, &format!("/v1/{path}"), &token, body).await
     }
 
     /// Sends a request with custom headers, each terminated by CRLF. Does not add the token.
@@ -227,8 +218,7 @@ impl Http {
 
     /// Downloads a file of any size, and closes the connection.
     pub async fn download(&mut self, target: &str) -> TestResult<Vec<u8>> {
-        self.send_head("GET", target, "connection: close\r\n")
-            .await?;
+        self.send_head("GET", target, "connection: close\r\n").await?;
         self.stream.flush().await?;
         let mut received = Vec::new();
         self.stream.read_to_end(&mut received).await?;
@@ -271,20 +261,14 @@ impl Http {
         self.is_closing = head.contains("\r\nconnection: close\r\n");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         let status = status.ok_or_else(|| format!("no status: {head}"))?;
-        let length = head
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: "));
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
         let length = length.map_or(Ok(0), |length| length.trim().parse::<usize>());
         let length = if without_body { 0 } else { length? };
         while self.buffered.len() < length {
             self.fill_buffer().await?;
         }
         let body = self.buffered.drain(..length).collect();
-        Ok(HttpResponse {
-            status,
-            head,
-            body: String::from_utf8(body)?,
-        })
+        Ok(HttpResponse { status, head, body: String::from_utf8(body)? })
     }
 
     async fn fill_buffer(&mut self) -> TestResult {

@@ -26,11 +26,7 @@ impl RoundRobinHttp {
             nodes.push(Http::connect(cluster, index, token).await?);
         }
         let token = token.to_owned();
-        Ok(Self {
-            nodes,
-            next: 0,
-            token,
-        })
+        Ok(Self { nodes, next: 0, token })
     }
 
     /// Sets the token for later requests.

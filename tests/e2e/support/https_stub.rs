@@ -64,11 +64,8 @@ impl HttpsStub {
                     continue;
                 }
                 let (tls, handler) = (tls.clone(), Arc::clone(&handler));
-                let batch_barrier = Arc::clone(
-                    &shared_barrier
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner),
-                );
+                let batch_barrier =
+                    Arc::clone(&shared_barrier.lock().unwrap_or_else(PoisonError::into_inner));
                 tokio::spawn(async move {
                     let mut stream = tls.accept(stream).await?;
                     batch_barrier.wait().await;
@@ -80,12 +77,7 @@ impl HttpsStub {
                 });
             }
         });
-        Ok(Self {
-            address,
-            unavailable,
-            failures_left,
-            barrier,
-        })
+        Ok(Self { address, unavailable, failures_left, barrier })
     }
 
     /// While set, the server closes every connection immediately.

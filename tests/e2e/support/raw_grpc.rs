@@ -85,17 +85,11 @@ async fn call_once(
         let value = value.map_err(|_| Status::internal("the token is not a valid header value"))?;
         request.metadata_mut().insert("authorization", value);
     }
-    client
-        .ready()
-        .await
-        .map_err(|error| Status::unavailable(format!("connect: {error}")))?;
+    client.ready().await.map_err(|error| Status::unavailable(format!("connect: {error}")))?;
     let path = http::uri::PathAndQuery::try_from(path).map_err(|_| Status::internal("path"))?;
     if path.as_str().ends_with("/Watch") {
         // A watch never finishes, so treat its first message as the response.
-        let mut stream = client
-            .server_streaming(request, path, BytesCodec)
-            .await?
-            .into_inner();
+        let mut stream = client.server_streaming(request, path, BytesCodec).await?.into_inner();
         let first = stream.message().await?;
         let first = first.ok_or_else(|| Status::internal("the stream is empty"))?;
         return Ok(Response::new(first));
@@ -107,9 +101,7 @@ async fn call_once(
 /// in an `ErrorInfo`.
 pub fn details(status: &Status) -> TestResult<(String, String)> {
     let details = status.get_error_details();
-    let info = details
-        .error_info()
-        .ok_or_else(|| format!("no ErrorInfo: {status:?}"))?;
+    let info = details.error_info().ok_or_else(|| format!("no ErrorInfo: {status:?}"))?;
     if info.domain != "tenure" {
         bail!("ErrorInfo of the domain {:?}: {status:?}", info.domain);
     }
@@ -127,9 +119,7 @@ pub fn methods() -> Vec<String> {
         .flat_map(|service| {
             let name = service.full_name().to_owned();
             let methods: Vec<_> = service.methods().collect();
-            methods
-                .into_iter()
-                .map(move |method| format!("/{name}/{}", method.name()))
+            methods.into_iter().map(move |method| format!("/{name}/{}", method.name()))
         })
         .collect()
 }

@@ -18,11 +18,9 @@ fn tokens_through_every_node() {
         let active = cluster.wait_active().await?;
         for first_node in 0..3 {
             let next = (first_node + 1) % 3;
-            check_lifecycle(&cluster, first_node, next)
-                .await
-                .map_err(|reason| {
-                    format!("through node {first_node}, then {next} (active {active}): {reason}")
-                })?;
+            check_lifecycle(&cluster, first_node, next).await.map_err(|reason| {
+                format!("through node {first_node}, then {next} (active {active}): {reason}")
+            })?;
         }
         check_accessor_paging(&cluster).await?;
         Ok(())
@@ -36,10 +34,7 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
         ..token_request("life")
     };
     let auth = root.create_token(request).await?;
-    ensure!(
-        auth.policies == ["default", "service"] && auth.renewable && !auth.orphan,
-        "{auth:?}"
-    );
+    ensure!(auth.policies == ["default", "service"] && auth.renewable && !auth.orphan, "{auth:?}");
     let token = Secret::new(auth.client_token.clone());
     let accessor = auth.accessor;
 
@@ -49,59 +44,35 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
         "{}",
         redacted(&info)
     );
-    ensure!(
-        info.meta.get("team").is_some_and(|team| team == "build"),
-        "{}",
-        redacted(&info)
-    );
-    ensure!(
-        ttl_seconds(&info) > 3500 && ttl_seconds(&info) <= 3600,
-        "{}",
-        redacted(&info)
-    );
+    ensure!(info.meta.get("team").is_some_and(|team| team == "build"), "{}", redacted(&info));
+    ensure!(ttl_seconds(&info) > 3500 && ttl_seconds(&info) <= 3600, "{}", redacted(&info));
 
     // The token creates a child through another node.
     let token_client = cluster.node(next)?.client_with_token(&token);
     let (child, _) = create_token(&token_client, token_request("child")).await?;
-    let (orphan, _) = create_token(
-        &root,
-        CreateTokenRequest {
-            no_parent: true,
-            ..token_request("orphan")
-        },
-    )
-    .await?;
+    let (orphan, _) =
+        create_token(&root, CreateTokenRequest { no_parent: true, ..token_request("orphan") })
+            .await?;
     let (sibling, sibling_accessor) = create_token(&token_client, token_request("sibling")).await?;
 
     // Use each kind of renewal. All nodes must report the new TTL immediately.
     let next_root = cluster.root_at(next)?;
-    let renewed = token_client
-        .renew_self(Some(Duration::from_secs(7200)))
-        .await?;
+    let renewed = token_client.renew_self(Some(Duration::from_secs(7200))).await?;
     ensure!(
-        renewed
-            .lease_duration
-            .is_some_and(|left| left.seconds == 7200),
+        renewed.lease_duration.is_some_and(|left| left.seconds == 7200),
         "renew-self did not return a TTL of 7200 s"
     );
     ensure!(
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 7100,
         "the TTL did not change after renew-self"
     );
-    next_root
-        .renew_token(&token, Some(Duration::from_secs(10_000)))
-        .await?;
+    next_root.renew_token(&token, Some(Duration::from_secs(10_000))).await?;
     ensure!(
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 9_900,
         "the TTL did not change after renew"
     );
-    let by_accessor = root
-        .renew_accessor(&accessor, Some(Duration::from_secs(500)))
-        .await;
-    ensure!(
-        by_accessor?.client_token.is_empty(),
-        "renewal by accessor returned the token"
-    );
+    let by_accessor = root.renew_accessor(&accessor, Some(Duration::from_secs(500))).await;
+    ensure!(by_accessor?.client_token.is_empty(), "renewal by accessor returned the token");
     ensure!(
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) <= 500,
         "the TTL did not change after renew-accessor"
@@ -109,11 +80,9 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
 
     // `revoke-orphan` keeps the children, and `revoke` revokes them.
     let (parent, _) = create_token(&token_client, token_request("parent")).await?;
-    let (orphaned_child, _) = create_token(
-        &cluster.node(first_node)?.client_with_token(&parent),
-        token_request("kept"),
-    )
-    .await?;
+    let (orphaned_child, _) =
+        create_token(&cluster.node(first_node)?.client_with_token(&parent), token_request("kept"))
+            .await?;
     next_root.revoke_orphan(&parent).await?;
     rejected_by_all(cluster, &parent).await?;
     accepted_by_all(cluster, &orphaned_child).await?;
@@ -132,11 +101,7 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
     root.revoke_token(&token).await?;
     let warnings = next_root.revoke_accessor(&accessor).await?;
     ensure!(!warnings.is_empty(), "no warning for an unknown accessor");
-    cluster
-        .node(first_node)?
-        .client_with_token(&orphan)
-        .revoke_self()
-        .await?;
+    cluster.node(first_node)?.client_with_token(&orphan).revoke_self().await?;
     rejected_by_all(cluster, &orphan).await
 }
 
@@ -150,20 +115,11 @@ async fn lookup_on_all_nodes(
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let mut by_accessor = root.lookup_accessor(accessor).await?;
-        ensure!(
-            by_accessor.id.is_empty(),
-            "lookup by accessor returned the token"
-        );
+        ensure!(by_accessor.id.is_empty(), "lookup by accessor returned the token");
         by_accessor.id = token.expose().to_owned();
         responses.push(by_accessor);
         responses.push(root.lookup_token(token).await?);
-        responses.push(
-            cluster
-                .node(index)?
-                .client_with_token(token)
-                .lookup_self()
-                .await?,
-        );
+        responses.push(cluster.node(index)?.client_with_token(token).lookup_self().await?);
     }
     // The remaining TTL may decrease between two responses.
     let ttls: Vec<i64> = responses.iter().map(ttl_seconds).collect();
@@ -174,18 +130,12 @@ async fn lookup_on_all_nodes(
         info.ttl = None;
     }
     let first = responses[0].clone();
-    ensure!(
-        responses.iter().all(|info| *info == first),
-        "the nodes' responses differ"
-    );
+    ensure!(responses.iter().all(|info| *info == first), "the nodes' responses differ");
     ensure!(
         first.accessor == accessor && first.id == token.expose(),
         "the lookup returned a different token"
     );
-    Ok(TokenInfo {
-        ttl: seconds(ttls[0]),
-        ..first
-    })
+    Ok(TokenInfo { ttl: seconds(ttls[0]), ..first })
 }
 
 fn ttl_seconds(info: &TokenInfo) -> i64 {
@@ -193,10 +143,7 @@ fn ttl_seconds(info: &TokenInfo) -> i64 {
 }
 
 fn redacted(info: &TokenInfo) -> String {
-    let info = TokenInfo {
-        id: "…".into(),
-        ..info.clone()
-    };
+    let info = TokenInfo { id: "…".into(), ..info.clone() };
     format!("{info:?}")
 }
 
@@ -233,10 +180,7 @@ async fn check_accessor_paging(cluster: &ServerCluster) -> TestResult {
         let mut page = String::new();
         loop {
             let response = client.list_accessors(7, &page).await?;
-            ensure!(
-                response.tokens.len() <= 7,
-                "a page is longer than asked for"
-            );
+            ensure!(response.tokens.len() <= 7, "a page is longer than asked for");
             seen.extend(response.tokens.into_iter().map(|row| row.accessor));
             page = response.next_page_token;
             if page.is_empty() {
@@ -248,15 +192,9 @@ async fn check_accessor_paging(cluster: &ServerCluster) -> TestResult {
         seen.dedup();
         ensure!(seen.len() == count, "node {index} lists a token twice");
         for (_, accessor) in &live {
-            ensure!(
-                seen.contains(accessor),
-                "node {index} doesn't list a live token"
-            );
+            ensure!(seen.contains(accessor), "node {index} doesn't list a live token");
         }
-        ensure!(
-            !seen.contains(&revoked_accessor),
-            "node {index} lists a revoked token"
-        );
+        ensure!(!seen.contains(&revoked_accessor), "node {index} lists a revoked token");
     }
     Ok(())
 }
@@ -281,24 +219,15 @@ fn standbys_never_serve_stale_reads() {
                 let info = reader.lookup_accessor(&accessor).await?;
                 let actual_ttl = ttl_seconds(&info);
                 let fresh = (requested - 20..=requested).contains(&actual_ttl);
-                ensure!(
-                    fresh,
-                    "round {round}: requested {requested} s, got {actual_ttl} s"
-                );
+                ensure!(fresh, "round {round}: requested {requested} s, got {actual_ttl} s");
                 reads += 1;
             }
         }
         for round in 0..100 * scale() {
             let (token, _) =
                 create_token(&cluster.root_at(round % 3)?, token_request("short")).await?;
-            cluster
-                .node((round + 1) % 3)?
-                .ensure_accepts(&token)
-                .await?;
-            cluster
-                .root_at((round + 1) % 3)?
-                .revoke_token(&token)
-                .await?;
+            cluster.node((round + 1) % 3)?.ensure_accepts(&token).await?;
+            cluster.root_at((round + 1) % 3)?.revoke_token(&token).await?;
             for step in 0..3 {
                 let node = cluster.node((round + 2 + step) % 3)?;
                 node.ensure_rejects(&token)
@@ -318,28 +247,15 @@ fn standbys_never_serve_stale_reads() {
 fn request_id_makes_a_call_idempotent() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
-        let request = CreateTokenRequest {
-            request_id: "0b5c-once".into(),
-            ..token_request("once")
-        };
+        let request =
+            CreateTokenRequest { request_id: "0b5c-once".into(), ..token_request("once") };
         let mut accessors = Vec::new();
         for round in 0..6 {
-            accessors.push(
-                create_token(&cluster.root_at(round % 3)?, request.clone())
-                    .await?
-                    .1,
-            );
+            accessors.push(create_token(&cluster.root_at(round % 3)?, request.clone()).await?.1);
         }
         accessors.dedup();
-        ensure!(
-            accessors.len() == 1,
-            "{} tokens from one request id",
-            accessors.len()
-        );
-        let other = CreateTokenRequest {
-            display_name: "else".into(),
-            ..request
-        };
+        ensure!(accessors.len() == 1, "{} tokens from one request id", accessors.len());
+        let other = CreateTokenRequest { display_name: "else".into(), ..request };
         match cluster.root_at(1)?.create_token(other).await {
             Ok(_) => Err(failure!("a different request with the same ID succeeded")),
             Err(error) => {

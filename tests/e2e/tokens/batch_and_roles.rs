@@ -15,10 +15,7 @@ use crate::{
 };
 
 fn batch_request(name: &str) -> CreateTokenRequest {
-    CreateTokenRequest {
-        r#type: TokenType::Batch.into(),
-        ..token_request(name)
-    }
+    CreateTokenRequest { r#type: TokenType::Batch.into(), ..token_request(name) }
 }
 
 /// Checks that a call failed with this code and reason.
@@ -52,10 +49,7 @@ fn batch_token_lifecycle_on_every_node() {
             let parent_client = cluster.node(index)?.client_with_token(&parent);
             let (child, accessor) = create_token(&parent_client, batch_request("child")).await?;
             ensure!(accessor.is_empty(), "the batch token has an accessor");
-            let orphan = CreateTokenRequest {
-                orphan: true,
-                ..batch_request("orphan")
-            };
+            let orphan = CreateTokenRequest { orphan: true, ..batch_request("orphan") };
             let (orphan, _) = create_token(&root, orphan).await?;
             check_on_all_nodes(&cluster, &child, true).await?;
             check_on_all_nodes(&cluster, &orphan, true).await?;
@@ -94,12 +88,7 @@ fn batch_token_lifecycle_on_every_node() {
             check_on_all_nodes(&cluster, &orphan, true).await?;
             for node in ALL_NODES {
                 let lookup = cluster.root_at(node)?.lookup_lease(&lease.lease_id).await;
-                ensure_error(
-                    "the batch token's lease",
-                    Code::NotFound,
-                    "LEASE_NOT_FOUND",
-                    lookup,
-                )?;
+                ensure_error("the batch token's lease", Code::NotFound, "LEASE_NOT_FOUND", lookup)?;
             }
         }
         // A batch token is not stored, but survives a restart of every node.
@@ -139,10 +128,8 @@ fn forged_batch_token_is_rejected() {
         bad.extend([4, 5, 20, 40, good.len() / 2, good.len() - 1].map(flipped));
         let mut error_bodies = Vec::new();
         for token in bad {
-            let response = http
-                .with_token(&token)
-                .request("GET", "auth/token/lookup-self", "")
-                .await?;
+            let response =
+                http.with_token(&token).request("GET", "auth/token/lookup-self", "").await?;
             error_bodies.push(response.must_be(403)?.body);
         }
         http.with_token("hvs.unknown");
@@ -153,10 +140,7 @@ fn forged_batch_token_is_rejected() {
         http.with_token(&good);
         let self_lookup = http.request("GET", "auth/token/lookup-self", "").await?;
         let data = self_lookup.must_be(200)?.json();
-        ensure!(
-            data["data"]["type"] == "batch" && data["data"]["accessor"] == "",
-            "{data}"
-        );
+        ensure!(data["data"]["type"] == "batch" && data["data"]["accessor"] == "", "{data}");
         Ok(())
     });
 }
@@ -202,10 +186,8 @@ fn a_source_path_is_revoked_in_one_commit() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         let client = cluster.client()?;
-        let role = WriteTokenRoleRequest {
-            name: "ci".to_owned(),
-            ..WriteTokenRoleRequest::default()
-        };
+        let role =
+            WriteTokenRoleRequest { name: "ci".to_owned(), ..WriteTokenRoleRequest::default() };
         client.write_token_role(role).await?;
         let role_request = |name: &str, kind: TokenType| CreateTokenRequest {
             role: "ci".to_owned(),
@@ -218,12 +200,7 @@ fn a_source_path_is_revoked_in_one_commit() {
         let (other, _) = create_token(&client, token_request("other")).await?;
         let unprivileged = cluster.node(0)?.client_with_token(&other);
         let result = unprivileged.revoke_prefix("auth/token/create/ci").await;
-        ensure_error(
-            "without sudo",
-            Code::PermissionDenied,
-            "SUDO_REQUIRED",
-            result,
-        )?;
+        ensure_error("without sudo", Code::PermissionDenied, "SUDO_REQUIRED", result)?;
         let standby = cluster.standby().await?;
         let standby_client = cluster.root_at(standby)?;
         standby_client.revoke_prefix("auth/token/create/ci").await?;
@@ -266,14 +243,8 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             };
             root_at(index)?.write_token_role(role).await?;
             let actual = root_at(index + 1)?.read_token_role(&name).await?;
-            ensure!(
-                actual.allowed_policies == ["service"] && actual.orphan,
-                "{actual:?}"
-            );
-            let request = CreateTokenRequest {
-                role: name.clone(),
-                ..token_request("of-role")
-            };
+            ensure!(actual.allowed_policies == ["service"] && actual.orphan, "{actual:?}");
+            let request = CreateTokenRequest { role: name.clone(), ..token_request("of-role") };
             let auth = root_at(index + 2)?.create_token(request).await?;
             let token = Secret::new(auth.client_token);
             let client = cluster.node(index)?.client_with_token(&token);
@@ -282,15 +253,10 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 self_lookup.role == name && self_lookup.ttl.is_some_and(|ttl| ttl.seconds <= 600),
                 "{self_lookup:?}"
             );
-            let filter = ListAccessorsRequest {
-                role: name.clone(),
-                ..ListAccessorsRequest::default()
-            };
+            let filter =
+                ListAccessorsRequest { role: name.clone(), ..ListAccessorsRequest::default() };
             let found = root_at(index)?.list_tokens(filter).await?.tokens;
-            ensure!(
-                found.len() == 1 && found[0].accessor == auth.accessor,
-                "{found:?}"
-            );
+            ensure!(found.len() == 1 && found[0].accessor == auth.accessor, "{found:?}");
             let prefix = format!("auth/token/create/{name}");
             let leases = root_at(index + 1)?.list_leases(&prefix, 0, "").await;
             let leases = leases?.leases;
@@ -314,10 +280,8 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             root_at(index + 2)?.revoke_lease(lease).await?;
             check_on_all_nodes(&cluster, &token, false).await?;
         }
-        let tuning = TuneTokensRequest {
-            default_lease_ttl: seconds(60),
-            max_lease_ttl: seconds(120),
-        };
+        let tuning =
+            TuneTokensRequest { default_lease_ttl: seconds(60), max_lease_ttl: seconds(120) };
         root_at(1)?.tune_tokens(tuning).await?;
         for index in ALL_NODES {
             let current = root_at(index)?.token_tuning().await?;
@@ -329,12 +293,7 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             let (unprivileged, _) = create_token(&root_at(index)?, token_request("weak")).await?;
             let unprivileged = cluster.node(index)?.client_with_token(&unprivileged);
             let denied = "PERMISSION_DENIED";
-            ensure_error(
-                "tidy",
-                Code::PermissionDenied,
-                denied,
-                unprivileged.tidy_tokens().await,
-            )?;
+            ensure_error("tidy", Code::PermissionDenied, denied, unprivileged.tidy_tokens().await)?;
             root_at(index)?.tidy_tokens().await?;
             root_at(index)?.tidy_leases().await?;
         }

@@ -26,9 +26,7 @@ const WORKERS: usize = 24;
 /// Returns a lease path of maximum length and depth. Storage keys contain one hash per path
 /// segment, so this path produces the longest keys.
 fn long_path() -> String {
-    let segments: Vec<_> = (10..26)
-        .map(|n| format!("s{n}{}", "x".repeat(28)))
-        .collect();
+    let segments: Vec<_> = (10..26).map(|n| format!("s{n}{}", "x".repeat(28))).collect();
     segments.join("/")
 }
 
@@ -50,10 +48,8 @@ async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> TestRes
             };
             let (parent, _) = create_token(&root, request).await?;
             let parent = root.with_token(parent)?;
-            let request = CreateTokenRequest {
-                r#type: TokenType::Batch.into(),
-                ..token_request("child")
-            };
+            let request =
+                CreateTokenRequest { r#type: TokenType::Batch.into(), ..token_request("child") };
             let (child, _) = create_token(&parent, request).await?;
             let child = root.with_token(child)?;
             for _ in 0..LEASES {
@@ -77,8 +73,7 @@ fn oversized_cleanup_is_split_into_batches() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
-        root.write_lease_count("all", "auth/token/create", 100_000)
-            .await?;
+        root.write_lease_count("all", "auth/token/create", 100_000).await?;
         create_tokens_with_leases(&cluster, 3600).await?;
         root.revoke_prefix("auth/token/create").await?;
         wait_for_cleanup(&root).await?;
@@ -98,14 +93,12 @@ fn oversized_cleanup_is_split_into_batches() {
 }
 
 async fn wait_for_cleanup(root: &Client) -> TestResult {
-    wait_until(
-        "all tokens and leases are cleaned up",
-        WAIT_TIMEOUT,
-        async || match quota_count(root).await? {
+    wait_until("all tokens and leases are cleaned up", WAIT_TIMEOUT, async || {
+        match quota_count(root).await? {
             0 => Ok(()),
             count => Err(failure!("{count} are left")),
-        },
-    )
+        }
+    })
     .await?;
     Ok(())
 }
@@ -121,10 +114,8 @@ fn path_revocations_are_unlimited() {
         let policy =
             r#"path "sys/leases/revoke-prefix/auth/team/*" { capabilities = ["update", "sudo"] }"#;
         root.write_policy("team", policy).await?;
-        let request = CreateTokenRequest {
-            policies: vec!["team".to_owned()],
-            ..token_request("team")
-        };
+        let request =
+            CreateTokenRequest { policies: vec!["team".to_owned()], ..token_request("team") };
         let (team, _) = create_token(&root, request).await?;
         let team = cluster.node(0)?.client_with_token(&team);
         in_parallel((0..1_100).collect(), WORKERS, |user| {
@@ -138,12 +129,7 @@ fn path_revocations_are_unlimited() {
         let (child_root_token, _) = create_token(&root, root_token_request()).await?;
         root.revoke_prefix("auth/other/login").await?;
         root.revoke_force("auth/token").await?;
-        match cluster
-            .node(0)?
-            .client_with_token(&child_root_token)
-            .lookup_self()
-            .await
-        {
+        match cluster.node(0)?.client_with_token(&child_root_token).lookup_self().await {
             Err(error) if is_invalid_token(&error) => {}
             other => bail!("a child root token was not revoked: {other:?}"),
         }
@@ -153,10 +139,7 @@ fn path_revocations_are_unlimited() {
 }
 
 fn root_token_request() -> CreateTokenRequest {
-    CreateTokenRequest {
-        policies: vec!["root".to_owned()],
-        ..CreateTokenRequest::default()
-    }
+    CreateTokenRequest { policies: vec!["root".to_owned()], ..CreateTokenRequest::default() }
 }
 
 /// A write replicates only the new secret, not the whole cubbyhole.
@@ -189,10 +172,7 @@ fn a_small_write_to_a_full_cubbyhole_is_small() {
         scenario.log(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
         ensure!((1..50_000).contains(&bytes), "{bytes} bytes");
         let read = owner.read("cubbyhole/large", b"").await?;
-        ensure!(
-            read.data.len() > 1_000_000,
-            "the large secret was truncated"
-        );
+        ensure!(read.data.len() > 1_000_000, "the large secret was truncated");
         check_cubbyhole_is_deleted(&cluster, &token).await
     });
 }
@@ -204,15 +184,11 @@ async fn check_cubbyhole_is_deleted(cluster: &ServerCluster, token: &Secret) -> 
     let before = operations().await?;
     let root = cluster.client()?;
     root.revoke_token(token).await?;
-    wait_until(
-        "the cubbyhole's secrets are deleted",
-        WAIT_TIMEOUT,
-        async || {
-            let count = operations().await? - before;
-            ensure!(count > SMALL_SECRETS, "{count} operations");
-            Ok(())
-        },
-    )
+    wait_until("the cubbyhole's secrets are deleted", WAIT_TIMEOUT, async || {
+        let count = operations().await? - before;
+        ensure!(count > SMALL_SECRETS, "{count} operations");
+        Ok(())
+    })
     .await?;
     Ok(())
 }

@@ -21,19 +21,14 @@ fn authorized_reader_receives_lease_payloads() {
         let root = cluster.client()?;
         root.write_policy("reader", READER).await?;
         let (owner, _) = create_token(&root, token_request("giver")).await?;
-        let request = CreateTokenRequest {
-            policies: vec!["reader".to_owned()],
-            ..token_request("reader")
-        };
+        let request =
+            CreateTokenRequest { policies: vec!["reader".to_owned()], ..token_request("reader") };
         let (reader, _) = create_token(&root, request).await?;
         for index in 0..3 {
             let owner = cluster.node((index + 1) % 3)?.client_with_token(&owner);
             let client = cluster.node(index)?.client_with_token(&reader);
-            let request = WatchRequest {
-                prefix: "db".to_owned(),
-                payloads: true,
-                ..WatchRequest::default()
-            };
+            let request =
+                WatchRequest { prefix: "db".to_owned(), payloads: true, ..WatchRequest::default() };
             let mut watch = open_watch(client.watch(request)).await?;
             let id = grant_lease(&owner, &format!("db/{index}"), 3600).await?;
             let hidden = grant_lease(&owner, &format!("web/{index}"), 3600).await?;
@@ -53,10 +48,7 @@ fn authorized_reader_receives_lease_payloads() {
             let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure!(reason == Some("PERMISSION_DENIED"), "{rejection:?}");
             let listed = client.list_readable_leases("db", 0, "").await?;
-            ensure!(
-                listed.leases.iter().any(|lease| lease.lease_id == id),
-                "{listed:?}"
-            );
+            ensure!(listed.leases.iter().any(|lease| lease.lease_id == id), "{listed:?}");
 
             let mut http = Http::connect(&cluster, index, reader.expose()).await?;
             let path = format!("sys/leases/payload/{id}");

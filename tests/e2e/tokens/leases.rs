@@ -90,10 +90,7 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
             "{info:?}"
         );
         let actual = cluster.root_at(index)?.lookup_lease(&id).await;
-        ensure!(
-            actual?.payload.is_none(),
-            "the payload was returned to root"
-        );
+        ensure!(actual?.payload.is_none(), "the payload was returned to root");
     }
     ensure_not_found(non_owner.lookup_lease(&id).await)?;
     ensure_not_found(non_owner.renew_lease(&id, None).await)?;
@@ -101,31 +98,20 @@ async fn check_lifecycle(cluster: &ServerCluster, first_node: usize, next: usize
 
     let increment = Some(Duration::from_secs(7200));
     let renewed = owner_on_next_node.renew_lease(&id, increment).await?;
-    let remaining = renewed
-        .lease_duration
-        .map_or(0, |remaining| remaining.seconds);
+    let remaining = renewed.lease_duration.map_or(0, |remaining| remaining.seconds);
     ensure!(remaining == 7200, "renewed to {remaining}");
     let info = owner_client.lookup_lease(&id).await?;
     ensure!(info.ttl.is_some_and(|ttl| ttl.seconds > 7100), "{info:?}");
     let second = grant(&owner_on_next_node, &format!("{path}/deeper"), 60).await?;
-    for (client, expected) in [
-        (&owner_client, 2),
-        (&owner_on_next_node, 2),
-        (&non_owner, 0),
-        (&root, 2),
-    ] {
+    for (client, expected) in
+        [(&owner_client, 2), (&owner_on_next_node, 2), (&non_owner, 0), (&root, 2)]
+    {
         let count = client.count_leases(&path).await?;
         ensure!(count == expected, "{count}, not {expected}");
     }
     let listed = owner_on_next_node.list_leases(&path, 1, "").await?;
-    let second_page = owner_client
-        .list_leases(&path, 1, &listed.next_page_token)
-        .await;
-    let mut ids: Vec<_> = listed
-        .leases
-        .into_iter()
-        .chain(second_page?.leases)
-        .collect();
+    let second_page = owner_client.list_leases(&path, 1, &listed.next_page_token).await;
+    let mut ids: Vec<_> = listed.leases.into_iter().chain(second_page?.leases).collect();
     ids.sort_by_key(|row| row.lease_id.len());
     let ids: Vec<_> = ids.into_iter().map(|row| row.lease_id).collect();
     ensure!(ids == [id.clone(), second.clone()], "{ids:?}");
@@ -204,18 +190,12 @@ fn expiry_is_on_time() {
         let wait = (expires_after + Duration::from_millis(100)).saturating_sub(started.elapsed());
         tokio::time::sleep(wait).await;
         // Every node rejects them, whether or not cleanup has run.
-        wait_until(
-            "the leases expire",
-            time_bound(Duration::ZERO),
-            async || ensure_gone_on_all_nodes(&cluster, &ids).await,
-        )
+        wait_until("the leases expire", time_bound(Duration::ZERO), async || {
+            ensure_gone_on_all_nodes(&cluster, &ids).await
+        })
         .await?;
         let late_ms = wait_for_cleanup(&mut cluster, active, ids.len() as u64).await?;
-        scenario.log(format!(
-            "{} leases cleaned up, at most {} ms late",
-            ids.len(),
-            late_ms
-        ));
+        scenario.log(format!("{} leases cleaned up, at most {} ms late", ids.len(), late_ms));
         let late = Duration::from_millis(late_ms);
         ensure!(late < time_bound(MAX_CLEANUP_DELAY), "{late_ms} ms late");
         root.lookup_lease(&long_lease).await?;
@@ -231,22 +211,17 @@ async fn wait_for_cleanup(
     leases: u64,
 ) -> TestResult<u64> {
     let log = cluster.node_mut(node)?.process()?.stderr().to_owned();
-    Ok(
-        wait_until("the leases are cleaned up", WAIT_TIMEOUT, async || {
-            let text = std::fs::read_to_string(&log)?;
-            let (mut found, mut late) = (0, 0);
-            for line in text
-                .lines()
-                .filter(|line| line.contains("deleting expired records"))
-            {
-                found += log_field(line, "leases").unwrap_or(0);
-                late = late.max(log_field(line, "late_ms").unwrap_or(0));
-            }
-            ensure!(found >= leases, "{found} of {leases}");
-            TestResult::Ok(late)
-        })
-        .await?,
-    )
+    Ok(wait_until("the leases are cleaned up", WAIT_TIMEOUT, async || {
+        let text = std::fs::read_to_string(&log)?;
+        let (mut found, mut late) = (0, 0);
+        for line in text.lines().filter(|line| line.contains("deleting expired records")) {
+            found += log_field(line, "leases").unwrap_or(0);
+            late = late.max(log_field(line, "late_ms").unwrap_or(0));
+        }
+        ensure!(found >= leases, "{found} of {leases}");
+        TestResult::Ok(late)
+    })
+    .await?)
 }
 
 /// Extracts a numeric field from a log line in any log format.
@@ -268,10 +243,8 @@ fn expiry_across_a_killed_leader() {
         let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.client()?;
-        let request = CreateTokenRequest {
-            ttl: seconds(FAILOVER_TTL),
-            ..token_request("short owner")
-        };
+        let request =
+            CreateTokenRequest { ttl: seconds(FAILOVER_TTL), ..token_request("short owner") };
         let (owner, _) = create_token(&root, request).await?;
         let started = Instant::now();
         let owned_lease = grant(&with_token(&root, &owner)?, "owned", 3600).await?;

@@ -28,15 +28,10 @@ fn uses_are_counted_over_all_nodes() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
         for uses in [1, 7, 40].repeat(scale()) {
-            let request = CreateTokenRequest {
-                num_uses: Some(uses),
-                ..token_request("limited")
-            };
+            let request = CreateTokenRequest { num_uses: Some(uses), ..token_request("limited") };
             let (token, _) = create_token(&cluster.client()?, request).await?;
             let used = race(&cluster, &token).await?;
-            scenario.log(format!(
-                "{uses} uses: {used} of {CLIENTS} clients' calls succeeded"
-            ));
+            scenario.log(format!("{uses} uses: {used} of {CLIENTS} clients' calls succeeded"));
             ensure!(used == uses, "a token of {uses} uses was used {used} times");
             for node in &cluster.nodes {
                 node.ensure_rejects(&token).await?;
@@ -51,9 +46,7 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> TestResult<u32> {
     let barrier = Arc::new(Barrier::new(CLIENTS));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
-        let client = cluster
-            .node(number % cluster.nodes.len())?
-            .client_with_token(token);
+        let client = cluster.node(number % cluster.nodes.len())?.client_with_token(token);
         let barrier = Arc::clone(&barrier);
         clients.spawn(async move {
             barrier.wait().await;
@@ -82,19 +75,13 @@ fn uses_are_counted_across_a_killed_leader() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
         for round in 0..2 * scale() {
-            let request = CreateTokenRequest {
-                num_uses: Some(FAILOVER_USES),
-                ..token_request("limited")
-            };
+            let request =
+                CreateTokenRequest { num_uses: Some(FAILOVER_USES), ..token_request("limited") };
             let (token, _) = create_token(&cluster.client()?, request).await?;
             let outcome = race_and_kill_leader(&mut cluster, &token).await?;
             scenario.log(format!("round {round}: {outcome:?}"));
-            let FailoverRace {
-                served_before_kill: before,
-                served,
-                unknown_outcomes,
-                victim,
-            } = outcome;
+            let FailoverRace { served_before_kill: before, served, unknown_outcomes, victim } =
+                outcome;
             ensure!(
                 served <= FAILOVER_USES,
                 "a token of {FAILOVER_USES} uses was used {served} times"
@@ -255,10 +242,7 @@ fn no_child_survives_its_parent() {
         scenario.log(format!(
             "{created} children were created before the revocation, and none survived"
         ));
-        ensure!(
-            created > 0,
-            "no child was created, so the race tested nothing"
-        );
+        ensure!(created > 0, "no child was created, so the race tested nothing");
         Ok(())
     });
 }
@@ -271,9 +255,7 @@ async fn revoke_while_creating_children(
     let barrier = Arc::new(Barrier::new(CLIENTS));
     let mut creators = JoinSet::new();
     for number in 0..CLIENTS - 1 {
-        let client = cluster
-            .node(number % cluster.nodes.len())?
-            .client_with_token(parent);
+        let client = cluster.node(number % cluster.nodes.len())?.client_with_token(parent);
         creators.spawn(create_children(client, Arc::clone(&barrier)));
     }
     let revoker = cluster.root_at(round % cluster.nodes.len())?;

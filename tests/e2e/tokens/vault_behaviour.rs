@@ -14,10 +14,7 @@ fn token_ttl_renewal_and_revocation_basics() {
         let root = cluster.root();
         let mut admin = Http::connect(&cluster, 0, root.expose()).await?;
         let kv = r#"{"type":"kv"}"#;
-        admin
-            .request("POST", "sys/mounts/kv", kv)
-            .await?
-            .must_be(204)?;
+        admin.request("POST", "sys/mounts/kv", kv).await?.must_be(204)?;
         let policy =
             json!({"policy": "path \"kv/seed\" { capabilities = [\"create\", \"read\"] }"});
         let path = "sys/policies/acl/totp-server";
@@ -26,9 +23,7 @@ fn token_ttl_renewal_and_revocation_basics() {
         let request_body = r#"{"policies":["totp-server"],"ttl":"720h"}"#;
         let mut tokens = Vec::new();
         for _ in 0..2 {
-            let created = admin
-                .request("POST", "auth/token/create", request_body)
-                .await?;
+            let created = admin.request("POST", "auth/token/create", request_body).await?;
             tokens.push(created.must_be(200)?.text("/auth/client_token")?);
         }
         let mut http = Http::connect(&cluster, 0, &tokens[0]).await?;
@@ -48,18 +43,10 @@ fn token_ttl_renewal_and_revocation_basics() {
         );
         let data = &response["data"];
         let ttl = data["ttl"].as_i64().unwrap_or_default();
-        ensure!(
-            data["renewable"] == true && (2_591_900..=2_592_000).contains(&ttl),
-            "{response}"
-        );
-        http.request("POST", "auth/token/renew-self", "{}")
-            .await?
-            .must_be(200)?;
+        ensure!(data["renewable"] == true && (2_591_900..=2_592_000).contains(&ttl), "{response}");
+        http.request("POST", "auth/token/renew-self", "{}").await?.must_be(200)?;
         let token_in_path = format!("auth/token/lookup/{}", tokens[0]);
-        admin
-            .request("GET", &token_in_path, "")
-            .await?
-            .must_be(404)?;
+        admin.request("GET", &token_in_path, "").await?.must_be(404)?;
 
         // The root token never expires and is not renewable.
         let root_info = admin.request("GET", "auth/token/lookup-self", "").await?;
@@ -70,22 +57,12 @@ fn token_ttl_renewal_and_revocation_basics() {
         );
         let rejected = admin.request("POST", "auth/token/renew-self", "{}").await?;
         let rejected = rejected.must_be(400)?;
-        ensure!(
-            rejected.body.contains("lease is not renewable"),
-            "{}",
-            rejected.body
-        );
+        ensure!(rejected.body.contains("lease is not renewable"), "{}", rejected.body);
 
         // The seed outlives the token that wrote it.
-        admin
-            .request("POST", "auth/token/revoke", &token)
-            .await?
-            .must_be(204)?;
+        admin.request("POST", "auth/token/revoke", &token).await?.must_be(204)?;
         http.request("GET", "kv/seed", "").await?.must_be(403)?;
-        let found = http
-            .with_token(&tokens[1])
-            .request("GET", "kv/seed", "")
-            .await?;
+        let found = http.with_token(&tokens[1]).request("GET", "kv/seed", "").await?;
         let found = found.must_be(200)?.text("/data/seed")?;
         ensure!(found == "abc", "{found}");
         Ok(())
@@ -104,30 +81,19 @@ fn revoking_an_auth_path_revokes_its_tokens_and_leases() {
         let credentials = r#"{"password":"right"}"#;
         let mut issued = Vec::new();
         for method in ["people", "staff"] {
-            let (mount, path) = (
-                format!("sys/auth/{method}"),
-                format!("auth/{method}/users/ann"),
-            );
+            let (mount, path) = (format!("sys/auth/{method}"), format!("auth/{method}/users/ann"));
             let kind = r#"{"type":"userpass"}"#;
             admin.request("POST", &mount, kind).await?.must_be(204)?;
             admin.request("POST", &path, user).await?.must_be(204)?;
             let login = format!("auth/{method}/login/ann");
             let mut http = Http::connect(&cluster, 0, "").await?;
-            let created = http
-                .request("POST", &login, credentials)
-                .await?
-                .must_be(200)?;
+            let created = http.request("POST", &login, credentials).await?.must_be(200)?;
             let token = created.text("/auth/client_token")?;
-            let child = http
-                .with_token(&token)
-                .request("POST", "auth/token/create", "{}")
-                .await?;
+            let child = http.with_token(&token).request("POST", "auth/token/create", "{}").await?;
             let child = child.must_be(200)?.text("/auth/client_token")?;
             for (token, is_orphan) in [(token, true), (child, false)] {
-                let own = http
-                    .with_token(&token)
-                    .request("GET", "auth/token/lookup-self", "")
-                    .await?;
+                let own =
+                    http.with_token(&token).request("GET", "auth/token/lookup-self", "").await?;
                 let own = own.must_be(200)?.json();
                 ensure!(own["data"]["orphan"] == is_orphan, "{own}");
                 let granted = http.request("PUT", "sys/leases/grant/app", r#"{"ttl":"1h"}"#);
@@ -143,9 +109,7 @@ fn revoking_an_auth_path_revokes_its_tokens_and_leases() {
                 _ => (200, 200),
             };
             let mut http = Http::connect(&cluster, 0, token).await?;
-            http.request("GET", "auth/token/lookup-self", "")
-                .await?
-                .must_be(own)?;
+            http.request("GET", "auth/token/lookup-self", "").await?.must_be(own)?;
             let lease = json!({ "lease_id": lease }).to_string();
             let found = admin.request("PUT", "sys/leases/lookup", &lease).await?;
             found.must_be(lease_status)?;

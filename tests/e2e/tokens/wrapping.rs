@@ -21,12 +21,8 @@ async fn send_wrapped(
 ) -> TestResult<HttpResponse> {
     let mut http = Http::connect(cluster, index, "").await?;
     let root = cluster.root();
-    let headers = format!(
-        "x-vault-token: {}\r\nx-vault-wrap-ttl: 5m\r\n",
-        root.expose()
-    );
-    http.send(method, &format!("/v1/{path}"), &headers, body)
-        .await
+    let headers = format!("x-vault-token: {}\r\nx-vault-wrap-ttl: 5m\r\n", root.expose());
+    http.send(method, &format!("/v1/{path}"), &headers, body).await
 }
 
 async fn unwrap(cluster: &ServerCluster, index: usize, token: &str) -> TestResult<HttpResponse> {
@@ -41,15 +37,11 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
         let (active, standby) = (cluster.wait_active().await?, cluster.standby().await?);
         let mut root = Http::connect(&cluster, standby, cluster.root().expose()).await?;
         let mount = r#"{"type":"kv"}"#;
-        root.request("POST", "sys/mounts/kv", mount)
-            .await?
-            .must_be(204)?;
+        root.request("POST", "sys/mounts/kv", mount).await?.must_be(204)?;
         let secret = r#"{"n":12345678901234567890,"k":"canary"}"#;
         root.request("POST", "kv/a", secret).await?.must_be(204)?;
 
-        let read = send_wrapped(&cluster, standby, ("GET", "kv/a", ""))
-            .await?
-            .must_be(200)?;
+        let read = send_wrapped(&cluster, standby, ("GET", "kv/a", "")).await?.must_be(200)?;
         ensure!(!read.body.contains("canary"), "{}", read.body);
         ensure!(
             read.json()["data"].is_null() && read.json()["wrap_info"]["ttl"] == 300,
@@ -58,45 +50,28 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
         );
         let token = read.text("/wrap_info/token")?;
         let lookup = json!({ "token": token }).to_string();
-        let response = root
-            .with_token("")
-            .request("POST", "sys/wrapping/lookup", &lookup)
-            .await?;
-        ensure!(
-            response.text("/data/creation_path")? == "kv/a",
-            "{}",
-            response.body
-        );
+        let response = root.with_token("").request("POST", "sys/wrapping/lookup", &lookup).await?;
+        ensure!(response.text("/data/creation_path")? == "kv/a", "{}", response.body);
         // The response to a lookup cannot be wrapped. A lookup does not consume the wrapping
         // token, so its holder could otherwise create any number of new wrapping tokens.
         send_wrapped(&cluster, active, ("POST", "sys/wrapping/lookup", &lookup))
             .await?
             .must_be(400)?;
         let unwrapped = unwrap(&cluster, standby, &token).await?.must_be(200)?;
-        ensure!(
-            unwrapped.body.contains(r#""n":12345678901234567890"#),
-            "{}",
-            unwrapped.body
-        );
+        ensure!(unwrapped.body.contains(r#""n":12345678901234567890"#), "{}", unwrapped.body);
         for index in [standby, active] {
             unwrap(&cluster, index, &token).await?.must_be(400)?;
         }
 
         // Empty responses and errors are not wrapped.
-        send_wrapped(&cluster, standby, ("POST", "kv/b", secret))
-            .await?
-            .must_be(204)?;
-        send_wrapped(&cluster, standby, ("GET", "kv/none", ""))
-            .await?
-            .must_be(404)?;
+        send_wrapped(&cluster, standby, ("POST", "kv/b", secret)).await?.must_be(204)?;
+        send_wrapped(&cluster, standby, ("GET", "kv/none", "")).await?.must_be(404)?;
         // Responses that contain key shares or a root token cannot be wrapped. Storing the
         // wrapped response would be a separate Raft write. If that write failed, the secrets
         // would be lost, because they cannot be requested again. The request is rejected before
         // root token generation starts.
         let attempt = "sys/generate-root/attempt";
-        send_wrapped(&cluster, active, ("POST", attempt, "{}"))
-            .await?
-            .must_be(400)?;
+        send_wrapped(&cluster, active, ("POST", attempt, "{}")).await?.must_be(400)?;
         let mut http = Http::connect(&cluster, active, cluster.root().expose()).await?;
         let response = http.request("GET", attempt, "").await?.must_be(200)?;
         ensure!(response.json()["started"] == false, "{}", response.body);
@@ -108,11 +83,7 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
         ensure!(created.json()["data"].is_null(), "{}", created.body);
         let token = created.text("/wrap_info/token")?;
         let unwrapped = unwrap(&cluster, standby, &token).await?.must_be(200)?;
-        ensure!(
-            !unwrapped.text("/data/join_token")?.is_empty(),
-            "{}",
-            unwrapped.body
-        );
+        ensure!(!unwrapped.text("/data/join_token")?.is_empty(), "{}", unwrapped.body);
 
         // A wrapped response survives failover.
         let created = send_wrapped(&cluster, standby, ("POST", "auth/token/create", "{}")).await?;
@@ -120,11 +91,7 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
         cluster.node_mut(active)?.kill();
         let new = cluster.wait_active_except(&[active]).await?;
         let unwrapped = unwrap(&cluster, new, &created.text("/wrap_info/token")?).await?;
-        ensure!(
-            unwrapped.text("/auth/accessor")? == accessor,
-            "{}",
-            unwrapped.body
-        );
+        ensure!(unwrapped.text("/auth/accessor")? == accessor, "{}", unwrapped.body);
         check_wrapping_over_grpc(&cluster, standby).await?;
         check_mount_response_is_not_wrapped(&cluster, standby).await
     });
@@ -134,25 +101,14 @@ fn wrapped_response_is_unwrapped_once_on_any_node() {
 async fn check_wrapping_over_grpc(cluster: &ServerCluster, index: usize) -> TestResult {
     let channel = raw_grpc::channel(cluster, index)?;
     let root = cluster.root();
-    let request = v1::ReadRequest {
-        path: "kv/a".to_owned(),
-        ..v1::ReadRequest::default()
-    };
+    let request = v1::ReadRequest { path: "kv/a".to_owned(), ..v1::ReadRequest::default() };
     let path = "/tenure.v1.SecretsService/Read";
     let mut metadata = MetadataMap::new();
     metadata.insert("x-vault-wrap-ttl", "60".parse()?);
-    let response = raw_grpc::call_with(
-        &channel,
-        path,
-        request.encode_to_vec(),
-        Some(root.expose()),
-        metadata,
-    );
+    let response =
+        raw_grpc::call_with(&channel, path, request.encode_to_vec(), Some(root.expose()), metadata);
     let response = response.await?;
-    ensure!(
-        response.get_ref().is_empty(),
-        "the response was not wrapped"
-    );
+    ensure!(response.get_ref().is_empty(), "the response was not wrapped");
     let info = response.metadata().get_bin("tenure-wrap-info-bin");
     let info = info.ok_or("no wrap info")?.to_bytes()?;
     let info = v1::WrapInfo::decode(info)?;

@@ -61,15 +61,10 @@ fn a_newer_snapshot_needs_the_raise_and_an_older_one_does_not_undo_it() {
 
         let mut http = Http::plain(cluster.node(0)?.api, root.expose()).await?;
         for previous in [1, CURRENT] {
-            let raised = http
-                .request("POST", "sys/cluster-version/raise", "")
-                .await?;
+            let raised = http.request("POST", "sys/cluster-version/raise", "").await?;
             let data = &raised.json()["data"];
             let is_raised = data["cluster_version"] == CURRENT;
-            ensure!(
-                is_raised && data["previous_version"] == previous,
-                "{raised:?}"
-            );
+            ensure!(is_raised && data["previous_version"] == previous, "{raised:?}");
         }
         let status = http.request("GET", "sys/cluster-version", "").await?;
         let supported = &status.json()["data"]["supported_versions"];

@@ -113,10 +113,7 @@ impl Fixture {
         };
         cluster.wait_active().await?;
         let (path, snapshot) = ("/v1/sys/storage/raft/snapshot-force", self.snapshot());
-        let restored = http
-            .with_token(&root)
-            .upload("POST", path, &snapshot)
-            .await?;
+        let restored = http.with_token(&root).upload("POST", path, &snapshot).await?;
         restored.must_be(204)?;
         self.unseal(&mut cluster).await?;
         Ok(cluster)

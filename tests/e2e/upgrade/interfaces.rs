@@ -17,10 +17,7 @@ use crate::{TestResult, run, start};
 fn check_released(name: &str, current: &BTreeSet<String>) -> TestResult {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("upgrade/released/{name}.txt"));
     let released = fs::read_to_string(&path)?;
-    let missing: Vec<&str> = released
-        .lines()
-        .filter(|line| !current.contains(*line))
-        .collect();
+    let missing: Vec<&str> = released.lines().filter(|line| !current.contains(*line)).collect();
     ensure!(
         missing.is_empty(),
         "the last release had these, so they must keep working: {missing:#?}"
@@ -46,16 +43,8 @@ fn collect_flags(command: &clap::Command, path: &str, found: &mut BTreeSet<Strin
         let aliases = argument.get_all_aliases().unwrap_or_default();
         let names = argument.get_long().into_iter().chain(aliases);
         let short = argument.get_short().map(String::from);
-        found.extend(
-            names
-                .chain(short.as_deref())
-                .map(|name| format!("{path} -{name}")),
-        );
-        found.extend(
-            argument
-                .get_env()
-                .map(|name| format!("{path} ${}", name.display())),
-        );
+        found.extend(names.chain(short.as_deref()).map(|name| format!("{path} -{name}")));
+        found.extend(argument.get_env().map(|name| format!("{path} ${}", name.display())));
     }
     for subcommand in command.get_subcommands() {
         for name in subcommand.get_all_aliases().chain([subcommand.get_name()]) {
@@ -67,9 +56,8 @@ fn collect_flags(command: &clap::Command, path: &str, found: &mut BTreeSet<Strin
 #[test]
 fn released_configuration_keys_exist() {
     let variables = VARIABLES.iter();
-    let mut current: BTreeSet<String> = variables
-        .map(|variable| format!("server: $TENURE_{}", variable.name))
-        .collect();
+    let mut current: BTreeSet<String> =
+        variables.map(|variable| format!("server: $TENURE_{}", variable.name)).collect();
     let mut collect = |program: &str, tables: &[&KeyTable]| {
         for table in tables {
             // A key that is ignored with a warning must not become an error either.
@@ -115,9 +103,7 @@ fn describe_metric_line(line: &str) -> Vec<String> {
         return Vec::new();
     };
     let labels = labels.split("\",").filter_map(|pair| pair.split_once('='));
-    labels
-        .map(|(label, _)| format!("{name}{{{label}}}"))
-        .collect()
+    labels.map(|(label, _)| format!("{name}{{{label}}}")).collect()
 }
 
 /// An idle server exports neither the agent's metrics nor those that appear only after an event, so

@@ -46,19 +46,13 @@ async fn check(fixture: &Fixture, cluster: &ServerCluster, version: u64) -> Test
     fixture.run_checks(cluster).await?;
     wait_for_exact_counts(cluster, 0).await?;
     let found = cluster.members().await?.cluster_version;
-    ensure!(
-        u64::from(found) == version,
-        "the cluster version is {found}, expected {version}"
-    );
+    ensure!(u64::from(found) == version, "the cluster version is {found}, expected {version}");
     if let Some(recovery_key) = fixture.key("recovery_key") {
         let client = cluster.client()?;
         let started = client.start_generate_root("").await?;
         let nonce = started.status.unwrap_or_default().nonce;
         let generated = client.update_generate_root(&nonce, &recovery_key).await;
-        ensure!(
-            !generated?.encoded_token.is_empty(),
-            "the recovery key generated no root token"
-        );
+        ensure!(!generated?.encoded_token.is_empty(), "the recovery key generated no root token");
     }
     Ok(cluster.client()?.rotate().await?)
 }

@@ -75,11 +75,7 @@ fn every_record_of_every_release_decodes() {
         let decoded = decoded.sum::<Result<usize, _>>();
         let decoded = decoded.unwrap_or_else(|error| panic!("{}: {error}", fixture.name));
         let name = &fixture.name;
-        assert_eq!(
-            decoded,
-            store.records().len(),
-            "{name}: add the new table to `all_tables`"
-        );
+        assert_eq!(decoded, store.records().len(), "{name}: add the new table to `all_tables`");
     }
 }
 

@@ -61,10 +61,7 @@ fn case<R: Rpc>(
 /// Stores `old/dir/app` in kv version 1, and `secret/dir/app` with a deleted version 1 and a
 /// readable version 2.
 pub async fn reset_secrets(root: &Caller) -> TestResult {
-    root.call(request!(DeleteRequest {
-        path: "secret/metadata/dir/app"
-    }))
-    .await?;
+    root.call(request!(DeleteRequest { path: "secret/metadata/dir/app" })).await?;
     for (path, data) in [
         ("old/dir/app", json!({"a": "1"})),
         ("secret/data/dir/app", json!({"data": {"a": "1"}})),

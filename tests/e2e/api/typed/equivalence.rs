@@ -39,26 +39,15 @@ fn typed_calls_match_generic_calls() {
             policies: ["app".to_owned()],
             ttl: seconds(1800),
         }));
-        let checker = Checker {
-            cluster: &cluster,
-            app: app.await?,
-            root,
-        };
+        let checker = Checker { cluster: &cluster, app: app.await?, root };
         for case in &table {
             let checked = checker.check(case).await;
             checked.map_err(|error| format!("{} on {}: {error}", case.method, case.path))?;
         }
 
         // The active node checks the mount of a forwarded call too.
-        let misdirected = request!(EncryptRequest {
-            mount: "old",
-            key: "k",
-            plaintext: "p"
-        });
-        checker
-            .root
-            .expect_error(misdirected, "WRONG_MOUNT_TYPE", "old/ is of type kv")
-            .await
+        let misdirected = request!(EncryptRequest { mount: "old", key: "k", plaintext: "p" });
+        checker.root.expect_error(misdirected, "WRONG_MOUNT_TYPE", "old/ is of type kv").await
     });
 }
 
@@ -77,25 +66,15 @@ impl Case {
             false => self.data.to_string(),
         };
         match self.verb {
-            Verb::Read => encode(request!(ReadRequest {
-                path: path,
-                data: data
-            })),
-            Verb::Write => encode(request!(WriteRequest {
-                path: path,
-                data: data
-            })),
-            Verb::Patch => encode(request!(PatchRequest {
-                path: path,
-                data: data
-            })),
+            Verb::Read => encode(request!(ReadRequest { path: path, data: data })),
+            Verb::Write => encode(request!(WriteRequest { path: path, data: data })),
+            Verb::Patch => encode(request!(PatchRequest { path: path, data: data })),
             Verb::List => encode(request!(ListRequest { path: path })),
             Verb::Scan => encode(request!(ScanRequest { path: path })),
             Verb::Delete => encode(request!(DeleteRequest { path: path })),
-            Verb::Login => encode(request!(LoginRequest {
-                path: &path["auth/".len()..],
-                data: data
-            })),
+            Verb::Login => {
+                encode(request!(LoginRequest { path: &path["auth/".len()..], data: data }))
+            }
         }
     }
 
@@ -146,14 +125,9 @@ impl Checker<'_> {
         (method, body): EncodedCall,
         metadata: MetadataMap,
     ) -> Result<Response<Bytes>, String> {
-        let response = raw_grpc::call_with(
-            &self.app.channel,
-            method,
-            body,
-            Some(&self.app.token),
-            metadata,
-        )
-        .await;
+        let response =
+            raw_grpc::call_with(&self.app.channel, method, body, Some(&self.app.token), metadata)
+                .await;
         response.map_err(|status| {
             let reason = raw_grpc::details(&status).unwrap_or_default().0;
             format!("{reason}: {}", status.message())
@@ -163,9 +137,7 @@ impl Checker<'_> {
     async fn expect_reason(&self, call: EncodedCall, reason: &str) -> TestResult {
         let error = self.send(call, MetadataMap::new()).await.err();
         ensure!(
-            error
-                .as_ref()
-                .is_some_and(|error| error.starts_with(reason)),
+            error.as_ref().is_some_and(|error| error.starts_with(reason)),
             "expected {reason}, got {error:?}"
         );
         Ok(())
@@ -183,18 +155,11 @@ impl Checker<'_> {
     async fn check_policies(&self, case: &Case) -> TestResult {
         let write_policy = async |rule: Value| {
             let policy = json!({"path": {case.path: rule}}).to_string();
-            self.root
-                .call(request!(WritePolicyRequest {
-                    name: "app",
-                    policy: policy
-                }))
-                .await
+            self.root.call(request!(WritePolicyRequest { name: "app", policy: policy })).await
         };
         self.reset(case).await?;
         let (capability, names) = (case.capability(), case.parameters());
-        let mut others = vec![
-            "create", "read", "update", "patch", "delete", "list", "scan",
-        ];
+        let mut others = vec!["create", "read", "update", "patch", "delete", "list", "scan"];
         others.retain(|other| *other != capability);
         let mut denying = vec![json!({"capabilities": others})];
         for name in &names {
@@ -202,10 +167,8 @@ impl Checker<'_> {
         }
         for rule in denying {
             write_policy(rule).await?;
-            self.expect_reason(case.typed(), "PERMISSION_DENIED")
-                .await?;
-            self.expect_reason(case.generic(), "PERMISSION_DENIED")
-                .await?;
+            self.expect_reason(case.typed(), "PERMISSION_DENIED").await?;
+            self.expect_reason(case.generic(), "PERMISSION_DENIED").await?;
         }
         let mut rule = json!({"capabilities": [capability]});
         if names.is_empty() {
@@ -220,26 +183,16 @@ impl Checker<'_> {
     /// The same node must record the same operation, path and hashed data for both calls.
     async fn check_response_and_audit(&self, case: &Case) -> TestResult {
         let (response, typed) = self.audited(case, case.typed()).await?;
-        ensure!(
-            (case.is_expected)(&response),
-            "unexpected response {response:?}"
-        );
+        ensure!((case.is_expected)(&response), "unexpected response {response:?}");
         let (_, generic) = self.audited(case, case.generic()).await?;
-        ensure!(
-            typed.len() == 2 && typed == generic,
-            "{typed:#?} is not {generic:#?}"
-        );
+        ensure!(typed.len() == 2 && typed == generic, "{typed:#?} is not {generic:#?}");
         Ok(())
     }
 
     /// Sends a call, and returns its response and its audit records.
     async fn audited(&self, case: &Case, call: EncodedCall) -> TestResult<(Bytes, Vec<Value>)> {
-        let read_log = |node| {
-            TestResult::Ok(std::fs::read_to_string(audit_log_path(
-                self.cluster,
-                node,
-            )?)?)
-        };
+        let read_log =
+            |node| TestResult::Ok(std::fs::read_to_string(audit_log_path(self.cluster, node)?)?);
         self.reset(case).await?;
         let starts = [read_log(0)?.len(), read_log(1)?.len()];
         let response = self.send(call, MetadataMap::new()).await?.into_inner();
@@ -249,12 +202,7 @@ impl Checker<'_> {
                 let mut record: Value = line.parse()?;
                 record["request"]["id"].take();
                 record["request"]["remote_port"].take();
-                records.push(json!([
-                    node,
-                    record["type"],
-                    record["request"],
-                    record["error"]
-                ]));
+                records.push(json!([node, record["type"], record["request"], record["error"]]));
             }
         }
         Ok((response, records))
@@ -269,10 +217,7 @@ impl Checker<'_> {
             let info = response.metadata().get_bin("tenure-wrap-info-bin");
             let info = info.map(|info| v1::WrapInfo::decode(info.to_bytes().unwrap()).unwrap());
             // A response is either wrapped or has no content.
-            ensure!(
-                response.get_ref().is_empty(),
-                "the response was not wrapped"
-            );
+            ensure!(response.get_ref().is_empty(), "the response was not wrapped");
             paths.push(info.map(|info| info.creation_path));
         }
         ensure!(paths[0] == paths[1], "wrapped as {paths:?}");
@@ -285,16 +230,10 @@ impl Checker<'_> {
             return Ok(());
         };
         self.reset(case).await?;
-        let first = self
-            .send(call.clone(), MetadataMap::new())
-            .await?
-            .into_inner();
+        let first = self.send(call.clone(), MetadataMap::new()).await?.into_inner();
         let second = self.send(call, MetadataMap::new()).await?.into_inner();
         ensure!(first == second, "a retry returned another response");
-        let other = request!(ReadRequest {
-            path: "other",
-            request_id: id
-        });
+        let other = request!(ReadRequest { path: "other", request_id: id });
         self.app.expect_error(other, "REQUEST_ID_REUSED", "").await
     }
 
@@ -303,11 +242,8 @@ impl Checker<'_> {
     async fn check_rate_limit(&self, case: &Case) -> TestResult {
         // Each limit has its own name, so that it starts with a full allowance.
         let method = case.method.rsplit('/').next().unwrap_or_default();
-        let quota = format!(
-            "sys/quotas/rate-limit/{method}-{}",
-            case.path.replace('/', "-")
-        )
-        .to_lowercase();
+        let quota = format!("sys/quotas/rate-limit/{method}-{}", case.path.replace('/', "-"))
+            .to_lowercase();
         let limit = json!({"path": case.path, "rate": 1, "interval": "1h"});
         self.root.write(&quota, limit).await?;
         // A read returns only once the standby has applied every earlier write.
@@ -315,9 +251,7 @@ impl Checker<'_> {
         catch_up().await?;
         self.send(case.generic(), MetadataMap::new()).await?;
         self.expect_reason(case.typed(), "RATE_LIMITED").await?;
-        self.root
-            .call(request!(DeleteRequest { path: quota }))
-            .await?;
+        self.root.call(request!(DeleteRequest { path: quota })).await?;
         catch_up().await
     }
 }

@@ -48,11 +48,7 @@ impl Caller {
             bail!("{}: succeeded instead of {reason}: {phrase}", R::METHOD);
         };
         let matches = raw_grpc::details(&status)?.0 == reason && status.message().contains(phrase);
-        ensure!(
-            matches,
-            "{}: expected {reason}: {phrase}; got {status}",
-            R::METHOD
-        );
+        ensure!(matches, "{}: expected {reason}: {phrase}; got {status}", R::METHOD);
         Ok(())
     }
 
@@ -63,20 +59,14 @@ impl Caller {
             data: data.to_string().into_bytes(),
             ..Default::default()
         };
-        let response = self
-            .call(request)
-            .await
-            .map_err(|error| format!("{path}: {error}"))?;
+        let response = self.call(request).await.map_err(|error| format!("{path}: {error}"))?;
         Ok(serde_json::from_slice(&response.data).unwrap_or_default())
     }
 
     /// Creates a child token, and returns a caller that uses it.
     async fn child(&self, request: v1::CreateTokenRequest) -> TestResult<Self> {
         let auth = self.call(request).await?.auth.ok_or("no token")?;
-        Ok(Self {
-            channel: self.channel.clone(),
-            token: auth.client_token,
-        })
+        Ok(Self { channel: self.channel.clone(), token: auth.client_token })
     }
 }
 
@@ -93,7 +83,5 @@ use request;
 use crate::TestResult;
 
 fn strings<const N: usize>(pairs: [(&str, &str); N]) -> std::collections::BTreeMap<String, String> {
-    pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into()
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }

@@ -74,34 +74,22 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
         let login = orders.login_cert(request()).await?;
         assert_eq!(login.auth.meta["common_name"], "orders");
         login.client.renew_self(None).await?;
-        for other in [
-            anonymous.clone(),
-            certificates.present(&anonymous, "search")?,
-        ] {
+        for other in [anonymous.clone(), certificates.present(&anonymous, "search")?] {
             let other = other.with_token(Secret::new(login.auth.client_token.as_str()));
             let error = other?.renew_self(None).await.unwrap_err();
             assert_eq!(error.reason(), Some("NOT_RENEWABLE"), "{error}");
         }
         let error = anonymous.login_cert(request()).await.unwrap_err();
-        assert!(
-            error.to_string().contains("no TLS client certificate"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("no TLS client certificate"), "{error}");
 
         for flags in ["--http1.1 --tls-max 1.2", "--tlsv1.3"] {
             let response = certificates.curl_login(&node.url(), "legacy", flags)?;
-            assert_eq!(
-                response["auth"]["metadata"]["common_name"], "legacy",
-                "{response}"
-            );
+            assert_eq!(response["auth"]["metadata"]["common_name"], "legacy", "{response}");
         }
         certificates.run(UNUSUAL_CERTIFICATES)?;
         for flags in ["--tls-max 1.2", "--tlsv1.3"] {
             let response = certificates.curl_login(&node.url(), "card", flags)?;
-            assert_eq!(
-                response["auth"]["metadata"]["common_name"], "card",
-                "{response}"
-            );
+            assert_eq!(response["auth"]["metadata"]["common_name"], "card", "{response}");
             // The handshake succeeds, but the certificate does not count.
             let response = certificates.run(&format!(
                 "OPENSSL_CONF=weak.cnf curl -sS {flags} --cacert cluster.crt --cert weak.crt \
@@ -125,18 +113,11 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
 fn a_listener_can_decline_client_certificates() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?;
-        options
-            .listener
-            .push_str("  tls_disable_client_certs = true\n");
+        options.listener.push_str("  tls_disable_client_certs = true\n");
         let cluster = start(scenario, options).await?;
         let certificates = Certificates::trusted_by(&cluster).await?;
         let response = certificates.curl_login(&cluster.node(0)?.url(), "orders", "")?;
-        ensure!(
-            response["errors"]
-                .to_string()
-                .contains("tls_disable_client_certs"),
-            "{response}"
-        );
+        ensure!(response["errors"].to_string().contains("tls_disable_client_certs"), "{response}");
         Ok(())
     });
 }

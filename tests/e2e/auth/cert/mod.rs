@@ -56,11 +56,7 @@ fn shell(dir: &Path, script: &str) -> TestResult<Vec<u8>> {
     let mut command = tenure_tests::command("bash");
     command.args(["-euc", script]).current_dir(dir);
     let output = command.output()?;
-    ensure!(
-        output.status.success(),
-        "{script}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)
 }
 

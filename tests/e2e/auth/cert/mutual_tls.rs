@@ -60,9 +60,7 @@ EOT
     fn acceptor(&self) -> TlsAcceptor {
         let pem = std::fs::read(self.file(".pem")).unwrap();
         let (mut roots, provider) = (RootCertStore::empty(), Arc::new(default_provider()));
-        roots
-            .add(CertificateDer::from_pem_file(self.file("-ca.pem")).unwrap())
-            .unwrap();
+        roots.add(CertificateDer::from_pem_file(self.file("-ca.pem")).unwrap()).unwrap();
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -90,11 +88,7 @@ EOT
             })
         });
         let (_, health) = tonic_health::server::health_reporter();
-        tokio::spawn(
-            Server::builder()
-                .add_service(health)
-                .serve_with_incoming(connections),
-        );
+        tokio::spawn(Server::builder().add_service(health).serve_with_incoming(connections));
         Ok(())
     }
 
@@ -111,9 +105,7 @@ EOT
 }
 
 async fn call(channel: Channel) -> TestResult {
-    HealthClient::new(channel)
-        .check(HealthCheckRequest::default())
-        .await?;
+    HealthClient::new(channel).check(HealthCheckRequest::default()).await?;
     Ok(())
 }
 
@@ -146,23 +138,19 @@ fn two_services_keep_talking_across_renewals() {
         }
         let [orders, stock] = &services;
         let first_connection = orders.connect(stock).await?;
-        let renewed = wait_until(
-            "both have used a new certificate",
-            CALL_TIMEOUT,
-            async || {
-                let calls = async {
-                    call(first_connection.clone()).await?;
-                    call(orders.connect(stock).await?).await?;
-                    call(stock.connect(orders).await?).await
-                };
-                let called = calls.await;
-                let has_renewed = |service: &Service| service.seen.lock().unwrap().len() > 1;
-                match called.is_err() || services.iter().all(has_renewed) {
-                    true => Ok(called),
-                    false => Err("a service still uses its first certificate"),
-                }
-            },
-        );
+        let renewed = wait_until("both have used a new certificate", CALL_TIMEOUT, async || {
+            let calls = async {
+                call(first_connection.clone()).await?;
+                call(orders.connect(stock).await?).await?;
+                call(stock.connect(orders).await?).await
+            };
+            let called = calls.await;
+            let has_renewed = |service: &Service| service.seen.lock().unwrap().len() > 1;
+            match called.is_err() || services.iter().all(has_renewed) {
+                true => Ok(called),
+                false => Err("a service still uses its first certificate"),
+            }
+        });
         renewed.await??;
         agents.into_iter().try_for_each(Agent::stop)?;
 

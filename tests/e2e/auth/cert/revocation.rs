@@ -59,10 +59,7 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
         // A stall can exceed the time limit of an OCSP query, so each check is retried.
         let expect_revoked = async |token: &Client| {
             wait_until("only orders is revoked", CALL_TIMEOUT, async || {
-                for error in [
-                    log_in(&orders).await.err(),
-                    token.renew_self(None).await.err(),
-                ] {
+                for error in [log_in(&orders).await.err(), token.renew_self(None).await.err()] {
                     let message = error.ok_or("accepted")?.to_string();
                     ensure!(message.contains("is revoked"), "{message}");
                 }
@@ -74,20 +71,13 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
 
         let with_ocsp = json!({"ocsp_enabled": true, "ocsp_servers_override": url});
         write(&cluster, "auth/cert/certs/app", with_ocsp).await?;
-        let login = wait_until("orders logs in", CALL_TIMEOUT, async || {
-            log_in(&orders).await
-        });
+        let login = wait_until("orders logs in", CALL_TIMEOUT, async || log_in(&orders).await);
         let token = login.await?.client;
         certificates.run("openssl ca -config ca.cnf -revoke orders.crt")?;
         expect_revoked(&token).await?;
 
         // `ocsp_fail_open` covers an unreachable responder, but not an oversized response.
-        write(
-            &cluster,
-            "auth/cert/certs/app",
-            json!({"ocsp_fail_open": true}),
-        )
-        .await?;
+        write(&cluster, "auth/cert/certs/app", json!({"ocsp_fail_open": true})).await?;
         expect_revoked(&token).await?;
         certificates.run("head -c 70000 /dev/zero > padding")?;
         wait_until("the response is too large", CALL_TIMEOUT, async || {
@@ -101,17 +91,9 @@ fn a_revoked_certificate_can_neither_log_in_nor_renew() {
         let outage = json!({"ocsp_servers_override": closed, "ocsp_max_retries": 0});
         write(&cluster, "auth/cert/certs/app", outage).await?;
         log_in(&orders).await?;
-        cluster
-            .node(0)?
-            .wait_for_log("ocsp_fail_open accepted a certificate")
-            .await?;
+        cluster.node(0)?.wait_for_log("ocsp_fail_open accepted a certificate").await?;
 
-        write(
-            &cluster,
-            "auth/cert/certs/app",
-            json!({"ocsp_enabled": false}),
-        )
-        .await?;
+        write(&cluster, "auth/cert/certs/app", json!({"ocsp_enabled": false})).await?;
         token.renew_self(None).await?;
         write(&cluster, "auth/cert/crls/ca", json!({"url": url})).await?;
         expect_revoked(&token).await?;

@@ -26,9 +26,7 @@ async fn enable_jwt(cluster: &ServerCluster, dir: &Path) -> TestResult {
     for name in ["orders", "search"] {
         let claims = json!({"sub": name, "aud": "tenure", "iat": now, "exp": now + 3_600});
         let parts = [json!({"alg": "EdDSA"}), claims];
-        let signed = parts
-            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
+        let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature = URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())?);
         let jwt = format!("{signed}.{signature}\n");
         std::fs::write(dir.join(format!("{name}.jwt")), jwt)?;
@@ -43,15 +41,11 @@ fn install(certificates: &Certificates, name: &str) -> TestResult {
 }
 
 async fn expect_name(client: &Client, name: &str) -> TestResult {
-    wait_until(
-        &format!("the token belongs to {name}"),
-        CALL_TIMEOUT,
-        async || {
-            let meta = client.lookup_self().await?.meta;
-            ensure!(meta["common_name"] == name, "{meta:?}");
-            Ok(())
-        },
-    )
+    wait_until(&format!("the token belongs to {name}"), CALL_TIMEOUT, async || {
+        let meta = client.lookup_self().await?.meta;
+        ensure!(meta["common_name"] == name, "{meta:?}");
+        Ok(())
+    })
     .await?;
     Ok(())
 }
@@ -85,10 +79,7 @@ fn sessions_and_agents_log_in_with_rotated_files() {
         check_sessions(&cluster, &certificates).await?;
 
         for (method, settings) in [
-            (
-                "cert",
-                r#"client_cert = "@.crt" client_key = "@.key" reload_period = "100ms""#,
-            ),
+            ("cert", r#"client_cert = "@.crt" client_key = "@.key" reload_period = "100ms""#),
             ("jwt", r#"path = "@.jwt" role = "app""#),
         ] {
             install(&certificates, "orders")?;
@@ -112,11 +103,7 @@ fn sessions_and_agents_log_in_with_rotated_files() {
                 expect_name(&client?, name).await?;
                 agent.wait_for_log("renewed auth token", count).await?;
                 let is_kept = dir.join("current.jwt").exists();
-                assert_eq!(
-                    is_kept,
-                    method == "cert",
-                    "a JWT is removed after its login"
-                );
+                assert_eq!(is_kept, method == "cert", "a JWT is removed after its login");
             }
             agent.stop()?;
         }

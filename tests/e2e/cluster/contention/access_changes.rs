@@ -39,13 +39,7 @@ async fn start_writers(
     let rules = format!(r#"path "{name}/*" {{ capabilities = ["create", "update"] }}"#);
     let policy = format!("sys/policies/acl/{name}");
     call(root, "POST", &policy, json!({"policy": rules})).await?;
-    let created = call(
-        root,
-        "POST",
-        "auth/token/create",
-        json!({"policies": [name]}),
-    )
-    .await?;
+    let created = call(root, "POST", "auth/token/create", json!({"policies": [name]})).await?;
     let token = created["auth"]["client_token"].as_str().ok_or("no token")?;
     let mut writers = JoinSet::new();
     for _ in 0..WRITERS {
@@ -68,11 +62,7 @@ async fn no_write_follows(
     writers: JoinSet<TestResult<u64>>,
 ) -> TestResult {
     let at_change = current_version(root, mount).await?;
-    let acknowledged: u64 = writers
-        .join_all()
-        .await
-        .into_iter()
-        .sum::<TestResult<_>>()?;
+    let acknowledged: u64 = writers.join_all().await.into_iter().sum::<TestResult<_>>()?;
     let last = current_version(root, mount).await?;
     ensure!(
         last == at_change && last == acknowledged,

@@ -86,11 +86,7 @@ impl Workload {
     fn record(&self, action: Action, called: u64, version: Option<(u64, u64)>) {
         let returned = version.map(|_| self.now());
         let mut history = self.history();
-        history.operations.push(Operation {
-            action,
-            called,
-            returned,
-        });
+        history.operations.push(Operation { action, called, returned });
         let Some((version, value)) = version else {
             return;
         };
@@ -227,11 +223,7 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
                 unknown.count(),
                 history.unknown_logins
             ));
-            ensure!(
-                history.violations.is_empty(),
-                "{}",
-                history.violations.join("\n")
-            );
+            ensure!(history.violations.is_empty(), "{}", history.violations.join("\n"));
             ensure!(
                 linearizable(&history.operations),
                 "not linearizable: {:#?}",

@@ -32,9 +32,7 @@ async fn call(http: &mut Http, method: &str, path: &str, body: Value) -> TestRes
 
 async fn mount_kv(root: &mut Http, name: &str) -> TestResult {
     let mount = json!({"type": "kv", "options": {"version": "2"}});
-    call(root, "POST", &format!("sys/mounts/{name}"), mount)
-        .await
-        .map(drop)
+    call(root, "POST", &format!("sys/mounts/{name}"), mount).await.map(drop)
 }
 
 /// Enables AppRole at `mount` with one role, and returns the body of a login.
@@ -108,10 +106,7 @@ async fn race(
     let entries = cluster.members().await?.committed_index - before;
     let (path, count) = (request.1, bodies.len() as u64);
     ensure!(count == expected, "{path}: {count} succeeded");
-    ensure!(
-        entries < expected,
-        "{path}: {count} requests took {entries} entries"
-    );
+    ensure!(entries < expected, "{path}: {count} requests took {entries} entries");
     Ok(bodies)
 }
 
@@ -130,20 +125,14 @@ fn conflicting_requests_share_commits_and_stay_exact() {
         let limited = enable_approle(root, "limited", 0).await?;
         let quota = json!({"path": "auth/limited/", "max_leases": LIMIT});
         call(root, "POST", "sys/quotas/lease-count/logins", quota).await?;
-        let (renewed, spent) = (
-            create_token(root, 0).await?,
-            create_token(root, LIMIT).await?,
-        );
+        let (renewed, spent) = (create_token(root, 0).await?, create_token(root, LIMIT).await?);
         cluster.hardware(0)?.set_sync_delay(SYNC_DELAY);
 
         let (secret, empty) = (json!({"data": {"a": "b"}}), json!({}));
         let write = (root_token.as_str(), "hot/data/key", &secret);
         let written = race(&cluster, write, (CLIENTS, 200)).await?;
         let versions = sorted_numbers(&written, "/data/version");
-        ensure!(
-            versions.iter().copied().eq(1..=CLIENTS),
-            "versions {versions:?}"
-        );
+        ensure!(versions.iter().copied().eq(1..=CLIENTS), "versions {versions:?}");
         let renew = (renewed.as_str(), "auth/token/renew-self", &empty);
         race(&cluster, renew, (CLIENTS, 200)).await?;
         race(&cluster, ("", "auth/counted/login", &counted), (LIMIT, 400)).await?;
@@ -161,9 +150,7 @@ fn conflicting_requests_share_commits_and_stay_exact() {
 async fn nothing_is_answered_before_the_commit(cluster: &ServerCluster, root: &str) -> TestResult {
     let (secret, path) = (json!({"data": {"a": "b"}}), "hot/data/held");
     let create = json!({"data": {"a": "b"}, "options": {"cas": 0}});
-    cluster
-        .hardware(0)?
-        .set_sync_delay(Duration::from_secs(600));
+    cluster.hardware(0)?.set_sync_delay(Duration::from_secs(600));
     let mut creators = start_requests(cluster, 4, (root, "hot/data/new", &create)).await?;
     let mut cancelled = start_requests(cluster, 4, (root, path, &secret)).await?;
     let patient = start_requests(cluster, 4, (root, path, &secret)).await?;

@@ -94,10 +94,7 @@ fn nodes_join_through_an_api_url_and_remove_themselves() {
         });
         let removed = removed.await??;
         let status = cluster.node(removed)?.status().await?;
-        ensure!(
-            status.ha.as_ref().is_some_and(|ha| ha.removed),
-            "{status:?}"
-        );
+        ensure!(status.ha.as_ref().is_some_and(|ha| ha.removed), "{status:?}");
         Ok(())
     });
 }

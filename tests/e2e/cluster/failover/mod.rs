@@ -32,11 +32,7 @@ fn any_node_killed_under_load() {
         for round in 0..2 + scale() {
             // First the active node, then each of the others.
             let active = cluster.wait_active().await?;
-            let victim = if round == 0 {
-                active
-            } else {
-                (active + round) % 3
-            };
+            let victim = if round == 0 { active } else { (active + round) % 3 };
             let killed = Instant::now();
             cluster.node_mut(victim)?.kill();
             traffic.wait_acked(100).await?;
@@ -54,11 +50,7 @@ fn any_node_killed_under_load() {
             traffic.wait_acked(50).await?;
         }
         let ledger = traffic.finish().await?;
-        scenario.log(format!(
-            "{} live, {} revoked",
-            ledger.live.len(),
-            ledger.revoked.len()
-        ));
+        scenario.log(format!("{} live, {} revoked", ledger.live.len(), ledger.revoked.len()));
         Ok(ledger.verify(&cluster, &ALL_NODES).await?)
     });
 }
@@ -83,11 +75,7 @@ fn all_nodes_killed_at_once() {
         cluster.unseal_all().await?;
         cluster.wait_active().await?;
         cluster.wait_converged().await?;
-        scenario.log(format!(
-            "{} live, {} revoked",
-            ledger.live.len(),
-            ledger.revoked.len()
-        ));
+        scenario.log(format!("{} live, {} revoked", ledger.live.len(), ledger.revoked.len()));
         ledger.verify(&cluster, &ALL_NODES).await?;
         Ok(())
     });
@@ -117,10 +105,8 @@ async fn paused_round(cluster: &mut ServerCluster) -> TestResult {
     let (valid, _) = create_token(&cluster.client()?, token_request("kept")).await?;
     // Open connections before the pause, so that requests sent on them queue up at the node.
     let root = cluster.root_at(paused)?.with_deadline(WAIT_TIMEOUT);
-    let revoked_client = cluster
-        .node(paused)?
-        .client_with_token(&revoked)
-        .with_deadline(WAIT_TIMEOUT);
+    let revoked_client =
+        cluster.node(paused)?.client_with_token(&revoked).with_deadline(WAIT_TIMEOUT);
     root.lookup_token(&revoked).await?;
     revoked_client.lookup_self().await?;
 
@@ -136,11 +122,7 @@ async fn paused_round(cluster: &mut ServerCluster) -> TestResult {
         let (root, revoked_client, revoked) =
             (root.clone(), revoked_client.clone(), revoked.clone());
         reads.spawn(queued_read(
-            if number % 2 == 0 {
-                root.clone()
-            } else {
-                revoked_client
-            },
+            if number % 2 == 0 { root.clone() } else { revoked_client },
             revoked,
             number,
         ));
@@ -156,14 +138,8 @@ async fn paused_round(cluster: &mut ServerCluster) -> TestResult {
     // For a while after resuming, every response must reject the revoked token.
     let check_until = Instant::now() + Duration::from_secs(1);
     while Instant::now() < check_until {
-        let result = root
-            .with_retry_window(Duration::ZERO)
-            .lookup_token(&revoked)
-            .await;
-        ensure!(
-            result.is_err(),
-            "the resumed leader returned a revoked token"
-        );
+        let result = root.with_retry_window(Duration::ZERO).lookup_token(&revoked).await;
+        ensure!(result.is_err(), "the resumed leader returned a revoked token");
     }
     cluster.node(paused)?.ensure_rejects(&revoked).await?;
     let mut outcomes = Vec::new();
@@ -173,10 +149,8 @@ async fn paused_round(cluster: &mut ServerCluster) -> TestResult {
     cluster.wait_active().await?;
     cluster.wait_converged().await?;
     in_parallel(outcomes, 8, |(id, outcome)| {
-        let clients: Vec<Client> = ALL_NODES
-            .iter()
-            .filter_map(|index| cluster.root_at(*index).ok())
-            .collect();
+        let clients: Vec<Client> =
+            ALL_NODES.iter().filter_map(|index| cluster.root_at(*index).ok()).collect();
         check_queued_write(clients, id, outcome)
     })
     .await?;
@@ -193,19 +167,14 @@ async fn queued_read(client: Client, revoked: Secret, number: usize) -> TestResu
         0 => client.lookup_token(&revoked).await.is_ok(),
         _ => client.lookup_self().await.is_ok(),
     };
-    ensure!(
-        !accepted,
-        "queued read {number}: the resumed leader returned a revoked token"
-    );
+    ensure!(!accepted, "queued read {number}: the resumed leader returned a revoked token");
     Ok(())
 }
 
 /// Creates a token with a chosen ID, so that the write's effect can be checked later.
 async fn queued_write(root: Client, id: String) -> (String, Result<(), Applied>) {
-    let request = tenure_client::proto::CreateTokenRequest {
-        id: Some(id.clone()),
-        ..token_request("late")
-    };
+    let request =
+        tenure_client::proto::CreateTokenRequest { id: Some(id.clone()), ..token_request("late") };
     let outcome = root.create_token(request).await;
     (id, outcome.map(drop).map_err(|error| error.applied()))
 }
@@ -242,10 +211,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
         let (unsealed_node, sealed_node) = (standbys[0], standbys[1]);
         let (early, _) = create_token(&cluster.client()?, token_request("early")).await?;
         cluster.root_at(sealed_node)?.seal().await?;
-        cluster
-            .node(sealed_node)?
-            .wait_health("tenure.ready", Health::NotServing)
-            .await?;
+        cluster.node(sealed_node)?.wait_health("tenure.ready", Health::NotServing).await?;
         // This write is also replicated to the sealed node, which is later part of the quorum.
         let (late, _) = create_token(
             &cluster.client_for_nodes(&[active, unsealed_node])?,
@@ -254,10 +220,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
         .await?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
-        ensure!(
-            next == unsealed_node,
-            "node {next} took over, not the unsealed {unsealed_node}"
-        );
+        ensure!(next == unsealed_node, "node {next} took over, not the unsealed {unsealed_node}");
         for token in [&early, &late] {
             cluster.node(unsealed_node)?.ensure_accepts(token).await?;
         }
@@ -272,21 +235,13 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
         for index in sealed {
             let rejected = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
             let rejected = rejected.lookup_token(&last).await;
-            let reason = rejected
-                .err()
-                .and_then(|error| error.reason().map(str::to_owned));
-            ensure!(
-                reason.as_deref() == Some("SEALED"),
-                "sealed node: {reason:?}"
-            );
+            let reason = rejected.err().and_then(|error| error.reason().map(str::to_owned));
+            ensure!(reason.as_deref() == Some("SEALED"), "sealed node: {reason:?}");
         }
         // Unseal the node with the complete log. The other one was down during the last write.
         cluster.unseal(sealed_node).await?;
         let next = cluster.wait_active().await?;
-        ensure!(
-            next == sealed_node,
-            "node {next} is active, not {sealed_node}"
-        );
+        ensure!(next == sealed_node, "node {next} is active, not {sealed_node}");
         for token in [&early, &late, &last] {
             cluster.node(sealed_node)?.ensure_accepts(token).await?;
         }
@@ -321,22 +276,14 @@ fn sigterm_transfers_leadership() {
         let gap = traffic.longest_gap(signalled_at);
         let node = cluster.node_mut(active)?;
         let exit = wait_until("the process exits", WAIT_TIMEOUT, async || {
-            node.process()?
-                .exited()
-                .ok_or_else(|| "still running".to_owned())
+            node.process()?.exited().ok_or_else(|| "still running".to_owned())
         })
         .await?;
-        scenario.log(format!(
-            "to node {next}; gap {} ms; {exit}",
-            gap.as_millis()
-        ));
+        scenario.log(format!("to node {next}; gap {} ms; {exit}", gap.as_millis()));
         ensure!(exit.success(), "exited with {exit}");
         // A transfer does not wait for an election timeout, so it is faster than failover after a
         // crash.
-        ensure!(
-            gap < time_bound(Duration::from_millis(1500)),
-            "a gap of {gap:?}"
-        );
+        ensure!(gap < time_bound(Duration::from_millis(1500)), "a gap of {gap:?}");
         let ledger = traffic.finish().await?;
         ledger.verify(&cluster, &other_nodes_of(active)).await?;
         // Terminating a standby does not change the active node.
@@ -346,16 +293,11 @@ fn sigterm_transfers_leadership() {
         let node = cluster.node_mut(active)?;
         node.process()?.terminate();
         let exit = wait_until("the standby exits", WAIT_TIMEOUT, async || {
-            node.process()?
-                .exited()
-                .ok_or_else(|| "still running".to_owned())
+            node.process()?.exited().ok_or_else(|| "still running".to_owned())
         })
         .await?;
         ensure!(exit.success(), "the standby exited with {exit}");
-        ensure!(
-            cluster.wait_active().await? == next,
-            "the active node changed"
-        );
+        ensure!(cluster.wait_active().await? == next, "the active node changed");
         Ok(())
     });
 }
@@ -375,14 +317,12 @@ fn step_down_under_load() {
                 standby_client.step_down().await
             })
             .await?;
-            wait_until(
-                "another node is active",
-                WAIT_TIMEOUT,
-                async || match cluster.wait_active().await? {
+            wait_until("another node is active", WAIT_TIMEOUT, async || {
+                match cluster.wait_active().await? {
                     next if next != active => Ok(next),
                     _ => Err(failure!("the same node is still active")),
-                },
-            )
+                }
+            })
             .await?;
             traffic.wait_acked(60).await?;
             let gap = traffic.longest_gap(started);
@@ -390,11 +330,7 @@ fn step_down_under_load() {
             ensure!(gap < Duration::from_secs(5), "a gap of {gap:?}");
         }
         let ledger = traffic.finish().await?;
-        scenario.log(format!(
-            "{} live, {} revoked",
-            ledger.live.len(),
-            ledger.revoked.len()
-        ));
+        scenario.log(format!("{} live, {} revoked", ledger.live.len(), ledger.revoked.len()));
         Ok(ledger.verify(&cluster, &ALL_NODES).await?)
     });
 }

@@ -40,10 +40,7 @@ async fn watch_ready(channel: &Channel) -> Result<Streaming<HealthCheckResponse>
 async fn expect(watch: &mut Streaming<HealthCheckResponse>, status: ServingStatus) -> TestResult {
     let next = tokio::time::timeout(WAIT_TIMEOUT, watch.message()).await;
     let next = next??;
-    ensure!(
-        next.is_some_and(|next| next.status() == status),
-        "expected {status:?}: {next:?}"
-    );
+    ensure!(next.is_some_and(|next| next.status() == status), "expected {status:?}: {next:?}");
     Ok(())
 }
 
@@ -55,11 +52,7 @@ fn sealed_node_keeps_only_status_connections() {
         let clients = Service::start(&cluster, &[0]).await?;
         let mut idle_http = Http::connect_to(&cluster, clients.address, root.expose()).await?;
         let response = idle_http.request("GET", LOOKUP, "").await?.must_be(200)?;
-        ensure!(
-            !response.head.contains("connection: close"),
-            "{}",
-            response.head
-        );
+        ensure!(!response.head.contains("connection: close"), "{}", response.head);
         let idle_grpc = clients.client(&cluster)?;
         idle_grpc.lookup_self().await?;
         let operators = Service::start(&cluster, &[0]).await?;
@@ -70,19 +63,12 @@ fn sealed_node_keeps_only_status_connections() {
         operator.seal().await?;
         let mut late = Http::connect_to(&cluster, clients.address, root.expose()).await?;
         let response = late.request("GET", LOOKUP, "").await?.must_be(503)?;
-        ensure!(
-            response.head.contains("connection: close"),
-            "{}",
-            response.head
-        );
+        ensure!(response.head.contains("connection: close"), "{}", response.head);
         wait_all_closed(&clients).await?;
         // The node sends an HTTP/2 GOAWAY during each call, but the call still fails with `SEALED`
         // rather than with a transport error.
         for _ in 0..10 {
-            let result = idle_grpc
-                .with_retry_window(Duration::ZERO)
-                .lookup_self()
-                .await;
+            let result = idle_grpc.with_retry_window(Duration::ZERO).lookup_self().await;
             let error = result.err().ok_or("a sealed node served a call")?;
             ensure!(error.reason() == Some("SEALED"), "{error}");
         }

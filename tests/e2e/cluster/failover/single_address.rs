@@ -79,10 +79,7 @@ fn rolling_restart_fails_no_request() {
         writer.stop.store(true, Ordering::SeqCst);
         let longest: TestResult<Vec<_>> = clients.join_all().await.into_iter().collect();
         scenario.log(format!("each client's longest write: {:?}", longest?));
-        ensure!(
-            service.connections().0 > ALL_NODES.len(),
-            "no client had to reconnect"
-        );
+        ensure!(service.connections().0 > ALL_NODES.len(), "no client had to reconnect");
         Ok(())
     });
 }
@@ -128,10 +125,7 @@ fn clients_leave_a_node_that_cannot_serve() {
             command.arg(format!("-address={}", service.url()));
         })?;
         wait_for_new_content(&dir.join("password"), "").await?;
-        ensure!(
-            service.connections().0 >= 2,
-            "the agent does not use the service"
-        );
+        ensure!(service.connections().0 >= 2, "the agent does not use the service");
 
         service.route_to(&cluster, &[frozen]);
         cluster.root_at(sealed)?.seal().await?;

@@ -37,10 +37,8 @@ pub struct Checker<'a> {
 
 impl<'a> Checker<'a> {
     pub async fn start(scenario: &'a Scenario) -> TestResult<Self> {
-        let options = ServerOptions {
-            slow_hardware: true,
-            ..ServerOptions::new(3)?.with_elections()
-        };
+        let options =
+            ServerOptions { slow_hardware: true, ..ServerOptions::new(3)?.with_elections() };
         let cluster = start(scenario, options).await?;
         let root = cluster.client()?;
         let mount = MountRequest {
@@ -82,10 +80,7 @@ impl<'a> Checker<'a> {
     pub async fn check_serves(&mut self, nodes: &[usize], bytes: usize) -> TestResult {
         let began = Instant::now();
         for index in nodes {
-            let client = self
-                .cluster
-                .root_at(*index)?
-                .with_retry_window(Duration::ZERO);
+            let client = self.cluster.root_at(*index)?.with_retry_window(Duration::ZERO);
             let description = format!("node {index} serves");
             wait_until(&description, SERVES_WITHIN, async || {
                 write_and_read_back(&client, bytes).await
@@ -94,10 +89,7 @@ impl<'a> Checker<'a> {
             if nodes.first() == Some(index) {
                 self.first_served = Instant::now();
             }
-            self.scenario.log(format!(
-                "{description} after {} ms",
-                began.elapsed().as_millis()
-            ));
+            self.scenario.log(format!("{description} after {} ms", began.elapsed().as_millis()));
         }
         for index in nodes {
             let node = self.cluster.node(*index)?;
@@ -113,10 +105,7 @@ impl<'a> Checker<'a> {
         let began = Instant::now();
         while began.elapsed() < IDLE_PERIOD {
             for index in ALL_NODES {
-                let client = self
-                    .cluster
-                    .root_at(index)?
-                    .with_retry_window(Duration::ZERO);
+                let client = self.cluster.root_at(index)?.with_retry_window(Duration::ZERO);
                 let description = format!("idle node {index} serves a read");
                 wait_until(&description, time_bound(IDLE_READ_WITHIN), async || {
                     client.lookup_self().await
@@ -134,9 +123,7 @@ impl<'a> Checker<'a> {
         ledger.verify(&self.cluster, &ALL_NODES).await?;
         let client = self.cluster.client()?.with_token(self.token)?;
         let lease = client.lookup_lease(&self.lease).await;
-        lease
-            .map(drop)
-            .map_err(|error| failure!("the renewed lease: {error}"))
+        lease.map(drop).map_err(|error| failure!("the renewed lease: {error}"))
     }
 }
 
@@ -151,10 +138,7 @@ async fn write_and_read_back(client: &Client, bytes: usize) -> TestResult {
     };
     client.write(write).await?;
     let read = client.read(&path, b"").await?;
-    ensure!(
-        String::from_utf8_lossy(&read.data).contains(&marker),
-        "a stale read"
-    );
+    ensure!(String::from_utf8_lossy(&read.data).contains(&marker), "a stale read");
     Ok(())
 }
 
@@ -163,10 +147,7 @@ pub async fn wait_for_problem(cluster: &ServerCluster, index: usize, kind: &str)
     let node = cluster.node(index)?;
     wait_until(kind, WAIT_TIMEOUT, async || {
         let problems = node.status().await?.problems;
-        ensure!(
-            problems.iter().any(|problem| problem.kind == kind),
-            "{problems:?}"
-        );
+        ensure!(problems.iter().any(|problem| problem.kind == kind), "{problems:?}");
         Ok(())
     })
     .await?;

@@ -91,23 +91,14 @@ impl Fault {
             Self::Bandwidth => serve_elect_and_catch_up(checker, leader, LARGE_BYTES).await?,
             Self::HungDisk => {
                 wait_for_problem(cluster, victim, "disk_stalled").await?;
-                checker
-                    .check_serves(&other_nodes_of(victim), SMALL_BYTES)
-                    .await?;
+                checker.check_serves(&other_nodes_of(victim), SMALL_BYTES).await?;
             }
             Self::LargePacketLoss => {
                 let term = cluster.members().await?.term;
-                checker
-                    .check_serves(&other_nodes_of(victim), 100_000)
-                    .await?;
+                checker.check_serves(&other_nodes_of(victim), 100_000).await?;
                 // A split vote may take an extra term, but the faulty leader must not win any later
                 // term.
-                let leader_log = checker
-                    .cluster
-                    .node_mut(victim)?
-                    .process()?
-                    .stderr()
-                    .to_owned();
+                let leader_log = checker.cluster.node_mut(victim)?.process()?.stderr().to_owned();
                 let log = std::fs::read_to_string(leader_log)?;
                 let reelected = (term + 1..term + 9)
                     .any(|term| log.contains(&format!("this node is active term={term}\n")));
@@ -115,28 +106,19 @@ impl Fault {
             }
             Self::Pause => {
                 cluster.node_mut(victim)?.process()?.pause();
-                checker
-                    .check_serves(&other_nodes_of(victim), SMALL_BYTES)
-                    .await?;
+                checker.check_serves(&other_nodes_of(victim), SMALL_BYTES).await?;
                 checker.cluster.node_mut(victim)?.process()?.resume();
             }
             Self::Seal => {
                 let client = cluster.root_at(victim)?;
-                wait_until("the node is sealed", WAIT_TIMEOUT, async || {
-                    client.seal().await
-                })
-                .await?;
-                checker
-                    .check_serves(&other_nodes_of(victim), SMALL_BYTES)
+                wait_until("the node is sealed", WAIT_TIMEOUT, async || client.seal().await)
                     .await?;
+                checker.check_serves(&other_nodes_of(victim), SMALL_BYTES).await?;
                 checker.cluster.unseal(victim).await?;
             }
             Self::StepDown => {
                 let client = cluster.client()?;
-                wait_until("a step-down", WAIT_TIMEOUT, async || {
-                    client.step_down().await
-                })
-                .await?;
+                wait_until("a step-down", WAIT_TIMEOUT, async || client.step_down().await).await?;
             }
             Self::FailedTransfer => began = fail_a_transfer(checker, leader).await?,
         }
@@ -175,10 +157,7 @@ async fn serve_elect_and_catch_up(
     checker.check_serves(&ALL_NODES, bytes).await?;
     let active = checker.cluster.wait_active().await?;
     // A busy machine adds delays of its own, which can exceed the election timeout.
-    ensure!(
-        active == leader || !is_slow_run(),
-        "node {active} replaced a healthy leader"
-    );
+    ensure!(active == leader || !is_slow_run(), "node {active} replaced a healthy leader");
     checker.cluster.node_mut(active)?.kill();
     checker.check_serves(&other_nodes_of(active), bytes).await?;
     checker.cluster.restart(active).await?;
@@ -192,24 +171,16 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> TestResult
     let ([dead, sealed], cluster) = (other_nodes_of(leader), &mut checker.cluster);
     cluster.restart(sealed).await?;
     let name = cluster.node(sealed)?.name.clone();
-    wait_until(
-        "the leader sees the sealed node",
-        WAIT_TIMEOUT,
-        async || {
-            let state = cluster.member(sealed).await?.state;
-            ensure!(
-                state.is_some_and(|state| state.sealed),
-                "{name} is not sealed"
-            );
-            Ok(())
-        },
-    )
+    wait_until("the leader sees the sealed node", WAIT_TIMEOUT, async || {
+        let state = cluster.member(sealed).await?.state;
+        ensure!(state.is_some_and(|state| state.sealed), "{name} is not sealed");
+        Ok(())
+    })
     .await?;
     // The target looks healthy and caught up until the transfer reaches it.
-    cluster.hardware(dead)?.set_link(Link {
-        round_trip: Duration::from_millis(400),
-        ..Link::default()
-    });
+    cluster
+        .hardware(dead)?
+        .set_link(Link { round_trip: Duration::from_millis(400), ..Link::default() });
     let client = cluster.root_at(leader)?.with_retry_window(Duration::ZERO);
     let log = cluster.node_mut(leader)?.process()?.stderr().to_owned();
     let transfers = || {

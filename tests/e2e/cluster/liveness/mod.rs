@@ -25,10 +25,7 @@ async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> TestResult 
 #[test]
 fn a_slow_link_serves_and_elects() {
     run(async |scenario| {
-        let rounds = [
-            (Fault::Latency, Target::Leader),
-            (Fault::Latency, Target::All),
-        ];
+        let rounds = [(Fault::Latency, Target::Leader), (Fault::Latency, Target::All)];
         survive(scenario, &rounds).await
     });
 }
@@ -63,11 +60,7 @@ fn a_leader_recovers_from_a_failed_transfer() {
 fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
     run(async |scenario| {
         let mut checker = Checker::start(scenario).await?;
-        for fault in [
-            Fault::FailedTransfer,
-            Fault::HungDisk,
-            Fault::LargePacketLoss,
-        ] {
+        for fault in [Fault::FailedTransfer, Fault::HungDisk, Fault::LargePacketLoss] {
             let outage = fault.apply_and_check(&mut checker, Target::Leader).await?;
             let report = format!("{fault:?}: an outage of {} ms", outage.as_millis());
             scenario.log(report.clone());
@@ -80,31 +73,21 @@ fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
 #[test]
 fn a_single_node_reports_its_hung_disk() {
     run(async |scenario| {
-        let options = ServerOptions {
-            slow_hardware: true,
-            ..ServerOptions::new(1)?
-        };
+        let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(1)? };
         let mut cluster = start(scenario, options).await?;
-        let client = cluster
-            .client()?
-            .with_retry_window(Duration::ZERO)
-            .with_deadline(WAIT_TIMEOUT);
+        let client =
+            cluster.client()?.with_retry_window(Duration::ZERO).with_deadline(WAIT_TIMEOUT);
         cluster.hardware(0)?.set_sync_delay(HANG);
         let error = client.create_token(token_request("hung")).await.err();
         let error = error.ok_or("a write succeeded without an fsync")?;
         let is_prompt = error.code() == tonic::Code::Unavailable;
-        ensure!(
-            is_prompt && error.applied() == tenure_client::Applied::Maybe,
-            "{error}"
-        );
+        ensure!(is_prompt && error.applied() == tenure_client::Applied::Maybe, "{error}");
         wait_for_problem(&cluster, 0, "disk_stalled").await?;
         // The node recovers, and it also becomes active again after a restart on a slow disk.
         cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
         cluster.wait_writable(WAIT_TIMEOUT).await?;
         cluster.restart(0).await?;
-        cluster
-            .hardware(0)?
-            .set_sync_delay(Duration::from_millis(250));
+        cluster.hardware(0)?.set_sync_delay(Duration::from_millis(250));
         cluster.unseal(0).await?;
         Ok(cluster.wait_writable(WAIT_TIMEOUT).await?)
     });
@@ -117,10 +100,8 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
         let mut checker = Checker::start(scenario).await?;
         let cluster = &mut checker.cluster;
         let (leader, standby) = (cluster.wait_active().await?, cluster.standby().await?);
-        let client = cluster
-            .root_at(standby)?
-            .with_retry_window(Duration::ZERO)
-            .with_deadline(WAIT_TIMEOUT);
+        let client =
+            cluster.root_at(standby)?.with_retry_window(Duration::ZERO).with_deadline(WAIT_TIMEOUT);
         create_token(&client, token_request("opens the connection")).await?;
         cluster.node_mut(leader)?.process()?.pause();
         // The keepalive of the connection would take 15 seconds.
@@ -139,17 +120,11 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
 #[test]
 fn a_distant_standby_reads_beside_revocations() {
     run(async |scenario| {
-        let options = ServerOptions {
-            slow_hardware: true,
-            ..ServerOptions::new(3)?
-        };
+        let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(3)? };
         let mut cluster = start(scenario, options).await?;
         let (leader, standby) = (cluster.wait_active().await?, cluster.standby().await?);
         let round_trip = Duration::from_millis(300);
-        cluster.hardware(standby)?.set_link(Link {
-            round_trip,
-            ..Link::default()
-        });
+        cluster.hardware(standby)?.set_link(Link { round_trip, ..Link::default() });
         let (writer, reader) = (cluster.root_at(leader)?, cluster.root_at(standby)?);
         let revoke = async {
             loop {

@@ -14,14 +14,8 @@ async fn start_and_abandon_request(
     moto.process.pause();
     let root = cluster.root();
     let mut caller = Http::connect(cluster, index, root.expose()).await?;
-    let result = timeout(
-        Duration::from_secs(2),
-        caller.request("GET", "aws/creds/reader", ""),
-    );
-    ensure!(
-        result.await.is_err(),
-        "the request finished while AWS was paused"
-    );
+    let result = timeout(Duration::from_secs(2), caller.request("GET", "aws/creds/reader", ""));
+    ensure!(result.await.is_err(), "the request finished while AWS was paused");
     Ok(())
 }
 
@@ -34,10 +28,8 @@ fn disconnected_client_leaves_no_user() {
         moto.process.resume();
         // AWS now creates the user, but no client receives it.
         wait_until("the lease is gone", AWS_TIMEOUT, async || {
-            let counted = http
-                .request("GET", "sys/leases/count?prefix=aws", "")
-                .await?
-                .must_be(200)?;
+            let counted =
+                http.request("GET", "sys/leases/count?prefix=aws", "").await?.must_be(200)?;
             ensure!(counted.json()["data"]["lease_count"] == 0, "{counted:?}");
             Ok(())
         })
@@ -61,20 +53,10 @@ fn a_node_that_dies_leaves_no_user() {
         wait_for_no_users(&moto).await?;
         let root = cluster.root();
         let mut http = Http::connect(&cluster, next, root.expose()).await?;
-        let (credentials, lease) = parse_credentials(
-            &http
-                .request("GET", "aws/creds/reader", "")
-                .await?
-                .must_be(200)?,
-        )?;
-        ensure!(
-            moto.grants_read_access(&credentials)?,
-            "the key doesn't work"
-        );
+        let (credentials, lease) =
+            parse_credentials(&http.request("GET", "aws/creds/reader", "").await?.must_be(200)?)?;
+        ensure!(moto.grants_read_access(&credentials)?, "the key doesn't work");
         let revoke = json!({ "lease_id": lease }).to_string();
-        http.request("POST", "sys/leases/revoke", &revoke)
-            .await?
-            .must_be(204)
-            .map(drop)
+        http.request("POST", "sys/leases/revoke", &revoke).await?.must_be(204).map(drop)
     });
 }

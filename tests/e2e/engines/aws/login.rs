@@ -15,9 +15,7 @@ pub fn signed_headers(key: &AwsKey, server_id: &str) -> TestResult<String> {
     let keys = AwsKeys::new(
         &key.id,
         &key.secret,
-        Some(&key.token)
-            .filter(|token| !token.is_empty())
-            .map(String::as_str),
+        Some(&key.token).filter(|token| !token.is_empty()).map(String::as_str),
     );
     let zeroizing = |text: &str| Zeroizing::new(text.to_owned());
     let form = "application/x-www-form-urlencoded; charset=utf-8";
@@ -26,16 +24,9 @@ pub fn signed_headers(key: &AwsKey, server_id: &str) -> TestResult<String> {
         headers.push(("x-vault-aws-iam-server-id".to_owned(), zeroizing(server_id)));
     }
     let endpoint = AwsEndpoint::sts("", "");
-    headers.extend(signature(
-        &keys,
-        ("sts", &endpoint),
-        &headers,
-        STS_REQUEST_BODY.as_bytes(),
-    )?);
-    let headers: std::collections::BTreeMap<_, _> = headers
-        .iter()
-        .map(|(name, value)| (name, value.as_str()))
-        .collect();
+    headers.extend(signature(&keys, ("sts", &endpoint), &headers, STS_REQUEST_BODY.as_bytes())?);
+    let headers: std::collections::BTreeMap<_, _> =
+        headers.iter().map(|(name, value)| (name, value.as_str())).collect();
     Ok(STANDARD.encode(json!(headers).to_string()))
 }
 
@@ -47,9 +38,7 @@ async fn log_in(http: &mut Http, role: &str, headers: &str) -> TestResult<HttpRe
         "iam_request_body": STANDARD.encode(STS_REQUEST_BODY),
         "iam_request_headers": headers,
     });
-    http.with_token("")
-        .request("POST", "auth/aws/login", &credentials.to_string())
-        .await
+    http.with_token("").request("POST", "auth/aws/login", &credentials.to_string()).await
 }
 
 #[test]
@@ -68,23 +57,12 @@ fn iam_users_and_roles_log_in() {
             ("sys/auth/aws", json!({"type": "aws"})),
             ("auth/aws/config/client", client),
             ("auth/aws/role/web", role(&moto.role)),
-            (
-                "auth/aws/role/apps",
-                role("arn:aws:iam::123456789012:role/apps/*"),
-            ),
-            (
-                "auth/aws/role/admin",
-                role("arn:aws:iam::123456789012:user/admin"),
-            ),
+            ("auth/aws/role/apps", role("arn:aws:iam::123456789012:role/apps/*")),
+            ("auth/aws/role/admin", role("arn:aws:iam::123456789012:user/admin")),
         ] {
-            http.request("POST", path, &data.to_string())
-                .await?
-                .must_be(204)?;
+            http.request("POST", path, &data.to_string()).await?.must_be(204)?;
         }
-        let session = http
-            .request("GET", "aws/sts/session", "")
-            .await?
-            .must_be(200)?;
+        let session = http.request("GET", "aws/sts/session", "").await?.must_be(200)?;
         let (session, _) = parse_credentials(&session)?;
         let server = "vault.example.com";
         let mut anonymous = Http::connect(&cluster, 0, "").await?;
@@ -100,10 +78,7 @@ fn iam_users_and_roles_log_in() {
             let response = log_in(&mut anonymous, role, &signed_headers(key, id)?).await?;
             ensure!(response.status == status, "{role} {id}: {response:?}");
         }
-        let forged = AwsKey {
-            secret: "guessed".to_owned(),
-            ..moto.admin.clone()
-        };
+        let forged = AwsKey { secret: "guessed".to_owned(), ..moto.admin.clone() };
         let rejected = log_in(&mut anonymous, "admin", &signed_headers(&forged, server)?).await?;
         ensure!(rejected.status == 403, "{rejected:?}");
 
@@ -111,10 +86,7 @@ fn iam_users_and_roles_log_in() {
         let other = "arn:aws:iam::210987654321:role";
         let batch = moto.assume(&format!("{other}/jobs/batch"))?;
         for (path, data) in [
-            (
-                "config/sts/210987654321",
-                json!({"sts_role": format!("{other}/lookup")}),
-            ),
+            ("config/sts/210987654321", json!({"sts_role": format!("{other}/lookup")})),
             ("role/batch", role(&format!("{other}/jobs/batch"))),
             ("role/jobs", role(&format!("{other}/jobs/*"))),
         ] {
@@ -144,10 +116,8 @@ fn iam_users_and_roles_log_in() {
         let output = run_with_input(&mut command, "")?;
         let token = String::from_utf8_lossy(&output.stdout).into_owned();
         ensure!(token.starts_with("hvs."), "{output:?}");
-        let lookup = anonymous
-            .with_token(token.trim())
-            .request("GET", "auth/token/lookup-self", "")
-            .await?;
+        let lookup =
+            anonymous.with_token(token.trim()).request("GET", "auth/token/lookup-self", "").await?;
         let lookup = lookup.must_be(200)?;
         let json = lookup.json();
         ensure!(
@@ -155,17 +125,8 @@ fn iam_users_and_roles_log_in() {
                 && json["data"]["path"] == "auth/aws/login",
             "{lookup:?}"
         );
-        anonymous
-            .request("POST", "auth/token/renew-self", "{}")
-            .await?
-            .must_be(200)?;
-        http.request("DELETE", "auth/aws/role/admin", "")
-            .await?
-            .must_be(204)?;
-        anonymous
-            .request("POST", "auth/token/renew-self", "{}")
-            .await?
-            .must_be(400)
-            .map(drop)
+        anonymous.request("POST", "auth/token/renew-self", "{}").await?.must_be(200)?;
+        http.request("DELETE", "auth/aws/role/admin", "").await?.must_be(204)?;
+        anonymous.request("POST", "auth/token/renew-self", "{}").await?.must_be(400).map(drop)
     });
 }

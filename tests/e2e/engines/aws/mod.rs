@@ -67,17 +67,12 @@ async fn start_with_aws_engine_on(
     });
     for (path, data) in [
         ("sys/mounts/aws", json!({"type": "aws"})),
-        (
-            "aws/config/lease",
-            json!({"lease": "10m", "lease_max": "1h"}),
-        ),
+        ("aws/config/lease", json!({"lease": "10m", "lease_max": "1h"})),
         ("aws/roles/reader", reader),
         ("aws/roles/session", session),
         ("aws/config/root", config),
     ] {
-        http.request("POST", path, &data.to_string())
-            .await?
-            .must_be(204)?;
+        http.request("POST", path, &data.to_string()).await?.must_be(204)?;
     }
     Ok((cluster, moto, http))
 }

@@ -14,10 +14,7 @@ const PAGE: &str = include_str!("../../../../docs/secrets/aws.md");
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 fn kms_options(moto: &Moto, nodes: usize) -> TestResult<ServerOptions> {
     let mut options = ServerOptions::new(nodes)?.with_elections();
-    let stanza = PAGE
-        .split("```hcl\n")
-        .nth(1)
-        .and_then(|rest| rest.split("```").next());
+    let stanza = PAGE.split("```hcl\n").nth(1).and_then(|rest| rest.split("```").next());
     options.extra_config = tenure_tests::redirect(
         stanza.ok_or("the page has no stanza")?,
         &[("alias/tenure", &moto.kms_key), ("eu-west-1", "us-east-1")],

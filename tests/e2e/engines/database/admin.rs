@@ -25,34 +25,20 @@ fn membership_in_a_leased_user_is_never_committed() {
         // the group would then put the admin into the group too, so bar the group only on
         // earlier versions.
         if !db.database.needs_admin_option()? {
-            db.database
-                .prepend_hba_rule("host all +by_ticket all reject")?;
+            db.database.prepend_hba_rule("host all +by_ticket all reject")?;
         }
         let needs_membership = format!(r#"DROP OWNED BY "{{{{name}}}}"; {DISABLE_LOGIN_SQL}"#);
         for (revocation, error) in [
             (needs_membership.clone(), None),
             (format!("BEGIN; {needs_membership}; COMMIT;"), None),
             (format!("{DISABLE_LOGIN_SQL}; SET ROLE app"), None),
-            (
-                r#"ALTER ROLE "{{name}}" RENAME TO "v-renamed""#.to_owned(),
-                None,
-            ),
-            (
-                "SELECT 1; COMMIT; SELECT 1 / 0".to_owned(),
-                Some("division by zero"),
-            ),
-            (
-                "SELECT 1; END; SELECT 1 / 0".to_owned(),
-                Some("division by zero"),
-            ),
-            (
-                "SELECT 1; COMMIT AND NO CHAIN".to_owned(),
-                Some("must not commit"),
-            ),
+            (r#"ALTER ROLE "{{name}}" RENAME TO "v-renamed""#.to_owned(), None),
+            ("SELECT 1; COMMIT; SELECT 1 / 0".to_owned(), Some("division by zero")),
+            ("SELECT 1; END; SELECT 1 / 0".to_owned(), Some("division by zero")),
+            ("SELECT 1; COMMIT AND NO CHAIN".to_owned(), Some("must not commit")),
         ] {
             db.database.sql("GRANT app TO admin")?;
-            db.write_role("analyst", "SELECT enrol('{{name}}')", &revocation)
-                .await?;
+            db.write_role("analyst", "SELECT enrol('{{name}}')", &revocation).await?;
             let user = db.issue("analyst").await?;
             match error {
                 None => db.revoke_fully(&user).await?,
@@ -73,21 +59,16 @@ fn a_user_in_a_barred_group_never_locks_the_admin_out() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
         db.database.sql(CREATE_BARRED_GROUP_SQL)?;
-        db.write_role("analyst", "SELECT enrol('{{name}}')", DISABLE_LOGIN_SQL)
-            .await?;
+        db.write_role("analyst", "SELECT enrol('{{name}}')", DISABLE_LOGIN_SQL).await?;
         // Without a `pg_hba.conf` rule that rejects the group, its members are ordinary users.
         let user = db.issue("analyst").await?;
         db.revoke_fully(&user).await?;
         db.database.sql(&format!(r#"DROP ROLE "{}""#, user.name))?;
-        db.database
-            .prepend_hba_rule("host all +by_ticket all reject")?;
+        db.database.prepend_hba_rule("host all +by_ticket all reject")?;
         let response = db.http.request("GET", "db/creds/analyst", "").await?;
         if db.database.needs_admin_option()? {
             expect_error(response, "made the admin a member of by_ticket")?;
-            db.expect_query(
-                "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'",
-                "0",
-            )?;
+            db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'", "0")?;
         } else {
             db.revoke_fully(&User::from_response(&response)?).await?;
         }
@@ -117,10 +98,7 @@ fn memberships_from_earlier_releases_are_removed() {
         let user = db.issue("app").await?;
         db.revoke_fully(&user).await?;
         db.expect_query(COUNT_MEMBERSHIPS_SQL, "2")?;
-        db.expect_query(
-            &format!("SELECT pg_has_role('admin', '{}', 'USAGE')", revoked.name),
-            "f",
-        )
+        db.expect_query(&format!("SELECT pg_has_role('admin', '{}', 'USAGE')", revoked.name), "f")
     });
 }
 
@@ -128,8 +106,7 @@ fn memberships_from_earlier_releases_are_removed() {
 fn a_new_admin_must_be_able_to_revoke_the_existing_users() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
-        db.database
-            .sql("CREATE ROLE successor LOGIN PASSWORD 'next-pw'")?;
+        db.database.sql("CREATE ROLE successor LOGIN PASSWORD 'next-pw'")?;
         let user = db.issue("app").await?;
         let _session = db.open_session(&user, "").await?;
         let successor = json!({"username": "successor", "password": "next-pw"});
@@ -139,11 +116,7 @@ fn a_new_admin_must_be_able_to_revoke_the_existing_users() {
             "postgresql://successor:next-pw@{}/postgres?sslmode=disable",
             db.database.address
         );
-        for change in [
-            successor.clone(),
-            unverified,
-            json!({"connection_url": url}),
-        ] {
+        for change in [successor.clone(), unverified, json!({"connection_url": url})] {
             expect_error(db.configure(change).await?, "cannot revoke 1 of the users")?;
         }
         db.database.sql("ALTER ROLE successor CREATEROLE")?;
@@ -153,10 +126,7 @@ fn a_new_admin_must_be_able_to_revoke_the_existing_users() {
         }
         db.configure(successor).await?.must_be(204)?;
         let renewal = json!({"lease_id": user.lease}).to_string();
-        db.http
-            .request("POST", "sys/leases/renew", &renewal)
-            .await?
-            .must_be(200)?;
+        db.http.request("POST", "sys/leases/renew", &renewal).await?.must_be(200)?;
         db.revoke_fully(&user).await?;
         wait_for_no_users(&db.database).await
     });

@@ -15,10 +15,7 @@ fn overdue_revocation_is_reported_until_the_database_returns() {
     crate::run(async |scenario| {
         let mut database = Postgres::start(&scenario.logs())?;
         database.sql(CREATE_ADMIN_SQL)?;
-        let options = ServerOptions {
-            adjustable_clocks: true,
-            ..ServerOptions::new(1)?
-        };
+        let options = ServerOptions { adjustable_clocks: true, ..ServerOptions::new(1)? };
         let mut cluster = crate::start(scenario, options).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
@@ -30,9 +27,7 @@ fn overdue_revocation_is_reported_until_the_database_returns() {
 
         database.stop()?;
         let revocation = json!({"lease_id": user.lease, "sync": false}).to_string();
-        http.request("PUT", "sys/leases/revoke", &revocation)
-            .await?
-            .must_be(202)?;
+        http.request("PUT", "sys/leases/revoke", &revocation).await?.must_be(202)?;
         wait_for_metric(cluster.node(0)?, PENDING, Some(1)).await?;
         cluster.simulate_outage(10 * 60_000).await?;
         let node = cluster.node(0)?;

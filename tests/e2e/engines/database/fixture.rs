@@ -30,12 +30,7 @@ impl Fixture {
         mounted.await?.must_be(204)?;
         configure_connection(&mut http, "pg", &database).await?;
         write_role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
-        Ok(Self {
-            database,
-            http,
-            logs: scenario.logs(),
-            cluster,
-        })
+        Ok(Self { database, http, logs: scenario.logs(), cluster })
     }
 
     /// Writes a role that runs the `extra` SQL after creating each user, and `revocation` to revoke
@@ -79,17 +74,13 @@ impl Fixture {
     /// Opens a session that runs `statements` and then stays open, in the same transaction.
     pub async fn open_session(&self, user: &User, statements: &str) -> TestResult<Process> {
         let statements = format!("{statements}; SELECT pg_sleep(600)");
-        let mut client = self
-            .database
-            .as_user(&user.name, &user.password, &statements);
+        let mut client = self.database.as_user(&user.name, &user.password, &statements);
         // The application name still identifies the session after its user is dropped.
         client.env("PGAPPNAME", &user.name);
         let session = Process::spawn(client, &self.logs, &user.name)?;
         let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions_sql(user));
-        wait_until("the session is open", DB_TIMEOUT, async || {
-            self.expect_query(&sleeping, "1")
-        })
-        .await?;
+        wait_until("the session is open", DB_TIMEOUT, async || self.expect_query(&sleeping, "1"))
+            .await?;
         Ok(session)
     }
 
@@ -106,10 +97,7 @@ impl Fixture {
     /// Checks the result of a query that the superuser runs.
     pub fn expect_query(&self, query: &str, expected: &str) -> TestResult {
         let found = self.database.sql(query)?;
-        ensure!(
-            found == expected,
-            "{query}: got {found:?}, expected {expected:?}"
-        );
+        ensure!(found == expected, "{query}: got {found:?}, expected {expected:?}");
         Ok(())
     }
 }
@@ -128,10 +116,6 @@ pub(super) fn count_sessions_sql(user: &User) -> String {
 /// Checks that a request was rejected with a message that contains `expected`.
 pub(super) fn expect_error(response: HttpResponse, expected: &str) -> TestResult {
     let response = response.must_be(400)?;
-    ensure!(
-        response.body.contains(expected),
-        "no {expected:?} in {}",
-        response.body
-    );
+    ensure!(response.body.contains(expected), "no {expected:?} in {}", response.body);
     Ok(())
 }

@@ -21,24 +21,17 @@ fn connection_fields(hosts: &[SocketAddr], parameters: &str) -> serde_json::Valu
 fn users_are_revoked_on_the_new_primary_after_a_switchover() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
-        let standby = db
-            .database
-            .start_standby(&scenario.logs().join("standby"))?;
+        let standby = db.database.start_standby(&scenario.logs().join("standby"))?;
         let (old, new) = (db.database.address, standby.address);
         let read_write = "sslmode=disable&target_session_attrs=read-write";
-        expect_error(
-            db.configure(connection_fields(&[new], read_write)).await?,
-            "read-only",
-        )?;
+        expect_error(db.configure(connection_fields(&[new], read_write)).await?, "read-only")?;
         let on_standby =
             connection_fields(&[new, old], "sslmode=disable&target_session_attrs=standby");
         expect_error(db.configure(on_standby).await?, "target_session_attrs")?;
         let mut users = Vec::new();
         for target in ["read-write", "primary", "any"] {
             let parameters = format!("sslmode=disable&target_session_attrs={target}");
-            db.configure(connection_fields(&[new, old], &parameters))
-                .await?
-                .must_be(204)?;
+            db.configure(connection_fields(&[new, old], &parameters)).await?.must_be(204)?;
             users.push(db.issue("app").await?);
         }
         wait_until("the standby has the users", DB_TIMEOUT, async || {
@@ -48,8 +41,7 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
         .await?;
 
         // The old primary becomes read-only without closing Tenure's sessions.
-        db.database
-            .sql("ALTER SYSTEM SET default_transaction_read_only = on")?;
+        db.database.sql("ALTER SYSTEM SET default_transaction_read_only = on")?;
         db.database.sql("SELECT pg_reload_conf()")?;
         wait_until("the old primary is read-only", DB_TIMEOUT, async || {
             db.expect_query("SHOW transaction_read_only", "on")
@@ -62,10 +54,7 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
             revoked.await?.must_be(204)
         })
         .await?;
-        ensure!(
-            standby.users()?.is_empty(),
-            "the new primary still has users"
-        );
+        ensure!(standby.users()?.is_empty(), "the new primary still has users");
         Ok(())
     });
 }
@@ -77,12 +66,9 @@ fn a_silent_host_does_not_hide_the_next_one() {
         // The kernel accepts connections, but nothing responds.
         let silent = TcpListener::bind((ports::loopback(), 0))?;
         let hosts = [silent.local_addr()?, db.database.address];
-        db.configure(connection_fields(
-            &hosts,
-            "sslmode=disable&connect_timeout=2",
-        ))
-        .await?
-        .must_be(204)?;
+        db.configure(connection_fields(&hosts, "sslmode=disable&connect_timeout=2"))
+            .await?
+            .must_be(204)?;
         let user = db.issue("app").await?;
         db.revoke_fully(&user).await?;
         // Exactly two connections tried the unresponsive host: the one that verified the
@@ -110,19 +96,12 @@ fn certificates_are_verified_as_sslmode_says() {
             ca.issue_server_certificate(&scenario.dir().join("tls"), other_name)?;
         let read = |path| std::fs::read_to_string(path);
         db.database.enable_tls(&read(certificate)?, &read(key)?)?;
-        db.configure(with_ca("verify-ca", ca.pem()))
-            .await?
-            .must_be(204)?;
+        db.configure(with_ca("verify-ca", ca.pem())).await?.must_be(204)?;
         db.issue("app").await?;
-        for (mode, ca) in [
-            ("verify-full", ca.pem()),
-            ("require", ca.pem()),
-            ("verify-ca", other_ca.pem()),
-        ] {
-            expect_error(
-                db.configure(with_ca(mode, ca)).await?,
-                "invalid peer certificate",
-            )?;
+        for (mode, ca) in
+            [("verify-full", ca.pem()), ("require", ca.pem()), ("verify-ca", other_ca.pem())]
+        {
+            expect_error(db.configure(with_ca(mode, ca)).await?, "invalid peer certificate")?;
         }
 
         let ca_file = scenario.dir().join("ca.pem");
@@ -140,21 +119,13 @@ fn certificates_are_verified_as_sslmode_says() {
         };
         let (certificate, key) = self_signed(host[0].ip().to_string())?;
         db.database.enable_tls(&certificate, &key)?;
-        db.configure(with_ca("verify-full", &certificate))
-            .await?
-            .must_be(204)?;
+        db.configure(with_ca("verify-full", &certificate)).await?.must_be(204)?;
         let (misnamed, key) = self_signed("db.invalid".to_owned())?;
         db.database.enable_tls(&misnamed, &key)?;
         for (mode, ca) in [("verify-full", &misnamed), ("verify-ca", &certificate)] {
-            expect_error(
-                db.configure(with_ca(mode, ca)).await?,
-                "invalid peer certificate",
-            )?;
+            expect_error(db.configure(with_ca(mode, ca)).await?, "invalid peer certificate")?;
         }
-        db.configure(with_ca("verify-ca", &misnamed))
-            .await?
-            .must_be(204)
-            .map(drop)
+        db.configure(with_ca("verify-ca", &misnamed)).await?.must_be(204).map(drop)
     });
 }
 
@@ -166,8 +137,7 @@ fn tls_parameters_and_client_certificates_apply() {
         let (certificate, key) =
             ca.issue_server_certificate(&scenario.dir().join("tls"), host[0].ip())?;
         let read = |path| std::fs::read_to_string(path);
-        db.database
-            .sql("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'")?;
+        db.database.sql("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'")?;
         db.database.enable_tls(&read(certificate)?, &read(key)?)?;
         let with_ca = |parameters: &str| {
             let mut fields = connection_fields(&host, parameters);
@@ -178,8 +148,7 @@ fn tls_parameters_and_client_certificates_apply() {
         unknown_ca["tls_ca"] = json!(TestCa::new()?.pem());
         expect_error(db.configure(unknown_ca).await?, "invalid peer certificate")?;
         expect_error(
-            db.configure(with_ca("ssl_min_protocol_version=TLSv1.3"))
-                .await?,
+            db.configure(with_ca("ssl_min_protocol_version=TLSv1.3")).await?,
             "TLS handshake",
         )?;
         for parameters in [
@@ -194,21 +163,17 @@ fn tls_parameters_and_client_certificates_apply() {
         }
 
         let mut parameters = CertificateParams::default();
-        parameters
-            .distinguished_name
-            .push(DnType::CommonName, "admin");
+        parameters.distinguished_name.push(DnType::CommonName, "admin");
         let key = KeyPair::generate()?;
         let certificate = parameters.self_signed(&key)?.pem();
-        db.database
-            .require_client_certificate("admin", &certificate)?;
+        db.database.require_client_certificate("admin", &certificate)?;
         let mut fields = with_ca("sslmode=verify-full");
         expect_error(db.configure(fields.clone()).await?, "client certificate")?;
         fields["tls_certificate"] = json!(format!("\u{feff}{certificate}"));
         fields["private_key"] = json!(format!("\u{feff}{}", key.serialize_pem()));
         fields["password"] = json!("");
         db.configure(fields.clone()).await?.must_be(204)?;
-        db.database
-            .require_client_certificate("admin", VERSION_1_CLIENT)?;
+        db.database.require_client_certificate("admin", VERSION_1_CLIENT)?;
         fields["tls_certificate"] = json!(VERSION_1_CLIENT);
         fields["private_key"] = json!("");
         db.configure(fields).await?.must_be(204)?;

@@ -7,13 +7,11 @@ use crate::{TestResult, run};
 
 /// Waits until a database session is running a slow statement for Tenure, and returns its ID.
 pub(super) async fn wait_for_slow_statement(database: &impl TestDatabase) -> TestResult<String> {
-    Ok(
-        wait_until("a slow statement is running", DB_TIMEOUT, async || {
-            let session = database.slow_sessions()?.pop();
-            session.ok_or_else(|| failure!("none is running"))
-        })
-        .await?,
-    )
+    Ok(wait_until("a slow statement is running", DB_TIMEOUT, async || {
+        let session = database.slow_sessions()?.pop();
+        session.ok_or_else(|| failure!("none is running"))
+    })
+    .await?)
 }
 
 /// Fails while this session is still running its slow statement.
@@ -53,19 +51,13 @@ pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
     scenario.log("a disconnected caller left nothing behind");
 
     // The caller's token is revoked while the user is being created.
-    let created = http.request(
-        "POST",
-        "auth/token/create",
-        r#"{"policies":["root"],"ttl":"1h"}"#,
-    );
+    let created = http.request("POST", "auth/token/create", r#"{"policies":["root"],"ttl":"1h"}"#);
     let token = created.await?.must_be(200)?.text("/auth/client_token")?;
     let mut caller = Http::connect(&cluster, 1, &token).await?;
     let call = tokio::spawn(async move { caller.request("GET", "db/creds/slow", "").await });
     wait_for_slow_statement(&database).await?;
     let revoke = json!({ "token": token }).to_string();
-    http.request("POST", "auth/token/revoke", &revoke)
-        .await?
-        .must_be(204)?;
+    http.request("POST", "auth/token/revoke", &revoke).await?.must_be(204)?;
     let response = call.await??;
     ensure!(response.status >= 400, "{response:?}");
     wait_for_no_leases(&mut http).await?;
@@ -94,20 +86,14 @@ pub(super) async fn check_late_creation_never_takes_effect<D: TestDatabase>(
     let mut successor = fail_over(&mut cluster).await?;
     database.set_stalled(&session, false)?;
     wait_for_no_leases(&mut successor).await?;
-    ensure!(
-        database.users()?.is_empty(),
-        "the user was created after all"
-    );
+    ensure!(database.users()?.is_empty(), "the user was created after all");
     // New users can still be created.
     let created = wait_until("users are created again", DB_TIMEOUT, async || {
         let response = successor.request("GET", "db/creds/app", "").await?;
         response.must_be(200)
     });
     let user = User::from_response(&created.await?)?;
-    ensure!(
-        database.can_log_in(&user.name, &user.password),
-        "the user cannot log in"
-    );
+    ensure!(database.can_log_in(&user.name, &user.password), "the user cannot log in");
     Ok(())
 }
 
@@ -162,9 +148,8 @@ pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_
         !retry.body.contains("still in progress"),
         "the retry waited for the interrupted attempt"
     );
-    let created = wait_until("a retry succeeds", DB_TIMEOUT, async || {
-        send_request().await?.must_be(200)
-    });
+    let created =
+        wait_until("a retry succeeds", DB_TIMEOUT, async || send_request().await?.must_be(200));
     let user = User::from_response(&created.await?)?;
     let again = User::from_response(&send_request().await?.must_be(200)?)?;
     ensure!(again.lease == user.lease, "a retry created another user");
@@ -175,10 +160,7 @@ pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_
         Ok(())
     })
     .await?;
-    ensure!(
-        database.can_log_in(&user.name, &user.password),
-        "the user cannot log in"
-    );
+    ensure!(database.can_log_in(&user.name, &user.password), "the user cannot log in");
     Ok(())
 }
 
@@ -194,15 +176,10 @@ pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDa
     let (mut cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
     let call = spawn_call(&mut cluster, ("GET", "db/creds/slow"), json!({})).await?;
     let session = wait_for_slow_statement(&database).await?;
-    http.request("DELETE", "sys/mounts/db", "")
-        .await?
-        .must_be(204)?;
+    http.request("DELETE", "sys/mounts/db", "").await?.must_be(204)?;
     ensure_statement_finished(&database, &session)?;
     ensure_fails(call).await?;
-    ensure!(
-        database.users()?.is_empty(),
-        "the user has outlived its mount"
-    );
+    ensure!(database.users()?.is_empty(), "the user has outlived its mount");
     Ok(())
 }
 
@@ -232,10 +209,7 @@ pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
     let path = format!("sys/leases/revoke/{}", user.lease);
     http.request("POST", &path, "").await?.must_be(204)?;
     ensure_fails(call).await?;
-    ensure!(
-        database.users()?.is_empty(),
-        "the user survived because of the renewal"
-    );
+    ensure!(database.users()?.is_empty(), "the user survived because of the renewal");
 
     // The database extends the user by an hour after the requesting node has died. The lease's
     // original expiry still applies.
@@ -247,10 +221,7 @@ pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
     database.set_stalled(&session, false)?;
     ensure_fails(call).await?;
     wait_for_no_leases(&mut next?).await?;
-    ensure!(
-        database.users()?.is_empty(),
-        "the user has outlived its lease"
-    );
+    ensure!(database.users()?.is_empty(), "the user has outlived its lease");
     Ok(())
 }
 
@@ -276,13 +247,8 @@ pub(super) async fn check_interrupted_revocation_is_finished_after_failover<D: T
     database.set_stalled(&session, true)?;
     let while_paused = async {
         let mut http = fail_over(&mut cluster).await?;
-        ensure!(
-            !database.can_log_in(&user.name, &user.password),
-            "the user can still log in"
-        );
-        let response = http
-            .request("POST", "sys/leases/lookup", &lease.to_string())
-            .await?;
+        ensure!(!database.can_log_in(&user.name, &user.password), "the user can still log in");
+        let response = http.request("POST", "sys/leases/lookup", &lease.to_string()).await?;
         response.must_be(200)?;
         // Make the database abandon the dead node's statements.
         database.terminate(&session)?;
@@ -291,9 +257,6 @@ pub(super) async fn check_interrupted_revocation_is_finished_after_failover<D: T
     let next = while_paused.await;
     database.set_stalled(&session, false)?;
     wait_for_no_leases(&mut next?).await?;
-    ensure!(
-        database.users()?.is_empty(),
-        "the user has outlived its lease"
-    );
+    ensure!(database.users()?.is_empty(), "the user has outlived its lease");
     Ok(())
 }

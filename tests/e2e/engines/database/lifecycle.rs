@@ -22,20 +22,11 @@ fn user_exists_as_long_as_its_lease() {
         // A service obtains a user through a standby.
         let (standby, active) = (cluster.standby().await?, cluster.wait_active().await?);
         let mut service = Http::connect(&cluster, standby, &token).await?;
-        let response = service
-            .request("GET", "db/creds/app", "")
-            .await?
-            .must_be(200)?;
+        let response = service.request("GET", "db/creds/app", "").await?.must_be(200)?;
         let user = User::from_response(&response)?;
         ensure!(response.json()["lease_duration"] == 600, "{response:?}");
-        ensure!(
-            database.can_log_in(&user.name, &user.password),
-            "the user cannot log in"
-        );
-        ensure!(
-            !database.log().contains(&user.password),
-            "the database log contains the password"
-        );
+        ensure!(database.can_log_in(&user.name, &user.password), "the user cannot log in");
+        ensure!(!database.log().contains(&user.password), "the database log contains the password");
         let mut session = database.as_user(&user.name, &user.password, "SELECT pg_sleep(60)");
         let mut session = session.spawn()?;
         scenario.log("the user exists and has a session");
@@ -43,71 +34,44 @@ fn user_exists_as_long_as_its_lease() {
         // The active node dies; the lease is renewed through another one.
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active_except(&[active]).await?;
-        let other = (0..3)
-            .find(|index| ![active, next].contains(index))
-            .unwrap_or(next);
+        let other = (0..3).find(|index| ![active, next].contains(index)).unwrap_or(next);
         let mut service = Http::connect(&cluster, other, &token).await?;
         let renewal = json!({"lease_id": user.lease, "increment": 1200}).to_string();
-        let renewed = service
-            .request("POST", "sys/leases/renew", &renewal)
-            .await?
-            .must_be(200)?;
+        let renewed = service.request("POST", "sys/leases/renew", &renewal).await?.must_be(200)?;
         ensure!(renewed.json()["lease_duration"] == 1200, "{renewed:?}");
 
         // Revoking the token immediately revokes the user and terminates its session.
         let root = cluster.root();
         let mut http = Http::connect(&cluster, other, root.expose()).await?;
         let revoke = json!({ "token": token }).to_string();
-        http.request("POST", "auth/token/revoke", &revoke)
-            .await?
-            .must_be(204)?;
+        http.request("POST", "auth/token/revoke", &revoke).await?.must_be(204)?;
         let revoked = Instant::now();
-        wait_until(
-            "the database rejects the user",
-            DB_TIMEOUT,
-            async || match database.can_log_in(&user.name, &user.password) {
+        wait_until("the database rejects the user", DB_TIMEOUT, async || {
+            match database.can_log_in(&user.name, &user.password) {
                 true => Err("the user can still log in"),
                 false => Ok(()),
-            },
-        )
+            }
+        })
         .await?;
         let took = revoked.elapsed();
-        scenario.log(format!(
-            "the database rejects the user after {} ms",
-            took.as_millis()
-        ));
-        ensure!(
-            took < time_bound(Duration::from_secs(1)),
-            "it took {took:?}"
-        );
+        scenario.log(format!("the database rejects the user after {} ms", took.as_millis()));
+        ensure!(took < time_bound(Duration::from_secs(1)), "it took {took:?}");
         let exit = wait_until("the session is terminated", DB_TIMEOUT, async || {
             session.try_wait()?.ok_or_else(|| failure!("still running"))
         });
         ensure!(!exit.await?.success(), "the session completed normally");
 
         // A user is gone by the time its revocation or unmount returns.
-        let response = http
-            .request("GET", "db/creds/app", "")
-            .await?
-            .must_be(200)?;
+        let response = http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         let revoke = json!({"lease_id": User::from_response(&response)?.lease}).to_string();
-        http.request("POST", "sys/leases/revoke", &revoke)
-            .await?
-            .must_be(204)?;
+        http.request("POST", "sys/leases/revoke", &revoke).await?.must_be(204)?;
         ensure!(database.users()?.is_empty(), "the user still exists");
         for _ in 0..3 {
-            http.request("GET", "db/creds/app", "")
-                .await?
-                .must_be(200)?;
+            http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         }
-        http.request("DELETE", "sys/mounts/db", "")
-            .await?
-            .must_be(204)?;
+        http.request("DELETE", "sys/mounts/db", "").await?.must_be(204)?;
         ensure!(database.users()?.is_empty(), "the mount left users");
-        http.request("GET", "db/creds/app", "")
-            .await?
-            .must_be(404)
-            .map(drop)
+        http.request("GET", "db/creds/app", "").await?.must_be(404).map(drop)
     });
 }
 
@@ -119,59 +83,29 @@ fn users_are_revoked_after_a_database_outage() {
         let (_cluster, mut database, mut http) =
             with_stable_server::<Postgres>(scenario, ("12s", "1h")).await?;
         for _ in 0..10 {
-            http.request("GET", "db/creds/app", "")
-                .await?
-                .must_be(200)?;
+            http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         }
-        let response = http
-            .request("GET", "db/creds/app", "")
-            .await?
-            .must_be(200)?;
+        let response = http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         let lease = json!({"lease_id": User::from_response(&response)?.lease}).to_string();
         let all_expired = Instant::now() + Duration::from_secs(13);
         database.stop()?;
         scenario.log("the database is down");
         // No user can be created, and leases that await revocation stay visible.
-        http.request("GET", "db/creds/app", "")
-            .await?
-            .must_be(503)?;
-        let rejected = http
-            .request("POST", "sys/leases/revoke", &lease)
-            .await?
-            .must_be(400)?;
+        http.request("GET", "db/creds/app", "").await?.must_be(503)?;
+        let rejected = http.request("POST", "sys/leases/revoke", &lease).await?.must_be(400)?;
         // The lease is revoked despite the error, and an agent needs to know that.
-        ensure!(
-            rejected.head.contains("x-tenure-applied: maybe"),
-            "{}",
-            rejected.head
-        );
-        let reply = http
-            .request("POST", "sys/leases/lookup", &lease)
-            .await?
-            .must_be(200)?;
+        ensure!(rejected.head.contains("x-tenure-applied: maybe"), "{}", rejected.head);
+        let reply = http.request("POST", "sys/leases/lookup", &lease).await?.must_be(200)?;
         ensure!(reply.json()["data"]["ttl"] == 0, "{reply:?}");
-        http.request("POST", "sys/leases/renew", &lease)
-            .await?
-            .must_be(400)?;
-        wait_until(
-            "all leases are still counted and listed",
-            DB_TIMEOUT,
-            async || {
-                let counted = http
-                    .request("GET", "sys/leases/count?prefix=db", "")
-                    .await?
-                    .must_be(200)?;
-                let listed = http
-                    .request("LIST", "sys/leases/lookup/db/creds/app", "")
-                    .await?;
-                let keys = listed.json()["data"]["keys"].as_array().map_or(0, Vec::len);
-                ensure!(
-                    counted.json()["data"]["lease_count"] == 11 && keys == 11,
-                    "{counted:?}"
-                );
-                Ok(())
-            },
-        )
+        http.request("POST", "sys/leases/renew", &lease).await?.must_be(400)?;
+        wait_until("all leases are still counted and listed", DB_TIMEOUT, async || {
+            let counted =
+                http.request("GET", "sys/leases/count?prefix=db", "").await?.must_be(200)?;
+            let listed = http.request("LIST", "sys/leases/lookup/db/creds/app", "").await?;
+            let keys = listed.json()["data"]["keys"].as_array().map_or(0, Vec::len);
+            ensure!(counted.json()["data"]["lease_count"] == 11 && keys == 11, "{counted:?}");
+            Ok(())
+        })
         .await?;
         tokio::time::sleep_until(all_expired.into()).await;
         database.resume()?;
@@ -201,9 +135,7 @@ fn database_outage_does_not_block_other_databases() {
         ensure!(failing.users()?.len() == 30, "the users were not created");
         failing.stop()?;
         // The error reports that some users could not be revoked yet.
-        let revoked = http
-            .request("POST", "sys/leases/revoke-prefix/db", "")
-            .await?;
+        let revoked = http.request("POST", "sys/leases/revoke-prefix/db", "").await?;
         revoked.must_be(400)?;
         for lease in &leases {
             let lease = json!({ "lease_id": lease }).to_string();
@@ -224,10 +156,7 @@ const GUIDE: &str = include_str!("../../../../docs/secrets/database.md");
 fn database_guide_works() {
     run(async |scenario| {
         let database = Postgres::start(&scenario.logs())?;
-        let statements = GUIDE
-            .split("```sql\n")
-            .nth(1)
-            .and_then(|rest| rest.split("```").next());
+        let statements = GUIDE.split("```sql\n").nth(1).and_then(|rest| rest.split("```").next());
         database.sql(statements.ok_or("no statements for the database")?)?;
         let cluster = single_node(scenario).await?;
         let local_url = format!("{}/postgres?sslmode=disable", database.address);

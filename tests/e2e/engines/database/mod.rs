@@ -105,9 +105,7 @@ async fn with_server_on<D: TestDatabase>(
             "max_ttl": max_ttl,
         });
         let (path, role_body) = (format!("db/roles/{role}"), role_body.to_string());
-        http.request("POST", &path, &role_body)
-            .await?
-            .must_be(204)?;
+        http.request("POST", &path, &role_body).await?.must_be(204)?;
     }
     Ok((cluster, database, http))
 }
@@ -119,11 +117,8 @@ async fn configure_connection(
     database: &impl TestDatabase,
 ) -> TestResult {
     let mut connection = database.connection();
-    for (field, value) in [
-        ("username", "admin"),
-        ("password", "admin-pw"),
-        ("allowed_roles", "*"),
-    ] {
+    for (field, value) in [("username", "admin"), ("password", "admin-pw"), ("allowed_roles", "*")]
+    {
         connection[field] = json!(value);
     }
     let (path, connection) = (format!("db/config/{name}"), connection.to_string());
@@ -149,11 +144,9 @@ async fn fail_over(cluster: &mut ServerCluster) -> TestResult<Http> {
 
 /// Waits until the database has no dynamic users.
 async fn wait_for_no_users(database: &impl TestDatabase) -> TestResult {
-    wait_until("all users are gone", DB_TIMEOUT, async || {
-        match database.users()? {
-            users if users.is_empty() => Ok(()),
-            users => Err(failure!("{users:?}")),
-        }
+    wait_until("all users are gone", DB_TIMEOUT, async || match database.users()? {
+        users if users.is_empty() => Ok(()),
+        users => Err(failure!("{users:?}")),
     })
     .await?;
     Ok(())

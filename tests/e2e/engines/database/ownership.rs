@@ -11,9 +11,7 @@ const OBJECTS: &str = "CREATE TABLE notes AS SELECT 7 AS id; GRANT SELECT ON not
     CREATE VIEW leak AS SELECT * FROM payroll; GRANT SELECT ON leak TO app";
 
 fn expect_denied(result: TestResult<String>) -> TestResult {
-    let is_denied = result
-        .as_ref()
-        .is_err_and(|error| error.message.contains("permission denied"));
+    let is_denied = result.as_ref().is_err_and(|error| error.message.contains("permission denied"));
     ensure!(is_denied, "expected a denial, got {result:?}");
     Ok(())
 }
@@ -51,10 +49,7 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Tes
     // The data and its grants remain, and the admin can manage them.
     let id = db.run_as(next.credentials(), "SELECT id FROM notes")?;
     ensure!(id == "7", "{id}");
-    db.run_as(
-        ADMIN_LOGIN,
-        "GRANT INSERT ON notes TO app; DROP TABLE private",
-    )?;
+    db.run_as(ADMIN_LOGIN, "GRANT INSERT ON notes TO app; DROP TABLE private")?;
 
     // The objects of all revoked users of one Tenure role go to the same `tenure_owner_` role.
     // Revoking a user without objects creates no such role.
@@ -63,10 +58,7 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Tes
     db.write_role("reader", "", "").await?;
     let reader = db.issue("reader").await?;
     db.revoke_fully(&reader).await?;
-    db.expect_query(
-        "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'tenure_owner_%'",
-        "2",
-    )
+    db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname LIKE 'tenure_owner_%'", "2")
 }
 
 #[test]
@@ -87,12 +79,8 @@ fn objects_are_reassigned_after_the_user_lost_access_to_the_schema() {
             r#"CREATE SCHEMA "My App" AUTHORIZATION admin; GRANT ALL ON SCHEMA "My App" TO app"#,
         )?;
         let user = db.issue("app").await?;
-        db.run_as(
-            user.credentials(),
-            r#"CREATE FUNCTION "My App".one() RETURNS int RETURN 1"#,
-        )?;
-        db.database
-            .sql(r#"REVOKE CREATE ON SCHEMA "My App" FROM app"#)?;
+        db.run_as(user.credentials(), r#"CREATE FUNCTION "My App".one() RETURNS int RETURN 1"#)?;
+        db.database.sql(r#"REVOKE CREATE ON SCHEMA "My App" FROM app"#)?;
         db.revoke_fully(&user).await?;
         db.expect_query("SELECT has_schema_privilege(proowner, pronamespace, 'CREATE') FROM pg_proc WHERE proname = 'one'", "f")
     });

@@ -11,17 +11,11 @@ use crate::run;
 fn users_missing_from_the_snapshot_are_dropped() {
     run(async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-        let response = http
-            .request("GET", "db/creds/app", "")
-            .await?
-            .must_be(200)?;
+        let response = http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         let user_in_snapshot = User::from_response(&response)?;
         let root = cluster.client()?;
         let file = save(&root).await?;
-        let response = http
-            .request("GET", "db/creds/app", "")
-            .await?
-            .must_be(200)?;
+        let response = http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         let user_after_snapshot = User::from_response(&response)?;
         restore(&root, &file, false).await?;
         cluster.wait_active().await?;
@@ -29,14 +23,12 @@ fn users_missing_from_the_snapshot_are_dropped() {
         tokio::time::sleep(Duration::from_secs(5)).await;
         ensure!(database.users()?.len() == 2, "a user was dropped too early");
         root.resume_expiration().await?;
-        Ok(wait_until(
-            "the user created after the snapshot is dropped",
-            DB_TIMEOUT,
-            async || match database.users()? {
+        Ok(wait_until("the user created after the snapshot is dropped", DB_TIMEOUT, async || {
+            match database.users()? {
                 users if users == [user_in_snapshot.name.as_str()] => Ok(()),
                 users => Err(failure!("{users:?}, without {}", user_after_snapshot.name)),
-            },
-        )
+            }
+        })
         .await?)
     });
 }
@@ -68,10 +60,7 @@ fn revocations_drop_users_while_expiration_is_held() {
                 true => json!({ "token": token }).to_string(),
                 false => String::new(),
             };
-            let revoked = http
-                .with_token(root.expose())
-                .request("POST", revoke, &body)
-                .await?;
+            let revoked = http.with_token(root.expose()).request("POST", revoke, &body).await?;
             revoked.must_be(204)?;
             wait_for_no_users(&database).await?;
             scenario.log(format!("{revoke} dropped the user"));
@@ -92,10 +81,7 @@ fn revocations_drop_users_while_expiration_is_held() {
             "the user was dropped while expiration was paused"
         );
         client.revoke_lease(&user.lease).await?;
-        ensure!(
-            database.users()?.is_empty(),
-            "the user has outlived its revocation"
-        );
+        ensure!(database.users()?.is_empty(), "the user has outlived its revocation");
         Ok(())
     });
 }

@@ -23,10 +23,7 @@ fn a_user_cannot_block_its_revocation() {
                 db.revoke_fully(&user).await?;
             }
         }
-        db.expect_query(
-            "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%-app-%'",
-            "0",
-        )
+        db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%-app-%'", "0")
     });
 }
 
@@ -42,29 +39,18 @@ fn a_user_cannot_block_other_users() {
         // A session that holds the lock is terminated even if it uses Tenure's application
         // name.
         let disguised = format!("SET application_name = tenure; {TAKE_LOCK}; SELECT pg_sleep(600)");
-        let client = db
-            .database
-            .as_user(&holder.name, &holder.password, &disguised);
+        let client = db.database.as_user(&holder.name, &holder.password, &disguised);
         let _session = tenure_tests::Process::spawn(client, &scenario.logs(), "disguised")?;
         let holders = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
-        wait_until("the lock is held", DB_TIMEOUT, async || {
-            db.expect_query(holders, "1")
-        })
-        .await?;
+        wait_until("the lock is held", DB_TIMEOUT, async || db.expect_query(holders, "1")).await?;
         db.revoke_fully(&other).await?;
-        ensure!(
-            db.database.users()? == [holder.name.as_str()],
-            "the other user was not dropped"
-        );
+        ensure!(db.database.users()? == [holder.name.as_str()], "the other user was not dropped");
 
         // A renewal holds Tenure's advisory lock, which blocks changes to all other users. It
         // must therefore time out quickly if the user has locked its own catalog row.
         let _session = db.open_session(&holder, LOCK_OWN_ROW).await?;
         let renewal = json!({"lease_id": holder.lease}).to_string();
-        let renewed = db
-            .http
-            .request("POST", "sys/leases/renew", &renewal)
-            .await?;
+        let renewed = db.http.request("POST", "sys/leases/renew", &renewal).await?;
         expect_error(renewed, "lock timeout")
     });
 }
@@ -106,8 +92,7 @@ fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
 fn an_admin_with_noinherit_terminates_sessions() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
-        db.database
-            .sql("ALTER ROLE admin NOINHERIT; GRANT CREATE ON SCHEMA public TO app")?;
+        db.database.sql("ALTER ROLE admin NOINHERIT; GRANT CREATE ON SCHEMA public TO app")?;
         db.write_role("kept", "", DISABLE_LOGIN_SQL).await?;
         for role in ["app", "kept"] {
             let user = db.issue(role).await?;
@@ -116,10 +101,7 @@ fn an_admin_with_noinherit_terminates_sessions() {
             let _session = db.open_session(&user, "SELECT FROM orders").await?;
             db.revoke_fully(&user).await?;
         }
-        db.expect_query(
-            "SELECT rolinherit FROM pg_roles WHERE rolname = 'admin'",
-            "f",
-        )
+        db.expect_query("SELECT rolinherit FROM pg_roles WHERE rolname = 'admin'", "f")
     });
 }
 
@@ -159,10 +141,7 @@ fn sessions_that_remain_fail_the_revocation() {
         // A later attempt finds the user already dropped, but must still fail while its session
         // is open.
         expect_error(db.revoke(&user).await?, "sessions are still open")?;
-        ensure!(
-            db.database.users()?.is_empty(),
-            "the statements did not run"
-        );
+        ensure!(db.database.users()?.is_empty(), "the statements did not run");
         db.database.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")?;
         db.revoke_fully(&user).await?;
 
@@ -179,10 +158,7 @@ fn the_error_names_the_objects_that_keep_a_user_from_being_dropped() {
         let grant = format!("GRANT INSERT ON orders TO \"{}\"", user.name);
         db.database.sql(&grant)?;
         expect_error(db.revoke(&user).await?, "privileges for table")?;
-        ensure!(
-            !db.database.can_log_in(&user.name, &user.password),
-            "the user can still log in"
-        );
+        ensure!(!db.database.can_log_in(&user.name, &user.password), "the user can still log in");
         Ok(())
     });
 }
@@ -193,20 +169,14 @@ fn a_login_in_progress_does_not_outlive_its_revocation() {
         let mut db = Fixture::start(scenario).await?;
         let user = db.issue("app").await?;
         let mut client = db.database.as_user(&user.name, &user.password, "SELECT 1");
-        client
-            .env("PGOPTIONS", "-c post_auth_delay=600")
-            .env("PGCONNECT_TIMEOUT", "600");
+        client.env("PGOPTIONS", "-c post_auth_delay=600").env("PGCONNECT_TIMEOUT", "600");
         let _login = tenure_tests::Process::spawn(client, &scenario.logs(), "delayed")?;
         let starting = "SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass";
-        wait_until("the login has begun", DB_TIMEOUT, async || {
-            db.expect_query(starting, "1")
-        })
-        .await?;
+        wait_until("the login has begun", DB_TIMEOUT, async || db.expect_query(starting, "1"))
+            .await?;
         db.revoke_fully(&user).await?;
-        wait_until("the login is terminated", DB_TIMEOUT, async || {
-            db.expect_query(starting, "0")
-        })
-        .await?;
+        wait_until("the login is terminated", DB_TIMEOUT, async || db.expect_query(starting, "0"))
+            .await?;
         Ok(())
     });
 }

@@ -27,21 +27,12 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
-    http.request("POST", ROTATE_ROOT_PATH, "")
-        .await?
-        .must_be(204)?;
-    ensure!(
-        !database.can_log_in("admin", "admin-pw"),
-        "the old password still works"
-    );
-    http.request("GET", "db/creds/app", "")
-        .await?
-        .must_be(200)?;
+    http.request("POST", ROTATE_ROOT_PATH, "").await?.must_be(204)?;
+    ensure!(!database.can_log_in("admin", "admin-pw"), "the old password still works");
+    http.request("GET", "db/creds/app", "").await?.must_be(200)?;
     database.prepare_rotations()?;
     let slow = json!({"root_rotation_statements": [D::SLOW_ROTATION]});
-    let written = http
-        .request("POST", "db/config/pg", &slow.to_string())
-        .await?;
+    let written = http.request("POST", "db/config/pg", &slow.to_string()).await?;
     written.must_be(204)?;
 
     // The database stalls during the rotation, and resumes after the deadline.
@@ -67,14 +58,10 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
     let response = call.await?;
     ensure!(response.is_err(), "{response:?}");
     let next = cluster.wait_active_except(&[active]).await?;
-    wait_until(
-        "the database has finished the rotation",
-        DB_TIMEOUT,
-        async || {
-            ensure!(database.slow_sessions()?.is_empty(), "not yet");
-            Ok(())
-        },
-    )
+    wait_until("the database has finished the rotation", DB_TIMEOUT, async || {
+        ensure!(database.slow_sessions()?.is_empty(), "not yet");
+        Ok(())
+    })
     .await?;
     let mut http = Http::connect(&cluster, next, root.expose()).await?;
     wait_for_status(&mut http, ("GET", "db/creds/app"), 200).await?;
@@ -96,9 +83,7 @@ pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatab
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     let plain = database.prepare_rotations()?;
-    let written = http
-        .request("POST", "db/config/pg", &plain.to_string())
-        .await?;
+    let written = http.request("POST", "db/config/pg", &plain.to_string()).await?;
     written.must_be(204)?;
     let role = |user: &str, statements: &[&str]| {
         json!({
@@ -111,54 +96,36 @@ pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatab
     };
     // A static role requires an existing user.
     let unknown_user = role("nobody-knows", &[]);
-    let rejected = http
-        .request("POST", "db/static-roles/none", &unknown_user)
-        .await?;
+    let rejected = http.request("POST", "db/static-roles/none", &unknown_user).await?;
     rejected.must_be(400)?;
-    http.request("GET", "db/static-roles/none", "")
-        .await?
-        .must_be(404)?;
+    http.request("GET", "db/static-roles/none", "").await?.must_be(404)?;
     let written = http
-        .request(
-            "POST",
-            "db/static-roles/report",
-            &role("report", &[D::SLOW_ROTATION]),
-        )
+        .request("POST", "db/static-roles/report", &role("report", &[D::SLOW_ROTATION]))
         .await?;
     written.must_be(204)?;
-    ensure!(
-        !database.can_log_in("report", "first"),
-        "the first password still works"
-    );
+    ensure!(!database.can_log_in("report", "first"), "the first password still works");
     let initial_password = http.request("GET", "db/static-creds/report", "").await?;
     let initial_password = initial_password.must_be(200)?.text("/data/password")?;
-    ensure!(
-        database.can_log_in("report", &initial_password),
-        "the returned password is rejected"
-    );
+    ensure!(database.can_log_in("report", &initial_password), "the returned password is rejected");
 
     // The active node dies during the next scheduled rotation.
     wait_for_slow_statement(&database).await?;
     let mut http = fail_over(&mut cluster).await?;
     scenario.log("the active node died while a password was changed");
-    let pending_password = wait_until(
-        "the database has finished the rotation",
-        DB_TIMEOUT,
-        async || match database.last_rotated_password()? {
-            password if password != initial_password => Ok(password),
-            _ => Err(failure!("not yet")),
-        },
-    )
-    .await?;
+    let pending_password =
+        wait_until("the database has finished the rotation", DB_TIMEOUT, async || {
+            match database.last_rotated_password()? {
+                password if password != initial_password => Ok(password),
+                _ => Err(failure!("not yet")),
+            }
+        })
+        .await?;
     // The next active node completes the rotation with the same password, and then continues
     // the schedule.
     let response = wait_until("the password is known", DB_TIMEOUT, async || {
         let response = http.request("GET", "db/static-creds/report", "").await?;
         let response = response.must_be(200)?.text("/data/password")?;
-        ensure!(
-            database.can_log_in("report", &response),
-            "the returned password is rejected"
-        );
+        ensure!(database.can_log_in("report", &response), "the returned password is rejected");
         TestResult::Ok(response)
     })
     .await?;
@@ -173,14 +140,8 @@ pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatab
     wait_for_status(&mut http, ("POST", "db/rotate-role/report"), 204).await?;
     let response = http.request("GET", "db/static-creds/report", "").await?;
     let response = response.must_be(200)?;
-    ensure!(
-        response.json()["data"]["rotation_period"] == 8,
-        "{response:?}"
-    );
+    ensure!(response.json()["data"]["rotation_period"] == 8, "{response:?}");
     let password = response.text("/data/password")?;
-    ensure!(
-        database.can_log_in("report", &password),
-        "the manually rotated password is rejected"
-    );
+    ensure!(database.can_log_in("report", &password), "the manually rotated password is rejected");
     Ok(())
 }

@@ -55,10 +55,7 @@ impl TestDatabase for Postgres {
 
     fn connection(&self) -> Value {
         let credentials = "{{username}}:{{password}}";
-        let url = format!(
-            "postgresql://{credentials}@{}/postgres?sslmode=disable",
-            self.address
-        );
+        let url = format!("postgresql://{credentials}@{}/postgres?sslmode=disable", self.address);
         json!({"plugin_name": "postgresql-database-plugin", "connection_url": url})
     }
 

@@ -15,10 +15,7 @@ fn statements_written_for_vault_work() {
         let renewal = r#"BEGIN; ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'; END;"#;
         for (creation, expires) in [
             (format!("\u{feff}BEGIN;\r\n{CREATION};\r\nCOMMIT;\r\n"), "t"),
-            (
-                format!("DO $body$ BEGIN {CREATION}; END; $body$; -- it's done"),
-                "t",
-            ),
+            (format!("DO $body$ BEGIN {CREATION}; END; $body$; -- it's done"), "t"),
             // Neither setting may affect Tenure's own statements, or the next user's.
             (
                 format!(
@@ -46,33 +43,19 @@ fn statements_written_for_vault_work() {
             );
             db.expect_query(&state, &format!("{expires}|t"))?;
             let lease = json!({"lease_id": user.lease}).to_string();
-            db.http
-                .request("POST", "sys/leases/renew", &lease)
-                .await?
-                .must_be(200)?;
+            db.http.request("POST", "sys/leases/renew", &lease).await?.must_be(200)?;
             db.revoke_fully(&user).await?;
         }
 
         // A failure after COMMIT still undoes everything.
         db.write_role("broken", "COMMIT; SELECT 1 / 0", "").await?;
-        expect_error(
-            db.http.request("GET", "db/creds/broken", "").await?,
-            "division by zero",
-        )?;
-        db.expect_query(
-            "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'",
-            "0",
-        )?;
+        expect_error(db.http.request("GET", "db/creds/broken", "").await?, "division by zero")?;
+        db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'", "0")?;
 
         // A user that Tenure did not create gets no lease, and stays as it is.
         let template = r#"{{ if eq .RoleName "app" }}owner{{ else }}{{ random 20 }}{{ end }}"#;
-        db.configure(json!({ "username_template": template }))
-            .await?
-            .must_be(204)?;
-        expect_error(
-            db.http.request("GET", "db/creds/app", "").await?,
-            "already exists",
-        )?;
+        db.configure(json!({ "username_template": template })).await?.must_be(204)?;
+        expect_error(db.http.request("GET", "db/creds/app", "").await?, "already exists")?;
         wait_for_no_leases(&mut db.http).await?;
         db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname = 'owner'", "1")
     });

@@ -31,10 +31,7 @@ fn rotations_of_a_static_role_are_pushed() {
         let first = password(read_events(&mut all_roles, 1).await?)?;
         let (mut watch, state) = open(&root, "", "db/static-creds/report").await?;
         ensure!(password(state)? == first, "the state differs");
-        ensure!(
-            password(open(&root, "db", "").await?.1)? == first,
-            "the list differs"
-        );
+        ensure!(password(open(&root, "db", "").await?.1)? == first, "the list differs");
 
         write(&root, "db/rotate-role/report", json!({})).await?;
         let second = password(read_events(&mut watch, 1).await?)?;

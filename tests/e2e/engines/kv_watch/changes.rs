@@ -47,10 +47,7 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> TestRes
     try_join_all((0..10).map(write_some)).await?;
 
     let (mut stream, mut message) = RawWatch::start(cluster, 0, request("large", "", None)).await?;
-    ensure!(
-        !message.state_complete,
-        "expected the initial state to span several messages"
-    );
+    ensure!(!message.state_complete, "expected the initial state to span several messages");
     write(root, "large/new", json!({"n": 1})).await?;
     root.delete("large/0/0").await?;
     let mut state = Vec::new();
@@ -69,11 +66,7 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> TestRes
     for event in &state {
         // Values are read when their message is built, so the deleted secret may have none.
         let has_value = event.data.is_some() || event.path == "0/0";
-        ensure!(
-            has_value && event.revision == message.revision,
-            "{}",
-            event.path
-        );
+        ensure!(has_value && event.revision == message.revision, "{}", event.path);
     }
     // The node closes the stream if its disk stalls during the writes. Read the changes with the
     // SDK's watch, which reconnects, instead of the raw stream.
@@ -82,12 +75,7 @@ async fn large_state_is_paged(cluster: &ServerCluster, root: &Client) -> TestRes
 }
 
 async fn deletion_by_time_is_reported(root: &Client) -> TestResult {
-    write(
-        root,
-        "kv/metadata/timed",
-        json!({"delete_version_after": "1s"}),
-    )
-    .await?;
+    write(root, "kv/metadata/timed", json!({"delete_version_after": "1s"})).await?;
     let mut request = request("", "kv/data/timed", None);
     request.omit_data = true;
     let mut watch = root.kv_watch(request);
@@ -138,16 +126,8 @@ async fn cli_prints_events(
         .await
     };
     let marker = r#"["state_complete",null,null]"#;
-    let values = [
-        r#"["current","cli/a",{"n":1}]"#,
-        marker,
-        r#"["write","cli/a",{"n":2}]"#,
-    ];
-    let names = [
-        r#"["current","cli/a",null]"#,
-        marker,
-        r#"["write","cli/a",null]"#,
-    ];
+    let values = [r#"["current","cli/a",{"n":1}]"#, marker, r#"["write","cli/a",{"n":2}]"#];
+    let names = [r#"["current","cli/a",null]"#, marker, r#"["write","cli/a",null]"#];
     expect(&with_values, &values[..2]).await?;
     expect(&without_values, &names[..2]).await?;
     write(root, "kv/data/cli/a", json!({"data": {"n": 2}})).await?;

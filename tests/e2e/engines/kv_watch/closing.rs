@@ -76,28 +76,14 @@ async fn tokens_are_enforced(root: &Client) -> TestResult {
     expect_failure(&mut watch, "INVALID_TOKEN").await?;
 
     // A batch token is not stored, so no write tells the watch that the token has expired.
-    let batch = CreateTokenRequest {
-        r#type: TokenType::Batch.into(),
-        ttl: seconds(2),
-        ..watcher.clone()
-    };
+    let batch =
+        CreateTokenRequest { r#type: TokenType::Batch.into(), ttl: seconds(2), ..watcher.clone() };
     let batch = client_of(root, batch).await?;
-    expect_failure(
-        &mut batch.kv_watch(request("kv", "app/", None)),
-        "INVALID_TOKEN",
-    )
-    .await?;
+    expect_failure(&mut batch.kv_watch(request("kv", "app/", None)), "INVALID_TOKEN").await?;
 
-    let limited = CreateTokenRequest {
-        num_uses: Some(1),
-        ..watcher
-    };
+    let limited = CreateTokenRequest { num_uses: Some(1), ..watcher };
     let limited = client_of(root, limited).await?;
-    expect_failure(
-        &mut limited.kv_watch(request("kv", "app/", None)),
-        "PERMISSION_DENIED",
-    )
-    .await?;
+    expect_failure(&mut limited.kv_watch(request("kv", "app/", None)), "PERMISSION_DENIED").await?;
     let unspent = limited.lookup_self().await;
     ensure!(unspent.is_ok(), "the denied watch consumed a token use");
     Ok(())
@@ -124,10 +110,7 @@ async fn wrapping_is_rejected(cluster: &ServerCluster) -> TestResult {
     let mut metadata = MetadataMap::new();
     metadata.insert("x-vault-wrap-ttl", MetadataValue::from_static("60"));
     let (channel, token) = (raw_grpc::channel(cluster, 0)?, cluster.root());
-    let (path, message) = (
-        "/tenure.v1.KvService/Watch",
-        request("kv", "a", None).encode_to_vec(),
-    );
+    let (path, message) = ("/tenure.v1.KvService/Watch", request("kv", "a", None).encode_to_vec());
     let opened = raw_grpc::call_with(&channel, path, message, Some(token.expose()), metadata).await;
     let status = opened.err().ok_or("a watch ignored the wrapping TTL")?;
     ensure!(raw_grpc::details(&status)?.0 == "NOT_OFFERED", "{status}");

@@ -58,9 +58,7 @@ pub(super) async fn follow_writes(scenario: &Scenario, writes: usize) -> TestRes
         })
         .await?;
         cluster.node_mut(active)?.kill();
-        scenario.log(format!(
-            "killed the active node after {acknowledged:?} writes"
-        ));
+        scenario.log(format!("killed the active node after {acknowledged:?} writes"));
         TestResult::Ok(())
     };
     let reading = try_join_all(watches.iter_mut().map(|watch| read_events(watch, writes)));
@@ -94,10 +92,8 @@ fn check_order(events: &[KvEvent], writes: usize) -> TestResult {
         let mut seen = lines.iter().filter(|line| line.starts_with(&start));
         for n in 0..writes / WRITERS {
             let (secret, version) = (n / VERSIONS, n % VERSIONS + 1);
-            let (next, expected) = (
-                seen.next(),
-                format!(r#"{start}{secret} {version} {{"n":{n}}}"#),
-            );
+            let (next, expected) =
+                (seen.next(), format!(r#"{start}{secret} {version} {{"n":{n}}}"#));
             ensure!(next == Some(&expected), "{next:?}, not {expected}");
         }
     }

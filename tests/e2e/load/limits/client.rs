@@ -68,25 +68,15 @@ impl Call {
     }
 
     pub fn post(self, http_path: &'static str, json: &Value) -> Self {
-        Self {
-            http_path,
-            json: json.to_string().into(),
-            ..self
-        }
+        Self { http_path, json: json.to_string().into(), ..self }
     }
 
     pub fn incomplete(self) -> Self {
-        Self {
-            incomplete: true,
-            ..self.keep_open()
-        }
+        Self { incomplete: true, ..self.keep_open() }
     }
 
     pub fn keep_open(self) -> Self {
-        Self {
-            keep_open: true,
-            ..self
-        }
+        Self { keep_open: true, ..self }
     }
 
     fn bytes_to_send(&self, body: &Bytes) -> Bytes {
@@ -118,10 +108,7 @@ pub struct Reply {
 
 impl Reply {
     pub fn is_ok(&self) -> bool {
-        matches!(
-            self.status,
-            ReplyStatus::Http(200 | 204) | ReplyStatus::Grpc(Code::Ok)
-        )
+        matches!(self.status, ReplyStatus::Http(200 | 204) | ReplyStatus::Grpc(Code::Ok))
     }
 
     pub fn is_overloaded(&self) -> bool {
@@ -188,24 +175,14 @@ impl Client {
     /// Sends a request that must succeed.
     pub async fn expect_ok(&self, call: &Call) -> TestResult<Reply> {
         let reply = self.send(call).await?;
-        ensure!(
-            reply.is_ok(),
-            "{:?} failed: {:?}",
-            self.protocol,
-            reply.status
-        );
+        ensure!(reply.is_ok(), "{:?} failed: {:?}", self.protocol, reply.status);
         Ok(reply)
     }
 
     /// Sends a request that must be rejected because a shared limit is reached.
     pub async fn expect_overloaded(&self, call: &Call) -> TestResult {
         let reply = self.send(call).await?;
-        ensure!(
-            reply.is_overloaded(),
-            "{:?} was not limited: {:?}",
-            self.protocol,
-            reply.status
-        );
+        ensure!(reply.is_overloaded(), "{:?} was not limited: {:?}", self.protocol, reply.status);
         Ok(())
     }
 
@@ -236,11 +213,7 @@ impl Client {
         let mut line = [0; "HTTP/1.1 200".len()];
         connection.read_exact(&mut line).await?;
         let status = String::from_utf8_lossy(&line[9..]).parse()?;
-        Ok(Reply {
-            status: ReplyStatus::Http(status),
-            body: None,
-            _connection: Some(connection),
-        })
+        Ok(Reply { status: ReplyStatus::Http(status), body: None, _connection: Some(connection) })
     }
 
     async fn send_http2(&self, call: &Call) -> TestResult<Reply> {
@@ -250,10 +223,7 @@ impl Client {
             Protocol::Grpc => (grpc(), &call.message),
             Protocol::GrpcGzip => {
                 let request = grpc().header("grpc-encoding", "gzip");
-                (
-                    request.header("grpc-accept-encoding", "gzip"),
-                    &call.gzipped,
-                )
+                (request.header("grpc-accept-encoding", "gzip"), &call.gzipped)
             }
             Protocol::Http1 | Protocol::Http2 => {
                 let request = http::Request::builder().method(call.http_method());
@@ -277,11 +247,7 @@ impl Client {
                 ReplyStatus::Grpc(status.map_or(Code::Ok, |status| status.code()))
             }
         };
-        Ok(Reply {
-            status,
-            body: Some(response.into_body()),
-            _connection: None,
-        })
+        Ok(Reply { status, body: Some(response.into_body()), _connection: None })
     }
 }
 

@@ -43,21 +43,14 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> TestResult {
             Ok(())
         })
         .await?;
-        ensure!(
-            pending.len() > limit / SIZE,
-            "{protocol:?}: rejected below the limit"
-        );
+        ensure!(pending.len() > limit / SIZE, "{protocol:?}: rejected below the limit");
         let probe = node.client_at(Protocol::GrpcGzip, source, WINDOW);
-        wait_until(
-            "a compressed request counts with its real size",
-            WAIT_TIMEOUT,
-            async || {
-                // Several requests may have been rejected at once, which frees part of the budget.
-                // Fill it again.
-                pending.push(spawn_requests(std::slice::from_ref(&client), &stalled, 1));
-                probe.expect_overloaded(&large).await
-            },
-        )
+        wait_until("a compressed request counts with its real size", WAIT_TIMEOUT, async || {
+            // Several requests may have been rejected at once, which frees part of the budget.
+            // Fill it again.
+            pending.push(spawn_requests(std::slice::from_ref(&client), &stalled, 1));
+            probe.expect_overloaded(&large).await
+        })
         .await?;
         client.expect_ok(&lookup_self()).await?;
         node.check_serves_other_clients(protocol, &large).await?;
@@ -72,10 +65,8 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> TestResult {
 /// Opens streams whose first messages add up to twice the limit.
 async fn check_idle_streams_release_memory(node: &mut Node, limit: usize) -> TestResult {
     const SIZE: usize = 2 << 20;
-    let owner = node
-        .cluster
-        .node(0)?
-        .client_with_token(&tenure_client::Secret::new(node.token.clone()));
+    let owner =
+        node.cluster.node(0)?.client_with_token(&tenure_client::Secret::new(node.token.clone()));
     let request = KeepAliveRequest {
         renewals: vec![tenure_client::proto::LeaseRenewal {
             lease_id: grant_lease(&owner, "limits", 3600).await?,
@@ -107,13 +98,8 @@ pub async fn response_bytes(node: &mut Node, limit: usize) -> TestResult {
         data: format!(r#"{{"v":"{}"}}"#, "x".repeat(SIZE)).into_bytes(),
         ..WriteRequest::default()
     };
-    node.new_client(Protocol::Grpc)
-        .expect_ok(&Call::grpc(&write))
-        .await?;
-    let read = ReadRequest {
-        path: PATH.to_owned(),
-        ..ReadRequest::default()
-    };
+    node.new_client(Protocol::Grpc).expect_ok(&Call::grpc(&write)).await?;
+    let read = ReadRequest { path: PATH.to_owned(), ..ReadRequest::default() };
     let read = Call::grpc(&read).get(PATH);
     // All protocols share one budget and fill it together. If the responses of any protocol were
     // not counted, the limit would not be reached.

@@ -136,10 +136,8 @@ impl Node {
     }
 
     async fn new_token(&self) -> TestResult<String> {
-        let request = CreateTokenRequest {
-            policies: vec!["user".to_owned()],
-            ..token_request("user")
-        };
+        let request =
+            CreateTokenRequest { policies: vec!["user".to_owned()], ..token_request("user") };
         let (token, _) = create_token(&self.cluster.client()?, request).await?;
         Ok(token.expose().to_owned())
     }
@@ -152,13 +150,7 @@ impl Node {
 
     /// Creates a client with a connection of its own.
     fn client_at(&self, protocol: Protocol, source: IpAddr, window: u32) -> Client {
-        Client::new(
-            protocol,
-            self.cluster.nodes[0].api,
-            source,
-            &self.token,
-            window,
-        )
+        Client::new(protocol, self.cluster.nodes[0].api, source, &self.token, window)
     }
 
     /// Creates a client with an address of its own.
@@ -192,10 +184,7 @@ impl Node {
         let pid = self.cluster.node_mut(0)?.process()?.pid();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let kib = line
-            .ok_or("the node has exited")?
-            .trim_end_matches("kB")
-            .trim();
+        let kib = line.ok_or("the node has exited")?.trim_end_matches("kB").trim();
         Ok(kib.parse::<usize>()? << 10)
     }
 }

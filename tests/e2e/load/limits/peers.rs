@@ -51,9 +51,7 @@ pub async fn non_member_connections(node: &mut Node, limit: usize) -> TestResult
         let key = Arc::new(NodeKey::load_or_create(&dir)?);
         let peers = Peers::new(key, PeerTlsOptions::default())?;
         let (channel, _) = wait_until("the node's key is known", WAIT_TIMEOUT, async || {
-            peers
-                .join_channel(&address.to_string(), JoinPin::Unpinned)
-                .await
+            peers.join_channel(&address.to_string(), JoinPin::Unpinned).await
         })
         .await?;
         clients.push((JoinServiceClient::new(channel), peers));
@@ -78,11 +76,7 @@ async fn wait_for_connections(address: SocketAddr, expected: usize) -> TestResul
     let IpAddr::V4(ip) = address.ip() else {
         bail!("the node has no IPv4 address");
     };
-    let local = format!(
-        "{:08X}:{:04X}",
-        u32::from_ne_bytes(ip.octets()),
-        address.port()
-    );
+    let local = format!("{:08X}:{:04X}", u32::from_ne_bytes(ip.octets()), address.port());
     let description = format!("{expected} connections are open");
     wait_until(&description, WAIT_TIMEOUT, async || {
         let sockets = std::fs::read_to_string("/proc/net/tcp")?;

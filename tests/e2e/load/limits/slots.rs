@@ -22,10 +22,7 @@ pub async fn connections(node: &mut Node, limit: usize) -> TestResult {
     // The node cannot tell gRPC from HTTP/2 on a connection without requests.
     let greetings: [(Protocol, &[u8]); 2] = [
         (Protocol::Http1, b"GET /v1/sys/health HTTP/1.1\r\n"),
-        (
-            Protocol::Grpc,
-            b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
-        ),
+        (Protocol::Grpc, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"),
     ];
     for (protocol, greeting) in greetings {
         let (source, before) = (node.new_address(), node.metric(EVICTED).await?);
@@ -36,8 +33,7 @@ pub async fn connections(node: &mut Node, limit: usize) -> TestResult {
             idle.push(connection);
         }
         node.wait_for_metric(EVICTED, before + EXCESS).await?;
-        node.check_serves_other_clients(protocol, &lookup_self())
-            .await?;
+        node.check_serves_other_clients(protocol, &lookup_self()).await?;
         let same_address = node.client_at(protocol, source, WINDOW);
         same_address.expect_ok(&lookup_self()).await?;
         node.wait_for_metric(EVICTED, before + EXCESS + 1).await?;
@@ -63,10 +59,7 @@ pub async fn requests_waiting_for_their_body(node: &mut Node, limit: usize) -> T
         let shed = node.metric(SHED).await? - before;
         // Over HTTP/2, the `lookup_self` request may itself have waited for its body, and displaced
         // one more request.
-        ensure!(
-            (EXCESS..=EXCESS + 1).contains(&shed),
-            "{protocol:?}: {shed} rejected"
-        );
+        ensure!((EXCESS..=EXCESS + 1).contains(&shed), "{protocol:?}: {shed} rejected");
     }
     Ok(())
 }
@@ -88,8 +81,7 @@ pub async fn requests_in_progress(node: &mut Node, limit: usize) -> TestResult {
         same_address.expect_ok(&lookup_self()).await?;
         let same_token = node.new_client(protocol);
         same_token.expect_overloaded(&lookup_self()).await?;
-        node.check_serves_other_clients(protocol, &lookup_self())
-            .await?;
+        node.check_serves_other_clients(protocol, &lookup_self()).await?;
     }
     Ok(())
 }
@@ -106,22 +98,15 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> TestResult {
         // Authenticate the connection first. Otherwise the node would close it to admit new
         // requests.
         unread.push(client.expect_ok(&lookup_self()).await?);
-        for reply in spawn_requests(&[client], &seal_status, PER_CONNECTION - 1)
-            .join_all()
-            .await
-        {
+        for reply in spawn_requests(&[client], &seal_status, PER_CONNECTION - 1).join_all().await {
             unread.push(reply?);
         }
     }
-    ensure!(
-        unread.iter().all(|reply| reply.is_ok()),
-        "rejected below the limit"
-    );
+    ensure!(unread.iter().all(|reply| reply.is_ok()), "rejected below the limit");
     for protocol in Protocol::ALL {
         let same_address = node.client_at(protocol, source, WINDOW);
         same_address.expect_overloaded(&lookup_self()).await?;
-        node.check_serves_other_clients(protocol, &lookup_self())
-            .await?;
+        node.check_serves_other_clients(protocol, &lookup_self()).await?;
     }
     drop(unread);
     node.wait_for_metric(INFLIGHT, 0).await?;
@@ -139,11 +124,7 @@ pub async fn early_key_shares(node: &mut Node, limit: usize) -> TestResult {
     node.cluster.add_node().await?;
     node.cluster.restart(0).await?;
     let share = [7; 33];
-    let request = UnsealRequest {
-        share: share.to_vec(),
-        reset: false,
-        migrate: false,
-    };
+    let request = UnsealRequest { share: share.to_vec(), reset: false, migrate: false };
     let call = Call::grpc(&request).post("sys/unseal", &json!({ "key": hex::encode(share) }));
     for protocol in Protocol::ALL {
         let mut pending = spawn_requests(&[node.new_client(protocol)], &call, limit + EXCESS);

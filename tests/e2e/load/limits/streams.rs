@@ -67,8 +67,7 @@ pub async fn watched_tokens(node: &mut Node, limit: usize) -> TestResult {
     }
     for client in &clients {
         client.expect_overloaded(&single).await?;
-        node.check_serves_other_clients(client.protocol, &full)
-            .await?;
+        node.check_serves_other_clients(client.protocol, &full).await?;
     }
     open.pop();
     let reopen = async || clients[0].expect_ok(&full).await.map(drop);
@@ -88,9 +87,7 @@ pub async fn health_watches(node: &mut Node, limit: usize) -> TestResult {
             stream.next_message().await?;
             open.push(stream);
         }
-        client
-            .expect_error(&watch, Code::ResourceExhausted, 429)
-            .await?;
+        client.expect_error(&watch, Code::ResourceExhausted, 429).await?;
         node.wait_for_metric(INFLIGHT, open.len()).await?;
     }
     Ok(())

@@ -19,10 +19,7 @@ const FILE_DEVICE: &str =
     "audit \"file\" \"file\" {\n  options {\n    file_path = \"{dir}/audit.log\"\n  }\n}\n";
 
 pub fn options_with_file_device(nodes: usize) -> TestResult<ServerOptions> {
-    Ok(ServerOptions {
-        extra_config: FILE_DEVICE.to_owned(),
-        ..ServerOptions::new(nodes)?
-    })
+    Ok(ServerOptions { extra_config: FILE_DEVICE.to_owned(), ..ServerOptions::new(nodes)? })
 }
 
 pub fn audit_log_path(cluster: &ServerCluster, index: usize) -> TestResult<PathBuf> {
@@ -45,12 +42,8 @@ fn request_path(record: &Value) -> &str {
 fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -> TestResult {
     let node = cluster.node(index)?;
     let old = fs::read_to_string(node.config())?;
-    let (head, rest) = old
-        .split_once("audit \"")
-        .ok_or("there is no audit stanza")?;
-    let (_, tail) = rest
-        .rsplit_once("telemetry {")
-        .ok_or("there is no telemetry stanza")?;
+    let (head, rest) = old.split_once("audit \"").ok_or("there is no audit stanza")?;
+    let (_, tail) = rest.rsplit_once("telemetry {").ok_or("there is no telemetry stanza")?;
     let audit = audit.replace("{dir}", &node.dir.display().to_string());
     let new = format!("{head}{audit}telemetry {{{tail}");
     fs::write(node.config(), new)?;

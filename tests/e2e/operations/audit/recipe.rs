@@ -18,9 +18,7 @@ fn audit_guide_works() {
         let script =
             tenure_tests::redirect(&blocks.concat(), &[(ADDRESS, &free_address().to_string())])?;
         let binary = tenure_binary()?;
-        let dir = binary
-            .parent()
-            .ok_or("the binary has no parent directory")?;
+        let dir = binary.parent().ok_or("the binary has no parent directory")?;
         let path = format!("{}:{}", dir.display(), std::env::var("PATH")?);
         let mut command = tenure_tests::command("timeout");
         command
@@ -30,11 +28,7 @@ fn audit_guide_works() {
         let output = run_with_input(&mut command, &script)?;
         let stdout = String::from_utf8_lossy(&output.stdout);
         let steps = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.success(),
-            "{}\n{stdout}\n{steps}",
-            output.status
-        );
+        ensure!(output.status.success(), "{}\n{stdout}\n{steps}", output.status);
         Ok(())
     });
 }

@@ -25,10 +25,7 @@ fn count_records(cluster: &ServerCluster) -> TestResult<BTreeMap<(String, String
     for index in 0..3 {
         for record in read_records(&audit_log_path(cluster, index)?)? {
             let operation = record["request"]["operation"].as_str().unwrap_or_default();
-            let label = format!(
-                "{operation} {}",
-                record["type"].as_str().unwrap_or_default()
-            );
+            let label = format!("{operation} {}", record["type"].as_str().unwrap_or_default());
             let per_node = counts
                 .entry((request_path(&record).to_owned(), label))
                 .or_insert_with(|| vec![0; 3]);
@@ -58,23 +55,13 @@ fn every_call_is_recorded_once_where_it_executes() {
             http.request("PUT", &path, body).await?.must_be(204)?;
             http.request("GET", &path, "").await?.must_be(200)?;
         }
-        http.request("GET", "secret/denied", "")
-            .await?
-            .must_be(403)?;
+        http.request("GET", "secret/denied", "").await?.must_be(403)?;
         let wrong = "QZJXKtokenVWPTGH";
-        http.with_token(wrong)
-            .request("GET", "cubbyhole/wrong", "")
-            .await?
-            .must_be(403)?;
+        http.with_token(wrong).request("GET", "cubbyhole/wrong", "").await?.must_be(403)?;
         let pin = r#"{"pin":6172839450}"#;
-        http.request("PUT", "cubbyhole/wrong", pin)
-            .await?
-            .must_be(403)?;
+        http.request("PUT", "cubbyhole/wrong", pin).await?.must_be(403)?;
         let with_token = format!("secret/{}", token.expose());
-        http.with_token(token.expose())
-            .request("GET", &with_token, "")
-            .await?
-            .must_be(403)?;
+        http.with_token(token.expose()).request("GET", &with_token, "").await?.must_be(403)?;
         http.request("GET", "no/../path", "").await?.must_be(400)?;
         exercise_streams(&cluster, standby, &token).await?;
         let mut snapshot = root.save_snapshot().await?;
@@ -82,24 +69,15 @@ fn every_call_is_recorded_once_where_it_executes() {
 
         let record_counts = wait_until("the closed watch is recorded", WAIT_TIMEOUT, async || {
             let record_counts = count_records(&cluster)?;
-            let watched = (
-                "sys/leases/watch/audited".to_owned(),
-                "read response".to_owned(),
-            );
-            match record_counts
-                .get(&watched)
-                .is_some_and(|nodes| nodes[standby] == 2)
-            {
+            let watched = ("sys/leases/watch/audited".to_owned(), "read response".to_owned());
+            match record_counts.get(&watched).is_some_and(|nodes| nodes[standby] == 2) {
                 false => Err(failure!("{record_counts:?}")),
                 true => Ok(record_counts),
             }
         })
         .await?;
-        let only_on_node = |index: usize| {
-            (0..3)
-                .map(|at| usize::from(at == index))
-                .collect::<Vec<_>>()
-        };
+        let only_on_node =
+            |index: usize| (0..3).map(|at| usize::from(at == index)).collect::<Vec<_>>();
         let ensure_recorded_once = |path: &str, operation: &str, index| {
             for kind in ["request", "response"] {
                 let found = record_counts.get(&(path.to_owned(), format!("{operation} {kind}")));
@@ -123,15 +101,9 @@ fn every_call_is_recorded_once_where_it_executes() {
         // Each of the two stream messages has its own record.
         let renewals =
             record_counts.get(&("sys/leases/renew".to_owned(), "update request".to_owned()));
-        ensure!(
-            renewals.is_some_and(|nodes| nodes[active] == 2),
-            "{renewals:?}"
-        );
+        ensure!(renewals.is_some_and(|nodes| nodes[active] == 2), "{renewals:?}");
         let unsealed = record_counts.get(&("sys/unseal".to_owned(), "update response".to_owned()));
-        ensure!(
-            unsealed.is_some_and(|nodes| nodes.iter().all(|count| *count > 0)),
-            "{unsealed:?}"
-        );
+        ensure!(unsealed.is_some_and(|nodes| nodes.iter().all(|count| *count > 0)), "{unsealed:?}");
         check_policy_results(&cluster, active, standby)?;
 
         let mut canaries = vec![
@@ -162,10 +134,7 @@ async fn exercise_streams(cluster: &ServerCluster, index: usize, token: &Secret)
     let lease_id = grant_lease(&client, "audited/lease", 600).await?;
     let mut keep_alive = client.keep_alive();
     for _ in 0..2 {
-        let renewal = LeaseRenewal {
-            lease_id: lease_id.clone(),
-            increment: None,
-        };
+        let renewal = LeaseRenewal { lease_id: lease_id.clone(), increment: None };
         keep_alive.renew(vec![renewal]).await?;
     }
     open_watch(watch(&client, "audited", None)).await.map(drop)
@@ -188,15 +157,9 @@ fn check_policy_results(cluster: &ServerCluster, active: usize, standby: usize) 
         "{results}"
     );
     let hashed = written["request"]["data"]["pin"].as_str();
-    ensure!(
-        hashed.is_some_and(|pin| pin.starts_with("hmac-sha256:")),
-        "{written}"
-    );
+    ensure!(hashed.is_some_and(|pin| pin.starts_with("hmac-sha256:")), "{written}");
     let denied = find(standby, "secret/denied")?;
-    ensure!(
-        denied["auth"]["policy_results"]["allowed"] == false,
-        "{denied}"
-    );
+    ensure!(denied["auth"]["policy_results"]["allowed"] == false, "{denied}");
     Ok(())
 }
 
@@ -218,18 +181,12 @@ fn no_record_is_lost_when_files_rotate() {
                     cluster.node_mut(0)?.process()?.hang_up();
                 }
                 let path = format!("cubbyhole/{round}-{call}");
-                http.request("PUT", &path, r#"{"a":1}"#)
-                    .await?
-                    .must_be(204)?;
+                http.request("PUT", &path, r#"{"a":1}"#).await?.must_be(204)?;
             }
-            wait_until(
-                "the node has created a new log file",
-                WAIT_TIMEOUT,
-                async || {
-                    ensure!(log.exists(), "not yet");
-                    Ok(())
-                },
-            )
+            wait_until("the node has created a new log file", WAIT_TIMEOUT, async || {
+                ensure!(log.exists(), "not yet");
+                Ok(())
+            })
             .await?;
             seen.extend(read_records(&old)?);
         }
@@ -254,12 +211,7 @@ fn devices_come_and_go_with_the_configuration() {
         let root = cluster.root_at(0)?;
         let names = async || {
             let devices = root.list_audit_devices().await?;
-            TestResult::Ok(
-                devices
-                    .into_iter()
-                    .map(|device| device.path)
-                    .collect::<Vec<_>>(),
-            )
+            TestResult::Ok(devices.into_iter().map(|device| device.path).collect::<Vec<_>>())
         };
         ensure!(names().await? == ["file"], "unexpected devices");
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
@@ -274,16 +226,11 @@ fn devices_come_and_go_with_the_configuration() {
         let other = cluster.node(0)?.dir.join("other.log");
         let stdout_log = cluster.node_mut(0)?.process()?.stdout().to_owned();
         // The response waits for only one device to write the record, so the other may lag briefly.
-        Ok(
-            wait_until("both devices have records", WAIT_TIMEOUT, async || {
-                let counts = [
-                    read_records(&other)?.len(),
-                    read_records(&stdout_log)?.len(),
-                ];
-                ensure!(!counts.contains(&0), "{counts:?}");
-                Ok(())
-            })
-            .await?,
-        )
+        Ok(wait_until("both devices have records", WAIT_TIMEOUT, async || {
+            let counts = [read_records(&other)?.len(), read_records(&stdout_log)?.len()];
+            ensure!(!counts.contains(&0), "{counts:?}");
+            Ok(())
+        })
+        .await?)
     });
 }

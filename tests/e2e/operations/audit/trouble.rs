@@ -30,11 +30,8 @@ const PIPE_DEVICE: &str =
 
 async fn ensure_rejected_as_not_audited(cluster: &ServerCluster, index: usize) -> TestResult {
     let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
-    let error = client
-        .lookup_self()
-        .await
-        .err()
-        .ok_or("a call succeeded without an audit record")?;
+    let error =
+        client.lookup_self().await.err().ok_or("a call succeeded without an audit record")?;
     let is_expected = error.code() == Code::Unavailable && error.reason() == Some("NOT_AUDITED");
     ensure!(is_expected, "{error}");
     Ok(())
@@ -45,38 +42,17 @@ async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) ->
     let node = cluster.node(index)?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
     let status = node.status().await?;
-    let kinds: Vec<_> = status
-        .problems
-        .iter()
-        .map(|problem| &problem.kind)
-        .collect();
-    ensure!(
-        kinds.iter().any(|kind| *kind == "audit_blocked"),
-        "{kinds:?}"
-    );
+    let kinds: Vec<_> = status.problems.iter().map(|problem| &problem.kind).collect();
+    ensure!(kinds.iter().any(|kind| *kind == "audit_blocked"), "{kinds:?}");
     let mut http = Http::connect(cluster, index, "").await?;
-    let health = http
-        .request("GET", "sys/health", "")
-        .await?
-        .must_be(503)?
-        .json();
-    ensure!(
-        health["initialized"] == true && health["sealed"] == false,
-        "{health}"
-    );
+    let health = http.request("GET", "sys/health", "").await?.must_be(503)?.json();
+    ensure!(health["initialized"] == true && health["sealed"] == false, "{health}");
     let keys = cluster.keys()?.clone();
     let unsealed = cluster.node(index)?.client().unseal(&keys.shares[0]).await;
     ensure!(!unsealed?.sealed, "the node is sealed");
     http.with_token(cluster.root().expose());
-    let rejected = http
-        .request("GET", "auth/token/lookup-self", "")
-        .await?
-        .must_be(500)?;
-    ensure!(
-        rejected.body.contains("internal error"),
-        "{}",
-        rejected.body
-    );
+    let rejected = http.request("GET", "auth/token/lookup-self", "").await?.must_be(500)?;
+    ensure!(rejected.body.contains("internal error"), "{}", rejected.body);
     Ok(())
 }
 
@@ -94,37 +70,20 @@ fn full_disk_rejects_calls() {
         // Extend the file sparsely, leaving too little space for a record.
         let file = OpenOptions::new().write(true).open(&log)?;
         file.set_len(FILE_SIZE_LIMIT - FREE_BYTES)?;
-        cluster
-            .node_mut(0)?
-            .process()?
-            .limit_file_size(FILE_SIZE_LIMIT)?;
+        cluster.node_mut(0)?.process()?.limit_file_size(FILE_SIZE_LIMIT)?;
         ensure_rejected_as_not_audited(&cluster, 0).await?;
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
-        let written = root
-            .write_policy("refused", r#"path "a" { capabilities = ["read"] }"#)
-            .await;
-        ensure!(
-            written.is_err(),
-            "a policy write succeeded without an audit record"
-        );
+        let written = root.write_policy("refused", r#"path "a" { capabilities = ["read"] }"#).await;
+        ensure!(written.is_err(), "a policy write succeeded without an audit record");
         check_problem_is_reported(&mut cluster, 0).await?;
         let length = fs::metadata(&log)?.len();
-        ensure!(
-            length == FILE_SIZE_LIMIT - FREE_BYTES,
-            "a partial record remains: {length}"
-        );
+        ensure!(length == FILE_SIZE_LIMIT - FREE_BYTES, "a partial record remains: {length}");
 
         // Truncate the file, as logrotate's `copytruncate` does.
         file.set_len(0)?;
-        cluster
-            .node(0)?
-            .wait_health("tenure.ready", Health::Serving)
-            .await?;
+        cluster.node(0)?.wait_health("tenure.ready", Health::Serving).await?;
         let policies = root.list_policies().await?;
-        ensure!(
-            !format!("{policies:?}").contains("refused"),
-            "the rejected write was applied"
-        );
+        ensure!(!format!("{policies:?}").contains("refused"), "the rejected write was applied");
         ensure!(!read_records(&log)?.is_empty(), "the audit log is empty");
         Ok(())
     });
@@ -166,10 +125,7 @@ fn hung_device_does_not_stop_the_cluster() {
         scenario.log("calls are rejected and the problem is reported");
         wait_until("another node leads", WAIT_TIMEOUT, async || {
             let current_active = cluster.wait_active().await?;
-            ensure!(
-                current_active != active,
-                "the node with the hung device is still active"
-            );
+            ensure!(current_active != active, "the node with the hung device is still active");
             Ok(())
         })
         .await?;
@@ -179,25 +135,14 @@ fn hung_device_does_not_stop_the_cluster() {
 
         // One working device is enough.
         reload_audit_config(&mut cluster, active, &[PIPE_DEVICE, FILE_DEVICE].concat())?;
-        cluster
-            .node(active)?
-            .wait_health("tenure.ready", Health::Serving)
-            .await?;
+        cluster.node(active)?.wait_health("tenure.ready", Health::Serving).await?;
         let client = cluster.root_at(active)?;
         client.lookup_self().await?;
         let status = cluster.node(active)?.status().await?;
-        let failing = status
-            .problems
-            .iter()
-            .any(|problem| problem.kind == "audit_device");
-        let blocked = status
-            .problems
-            .iter()
-            .any(|problem| problem.kind == "audit_blocked");
+        let failing = status.problems.iter().any(|problem| problem.kind == "audit_device");
+        let blocked = status.problems.iter().any(|problem| problem.kind == "audit_blocked");
         ensure!(!blocked, "{:?}", status.problems);
-        scenario.log(format!(
-            "serving with one of two devices; problem reported: {failing}"
-        ));
+        scenario.log(format!("serving with one of two devices; problem reported: {failing}"));
         let started = Instant::now();
         wait_until("the hung pipe is reported", WAIT_TIMEOUT, async || {
             let status = cluster.node(active)?.status().await?;
@@ -244,44 +189,27 @@ fn unrecorded_response_revokes_what_it_created() {
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
         wait_until("the pipe device is active", WAIT_TIMEOUT, async || {
             let devices = root.list_audit_devices().await?;
-            ensure!(
-                devices.iter().any(|device| device.path == "pipe"),
-                "not yet"
-            );
+            ensure!(devices.iter().any(|device| device.path == "pipe"), "not yet");
             Ok(())
         })
         .await?;
-        let request = CreateTokenRequest {
-            request_id: "again".to_owned(),
-            ..token_request("unrecorded")
-        };
+        let request =
+            CreateTokenRequest { request_id: "again".to_owned(), ..token_request("unrecorded") };
         let result = root.create_token(request.clone()).await;
-        let error = result
-            .err()
-            .ok_or("a token was returned without an audit record")?;
+        let error = result.err().ok_or("a token was returned without an audit record")?;
         ensure!(error.reason() == Some("NOT_AUDITED"), "{error}");
-        reader
-            .join()
-            .map_err(|_| "the reader thread panicked".to_owned())??;
+        reader.join().map_err(|_| "the reader thread panicked".to_owned())??;
 
         reload_audit_config(&mut cluster, 0, FILE_DEVICE)?;
-        cluster
-            .node(0)?
-            .wait_health("tenure.ready", Health::Serving)
-            .await?;
+        cluster.node(0)?.wait_health("tenure.ready", Health::Serving).await?;
         let token_display_names = async || {
             let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
             let mut names = Vec::new();
-            let listed = http
-                .request("LIST", "auth/token/accessors", "")
-                .await?
-                .must_be(200)?
-                .json();
+            let listed =
+                http.request("LIST", "auth/token/accessors", "").await?.must_be(200)?.json();
             for accessor in listed["data"]["keys"].as_array().into_iter().flatten() {
                 let body = serde_json::json!({ "accessor": accessor }).to_string();
-                let found = http
-                    .request("POST", "auth/token/lookup-accessor", &body)
-                    .await?;
+                let found = http.request("POST", "auth/token/lookup-accessor", &body).await?;
                 names.push(found.text("/data/display_name")?);
             }
             TestResult::Ok(names)

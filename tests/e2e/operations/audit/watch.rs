@@ -21,25 +21,13 @@ fn watched_values_are_audited_or_withheld() {
         let mut cluster = start(scenario, options).await?;
         let (root, log) = (cluster.client()?, audit_log_path(&cluster, 0)?);
         mount_kv(&root, "kv", 2).await?;
-        write(
-            &root,
-            "kv/data/app/a",
-            json!({"data": {"key": "first-value"}}),
-        )
-        .await?;
+        write(&root, "kv/data/app/a", json!({"data": {"key": "first-value"}})).await?;
         let (mut watch, _) = open(&root, "kv", "app/").await?;
-        write(
-            &root,
-            "kv/data/app/b",
-            json!({"data": {"key": "second-value"}}),
-        )
-        .await?;
+        write(&root, "kv/data/app/b", json!({"data": {"key": "second-value"}})).await?;
         expect_events(&mut watch, &[r#"Write app/b 1 {"key":"second-value"}"#]).await?;
 
         let records = read_records(&log)?;
-        let opened = records
-            .iter()
-            .find(|one| request_path(one) == "kv/metadata/app");
+        let opened = records.iter().find(|one| request_path(one) == "kv/metadata/app");
         let id = &opened.ok_or("the watch has no record")?["request"]["id"];
         let is_of_watch = |one: &&Value| one["request"]["id"] == *id && one["type"] == "response";
         let responses: Vec<_> = records.iter().filter(is_of_watch).collect();
@@ -48,18 +36,14 @@ fn watched_values_are_audited_or_withheld() {
         ensure!(paths == expected, "{paths:?}");
         for record in &responses[1..] {
             let line = record.to_string();
-            let is_hashed = record["response"]["data"]
-                .to_string()
-                .contains("hmac-sha256:");
+            let is_hashed = record["response"]["data"].to_string().contains("hmac-sha256:");
             let is_read = record["request"]["operation"] == "read";
             ensure!(is_read && is_hashed && !line.contains("-value"), "{line}");
         }
 
         // Leave room for the records of opening a watch, but not for the audit record of this large
         // value.
-        let fields: Map<_, _> = (0..2_000)
-            .map(|n| (format!("field{n}"), json!("x")))
-            .collect();
+        let fields: Map<_, _> = (0..2_000).map(|n| (format!("field{n}"), json!("x"))).collect();
         write(&root, "kv/data/large", json!({"data": fields})).await?;
         let file = OpenOptions::new().write(true).open(&log)?;
         file.set_len(FILE_SIZE_LIMIT - (16 << 10))?;

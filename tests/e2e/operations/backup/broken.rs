@@ -30,28 +30,16 @@ fn damaged_snapshot_changes_nothing() {
         newer[11] = 9;
         let cases = [
             ("an empty file", Vec::new(), "DAMAGED_SNAPSHOT"),
-            (
-                "a file without its last byte",
-                file[..file.len() - 1].to_vec(),
-                "DAMAGED_SNAPSHOT",
-            ),
+            ("a file without its last byte", file[..file.len() - 1].to_vec(), "DAMAGED_SNAPSHOT"),
             ("half a file", file[..middle].to_vec(), "DAMAGED_SNAPSHOT"),
             ("a flipped bit", flip_bits(middle, 1), "DAMAGED_SNAPSHOT"),
-            (
-                "a file with trailing data",
-                [file.as_slice(), b"x"].concat(),
-                "DAMAGED_SNAPSHOT",
-            ),
+            ("a file with trailing data", [file.as_slice(), b"x"].concat(), "DAMAGED_SNAPSHOT"),
             (
                 "another product's archive",
                 include_bytes!("../../../fuzz/corpus/archive/foreign").to_vec(),
                 "NOT_A_SNAPSHOT",
             ),
-            (
-                "half an archive",
-                b"\x1f\x8b\x08\x00".to_vec(),
-                "DAMAGED_SNAPSHOT",
-            ),
+            ("half an archive", b"\x1f\x8b\x08\x00".to_vec(), "DAMAGED_SNAPSHOT"),
             ("a newer format version", newer, "NEWER_SNAPSHOT"),
         ];
         let active = cluster.wait_active().await?;
@@ -102,12 +90,8 @@ fn start_stalled_restore(
         resume: wait,
     }));
     let open = move || {
-        let mut reader = reader
-            .lock()
-            .map_err(|_| std::io::Error::other("poisoned"))?;
-        reader
-            .take()
-            .ok_or_else(|| std::io::Error::other("opened twice"))
+        let mut reader = reader.lock().map_err(|_| std::io::Error::other("poisoned"))?;
+        reader.take().ok_or_else(|| std::io::Error::other("opened twice"))
     };
     let client = client.with_retry_window(Duration::ZERO);
     let task = tokio::spawn(async move {

@@ -28,21 +28,16 @@ async fn write_test_data(cluster: &ServerCluster) -> TestResult<TestData> {
         live.push(token);
     }
     let (revoked, _) = create_token(&root, token_request("revoked")).await?;
-    let (child, _) = create_token(
-        &cluster.node(0)?.client_with_token(&revoked),
-        token_request("child"),
-    )
-    .await?;
+    let (child, _) =
+        create_token(&cluster.node(0)?.client_with_token(&revoked), token_request("child")).await?;
     cluster.node(0)?.ensure_accepts(&child).await?;
     root.revoke_token(&revoked).await?;
     // Pending cleanup would continue after the restore, and change the state before it is compared.
     wait_until("the revoked tree is cleaned up", WAIT_TIMEOUT, async || {
         let current_state = read_state(&root).await?;
-        let is_pending = current_state.keys().any(|key| {
-            PENDING_CLEANUP_PREFIXES
-                .iter()
-                .any(|table| key.starts_with(table))
-        });
+        let is_pending = current_state
+            .keys()
+            .any(|key| PENDING_CLEANUP_PREFIXES.iter().any(|table| key.starts_with(table)));
         ensure!(!is_pending, "revocation cleanup is still pending");
         Ok(())
     })
@@ -57,11 +52,7 @@ async fn write_test_data(cluster: &ServerCluster) -> TestResult<TestData> {
     let policy = r#"path "ledger/*" { capabilities = ["read"] }"#;
     root.write_policy("ledger", policy).await?;
     put_cubbyhole(&root, "ledger", "before").await?;
-    Ok(TestData {
-        live,
-        revoked,
-        lease: granted.lease_id,
-    })
+    Ok(TestData { live, revoked, lease: granted.lease_id })
 }
 
 /// A standby saves a snapshot. After more changes, one node is killed and another restores the
@@ -89,19 +80,11 @@ fn a_restore_is_exact_on_every_node() {
         let killed = (active + 2) % 3;
         cluster.node_mut(killed)?.kill();
         let restored = restore(&cluster.root_at(restoring_node)?, &file, false).await?;
-        ensure!(
-            restored.revision > restored.snapshot_revision,
-            "{restored:?}"
-        );
+        ensure!(restored.revision > restored.snapshot_revision, "{restored:?}");
         scenario.log(format!("{restored:?}"));
         cluster.wait_active_except(&[killed]).await?;
-        check_restored_state(
-            &cluster,
-            &[active, restoring_node],
-            &test_data,
-            &post_snapshot_token,
-        )
-        .await?;
+        check_restored_state(&cluster, &[active, restoring_node], &test_data, &post_snapshot_token)
+            .await?;
         cluster.restart(killed).await?;
         cluster.unseal(killed).await?;
         cluster.wait_converged().await?;
@@ -114,15 +97,10 @@ fn a_restore_is_exact_on_every_node() {
         let after = cluster.members().await?;
         let ids = |status: &tenure_client::proto::GetClusterStatusResponse| {
             let members = status.members.iter();
-            members
-                .map(|m| (m.node_id, m.name.clone()))
-                .collect::<Vec<_>>()
+            members.map(|m| (m.node_id, m.name.clone())).collect::<Vec<_>>()
         };
         ensure!(ids(&members) == ids(&after), "{after:?}");
-        ensure!(
-            members.cluster_id == after.cluster_id,
-            "the cluster ID changed"
-        );
+        ensure!(members.cluster_id == after.cluster_id, "the cluster ID changed");
         let time = |status: &tenure_client::proto::GetClusterStatusResponse| {
             status.cluster_time.map_or(0, |time| time.seconds)
         };
@@ -185,15 +163,10 @@ fn foreign_snapshot_requires_force_and_seals() {
         let (target_token, _) = create_token(&cluster.client()?, token_request("ours")).await?;
         let before = read_state(&cluster.client()?).await?;
         let rejected = restore(&cluster.client()?, &file, false).await;
-        let rejected = rejected
-            .err()
-            .ok_or("the snapshot was restored without force")?;
+        let rejected = rejected.err().ok_or("the snapshot was restored without force")?;
         ensure!(rejected.reason() == Some("KEYRING_MISMATCH"), "{rejected}");
         ensure!(rejected.code() == Code::FailedPrecondition, "{rejected}");
-        ensure!(
-            read_state(&cluster.client()?).await? == before,
-            "the state changed"
-        );
+        ensure!(read_state(&cluster.client()?).await? == before, "the state changed");
 
         let restored = restore(&cluster.client()?, &file, true).await?;
         for node in &cluster.nodes {
@@ -217,17 +190,11 @@ fn foreign_snapshot_requires_force_and_seals() {
         }
         let root = cluster.node(1)?.client_with_token(&source.root());
         let current_state = read_state(&root).await?;
-        ensure!(
-            current_state == snapshot_records(&file)?,
-            "the state differs from the snapshot"
-        );
+        ensure!(current_state == snapshot_records(&file)?, "the state differs from the snapshot");
         // No watch can resume from an earlier revision of either cluster.
         for start in [1, source_list.revision + 1, restored.revision, u64::MAX] {
             let error = streams::watch(&root, "", Some(start)).next().await.err();
-            ensure!(
-                error.as_ref().is_some_and(Error::is_compacted),
-                "{start}: {error:?}"
-            );
+            ensure!(error.as_ref().is_some_and(Error::is_compacted), "{start}: {error:?}");
         }
         let mut after = streams::watch(&root, "after", Some(restored.revision + 1));
         let first = streams::grant_lease(&root, "after", 3600).await?;
@@ -237,10 +204,7 @@ fn foreign_snapshot_requires_force_and_seals() {
         cluster.node(2)?.ensure_accepts(&new).await?;
         let status = root.cluster_status().await?;
         ensure!(status.members.len() == 3, "{status:?}");
-        ensure!(
-            restored.revision > restored.snapshot_revision,
-            "{restored:?}"
-        );
+        ensure!(restored.revision > restored.snapshot_revision, "{restored:?}");
         Ok(())
     });
 }
@@ -267,10 +231,7 @@ fn rollback_by_a_restore_is_never_silent() {
         keys::rekey(&root, &old, 4, 2).await?;
         let rejection = restore(&root, &file, false).await.err();
         let rejection = rejection.ok_or("the old shares were restored without force")?;
-        ensure!(
-            rejection.reason() == Some("KEYRING_MISMATCH"),
-            "{rejection}"
-        );
+        ensure!(rejection.reason() == Some("KEYRING_MISMATCH"), "{rejection}");
         restore(&root, &file, true).await?;
         cluster.restart(0).await?;
         Ok(cluster.unseal(0).await?)

@@ -39,22 +39,18 @@ fn expired_records_remain_until_expiration_resumes() {
         let (token, _) = create_token(&root, short).await?;
         let file = save(&root).await?;
         let saved = super::snapshot_records(&file)?;
-        wait_until(
-            "the lease and the token are cleaned up",
-            WAIT_TIMEOUT,
-            async || {
-                let current_state = read_state(&root).await?;
-                ensure!(
-                    count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
-                    "the lease record remains"
-                );
-                ensure!(
-                    count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
-                    "the token record remains"
-                );
-                Ok(())
-            },
-        )
+        wait_until("the lease and the token are cleaned up", WAIT_TIMEOUT, async || {
+            let current_state = read_state(&root).await?;
+            ensure!(
+                count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
+                "the lease record remains"
+            );
+            ensure!(
+                count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
+                "the token record remains"
+            );
+            Ok(())
+        })
         .await?;
 
         restore(&root, &file, false).await?;
@@ -64,20 +60,14 @@ fn expired_records_remain_until_expiration_resumes() {
                 cluster.node(index)?.ensure_rejects(&token).await?;
                 let found = cluster.root_at(index)?.lookup_lease(&id).await;
                 let reason = found.err().and_then(|e| e.reason().map(str::to_owned));
-                ensure!(
-                    reason.as_deref() == Some("LEASE_NOT_FOUND"),
-                    "node {index}: {reason:?}"
-                );
+                ensure!(reason.as_deref() == Some("LEASE_NOT_FOUND"), "node {index}: {reason:?}");
             }
             Ok(())
         };
         check_rejected().await?;
         root.step_down().await?;
         tokio::time::sleep(CLEANUP_WAIT).await;
-        ensure!(
-            read_state(&root).await? == saved,
-            "records were cleaned up during the hold"
-        );
+        ensure!(read_state(&root).await? == saved, "records were cleaned up during the hold");
         check_rejected().await?;
         for node in &cluster.nodes {
             let status = node.status().await?;
@@ -88,45 +78,34 @@ fn expired_records_remain_until_expiration_resumes() {
         // Background work that deletes nothing continues: a new quota counts existing leases.
         let quota = root.write_lease_count("held", "held", 10).await;
         quota?;
-        wait_until(
-            "the quota has finished counting",
-            WAIT_TIMEOUT,
-            async || {
-                let quota = root.read_lease_count("held").await?;
-                ensure!(!quota.counting, "{quota:?}");
-                Ok(())
-            },
-        )
+        wait_until("the quota has finished counting", WAIT_TIMEOUT, async || {
+            let quota = root.read_lease_count("held").await?;
+            ensure!(!quota.counting, "{quota:?}");
+            Ok(())
+        })
         .await?;
 
         let active = cluster.wait_active().await?;
         let standby = cluster.root_at((active + 1) % 3)?;
         standby.resume_expiration().await?;
-        wait_until(
-            "the lease and the token are cleaned up",
-            WAIT_TIMEOUT,
-            async || {
-                let current_state = read_state(&root).await?;
-                ensure!(
-                    count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
-                    "the lease record remains"
-                );
-                ensure!(
-                    count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
-                    "the token record remains"
-                );
-                Ok(())
-            },
-        )
+        wait_until("the lease and the token are cleaned up", WAIT_TIMEOUT, async || {
+            let current_state = read_state(&root).await?;
+            ensure!(
+                count_rows(&current_state, LEASE_PREFIX) < count_rows(&saved, LEASE_PREFIX),
+                "the lease record remains"
+            );
+            ensure!(
+                count_rows(&current_state, TOKEN_PREFIX) < count_rows(&saved, TOKEN_PREFIX),
+                "the token record remains"
+            );
+            Ok(())
+        })
         .await?;
         let again = root.resume_expiration().await.err();
         let reason = again.as_ref().and_then(|error| error.reason());
         ensure!(reason == Some("NOT_HELD"), "{again:?}");
         let status = root.cluster_status().await?;
-        ensure!(
-            status.expiration_held_since.is_none(),
-            "expiration is still paused"
-        );
+        ensure!(status.expiration_held_since.is_none(), "expiration is still paused");
         Ok(())
     });
 }

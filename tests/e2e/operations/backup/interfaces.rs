@@ -40,10 +40,8 @@ pub(super) fn run_ok(
 /// Returns the sorted file names in a directory.
 pub(super) fn file_names(dir: &Path) -> TestResult<Vec<String>> {
     let entries = fs::read_dir(dir)?;
-    let mut names: Vec<String> = entries
-        .flatten()
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
+    let mut names: Vec<String> =
+        entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     Ok(names)
 }
@@ -74,27 +72,18 @@ fn cli_saves_and_restores() {
             run_ok(&cluster, index, &args)
         };
         call(args_with(&["save"]), standby)?;
-        ensure!(
-            file_names(&dir)? == ["a.snap"],
-            "unexpected files in the directory"
-        );
+        ensure!(file_names(&dir)? == ["a.snap"], "unexpected files in the directory");
         let mode = fs::metadata(&file)?.permissions().mode() & 0o777;
         ensure!(mode == 0o600, "{mode:o}");
         let saved = snapshot_records(&fs::read(&file)?)?;
         let output = call(args_with(&["inspect"]), standby)?;
         let id = cluster.members().await?.cluster_id;
-        ensure!(
-            output.contains(&id) && output.contains("sha256"),
-            "{output}"
-        );
+        ensure!(output.contains(&id) && output.contains("sha256"), "{output}");
 
         put_cubbyhole(&root, "x", "after").await?;
         call(args_with(&["restore"]), standby)?;
         cluster.wait_active().await?;
-        ensure!(
-            read_state(&root).await? == saved,
-            "the state differs from the snapshot"
-        );
+        ensure!(read_state(&root).await? == saved, "the state differs from the snapshot");
         let output = run_ok(&cluster, active, &["status"])?;
         ensure!(output.contains("expiration resume"), "{output}");
         run_ok(&cluster, standby, &["operator", "expiration", "resume"])?;
@@ -139,10 +128,7 @@ async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> TestResu
     // The save has started once its temporary file exists.
     let has_started = async || {
         let names = file_names(dir)?;
-        ensure!(
-            names.iter().any(|name| name.ends_with(".partial")),
-            "{names:?}"
-        );
+        ensure!(names.iter().any(|name| name.ends_with(".partial")), "{names:?}");
         Ok(())
     };
     tenure_tests::server_cluster::wait_until(
@@ -187,10 +173,7 @@ fn http_saves_and_restores() {
             let method = ["POST", "PUT"][n];
             http.upload(method, target, &file).await?.must_be(204)?;
             cluster.wait_active().await?;
-            ensure!(
-                read_state(&root).await? == saved,
-                "the state differs from the snapshot"
-            );
+            ensure!(read_state(&root).await? == saved, "the state differs from the snapshot");
             for index in 0..3 {
                 let value = get_cubbyhole(&cluster.root_at(index)?, "x").await?;
                 ensure!(value.contains("before"), "{value}");
@@ -201,10 +184,7 @@ fn http_saves_and_restores() {
             let again = http.request("POST", "sys/expiration/resume", "").await?;
             again.must_be(400)?;
         }
-        for target in [
-            "/v1/sys/storage/raft/snapshot",
-            "/v1/sys/storage/raft/snapshot-force",
-        ] {
+        for target in ["/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force"] {
             let mut http = Http::connect(&cluster, active, "hvs.none").await?;
             http.upload("POST", target, b"x").await?.must_be(403)?;
         }
@@ -226,11 +206,7 @@ fn snapshot_operations_require_sudo() {
         // Path, capabilities, and whether they allow save, restore, forced restore and resume.
         for (n, (path, capabilities, allowed)) in [
             (snapshot, r#""read", "sudo""#, [true, false, false, false]),
-            (
-                snapshot,
-                r#""read", "update""#,
-                [false, false, false, false],
-            ),
+            (snapshot, r#""read", "update""#, [false, false, false, false]),
             (snapshot, r#""update", "sudo""#, [false, true, false, false]),
             (force, r#""update", "sudo""#, [false, false, true, false]),
             (resume, r#""update", "sudo""#, [false, false, false, true]),
@@ -242,10 +218,7 @@ fn snapshot_operations_require_sudo() {
             let name = format!("who-{n}");
             let policy = format!(r#"path "{path}" {{ capabilities = [{capabilities}] }}"#);
             root.write_policy(&name, &policy).await?;
-            let request = CreateTokenRequest {
-                policies: vec![name],
-                ..token_request("who")
-            };
+            let request = CreateTokenRequest { policies: vec![name], ..token_request("who") };
             let (token, _) = create_token(&root, request).await?;
             for index in 0..3 {
                 let client = cluster.node(index)?.client_with_token(&token);

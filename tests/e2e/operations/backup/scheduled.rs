@@ -53,11 +53,9 @@ async fn wait_metric(
 
 /// Waits until the directory holds exactly one file, a snapshot, and returns its name.
 async fn wait_single_file(dir: &Path) -> TestResult<String> {
-    Ok(wait_until("one snapshot", WAIT_TIMEOUT, async || {
-        match &file_names(dir)?[..] {
-            [name] if name.ends_with(".snap") => Ok(name.clone()),
-            names => Err(failure!("{names:?}")),
-        }
+    Ok(wait_until("one snapshot", WAIT_TIMEOUT, async || match &file_names(dir)?[..] {
+        [name] if name.ends_with(".snap") => Ok(name.clone()),
+        names => Err(failure!("{names:?}")),
     })
     .await?)
 }
@@ -108,10 +106,7 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
             dated("another-00000000.snap", 2001),
             format!("{}.keep", dated(&first, 2001)),
         ];
-        let deleted = [
-            dated(&first, 2001),
-            format!("{}.partial", dated(&first, 2002)),
-        ];
+        let deleted = [dated(&first, 2001), format!("{}.partial", dated(&first, 2002))];
         for name in kept.iter().chain(&deleted) {
             fs::write(dir.join(name), &content)?;
         }
@@ -135,10 +130,8 @@ fn a_failing_destination_is_reported_until_it_recovers() {
         // A file is in the way of the directory.
         let dir = scenario.dir().join("backups");
         fs::write(&dir, "")?;
-        let options = ServerOptions {
-            extra_config: local(&dir, "2s", 1),
-            ..ServerOptions::new(1)?
-        };
+        let options =
+            ServerOptions { extra_config: local(&dir, "2s", 1), ..ServerOptions::new(1)? };
         let cluster = crate::start(scenario, options).await?;
         wait_metric(&cluster, FAILURES, |count| count >= 2).await?;
         wait_metric(&cluster, OVERDUE, |value| value == 1).await?;
@@ -155,20 +148,16 @@ fn a_failing_destination_is_reported_until_it_recovers() {
         // A new snapshot may be in progress at any time, so check only that the oldest file is
         // replaced.
         let oldest = || -> TestResult<String> {
-            let snapshots = file_names(&dir)?
-                .into_iter()
-                .filter(|name| name.ends_with(".snap"));
+            let snapshots = file_names(&dir)?.into_iter().filter(|name| name.ends_with(".snap"));
             Ok(snapshots.min().ok_or_else(|| "no snapshot".to_owned())?)
         };
         let first = wait_until("a snapshot", WAIT_TIMEOUT, async || oldest()).await?;
-        Ok(
-            wait_until("a later snapshot replaces it", WAIT_TIMEOUT, async || {
-                let current = oldest()?;
-                ensure!(current > first, "{current}");
-                Ok(())
-            })
-            .await?,
-        )
+        Ok(wait_until("a later snapshot replaces it", WAIT_TIMEOUT, async || {
+            let current = oldest()?;
+            ensure!(current > first, "{current}");
+            Ok(())
+        })
+        .await?)
     });
 }
 

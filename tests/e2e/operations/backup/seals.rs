@@ -12,23 +12,14 @@ use crate::{TestResult, run};
 /// Returns a static seal stanza. Each key has the ID `key-N` and consists of the byte N.
 pub fn static_seal(current: u8, previous: Option<u8>) -> String {
     let key = |role: &str, n: u8| {
-        format!(
-            "  {role}_key_id = \"key-{n}\"\n  {role}_key = \"{}\"\n",
-            hex::encode([n; 32])
-        )
+        format!("  {role}_key_id = \"key-{n}\"\n  {role}_key = \"{}\"\n", hex::encode([n; 32]))
     };
     let previous = previous.map(|n| key("previous", n)).unwrap_or_default();
-    format!(
-        "seal \"static\" {{\n{}{previous}}}\n",
-        key("current", current)
-    )
+    format!("seal \"static\" {{\n{}{previous}}}\n", key("current", current))
 }
 
 async fn start_with_key(scenario: &Scenario, key: u8) -> TestResult<ServerCluster> {
-    let options = ServerOptions {
-        extra_config: static_seal(key, None),
-        ..ServerOptions::new(1)?
-    };
+    let options = ServerOptions { extra_config: static_seal(key, None), ..ServerOptions::new(1)? };
     let name = format!("key-{key}");
     let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
     let mut cluster = ServerCluster::spawn(&dir, &logs, options).await?;
@@ -39,20 +30,14 @@ async fn start_with_key(scenario: &Scenario, key: u8) -> TestResult<ServerCluste
 async fn restart_with(cluster: &mut ServerCluster, seal: String) -> TestResult {
     cluster.options.extra_config = seal;
     cluster.restart(0).await?;
-    cluster
-        .node(0)?
-        .wait_health("tenure.active", Health::Serving)
-        .await?;
+    cluster.node(0)?.wait_health("tenure.active", Health::Serving).await?;
     Ok(())
 }
 
 async fn expect_rejected(cluster: &ServerCluster, file: &[u8], message: &str) -> TestResult {
     let root = cluster.client()?;
     let before = read_state(&root).await?;
-    let error = restore(&root, file, true)
-        .await
-        .err()
-        .ok_or("the snapshot was restored")?;
+    let error = restore(&root, file, true).await.err().ok_or("the snapshot was restored")?;
     let is_expected = error.code() == Code::FailedPrecondition
         && error.reason() == Some("OTHER_SEAL")
         && error.to_string().contains(message);
@@ -68,10 +53,8 @@ fn a_snapshot_of_another_seal_is_rejected() {
         let shamir = ServerCluster::start(scenario.dir(), &scenario.logs(), options).await?;
         let source = start_with_key(scenario, 1).await?;
         let mut target = start_with_key(scenario, 2).await?;
-        let (shamir_snapshot, source_snapshot) = (
-            save(&shamir.client()?).await?,
-            save(&source.client()?).await?,
-        );
+        let (shamir_snapshot, source_snapshot) =
+            (save(&shamir.client()?).await?, save(&source.client()?).await?);
         let message = r#"seal "shamir" but this cluster uses seal "static""#;
         expect_rejected(&target, &shamir_snapshot, message).await?;
         let message = r#"seal "static" but this cluster uses seal "shamir""#;
@@ -99,15 +82,11 @@ fn own_snapshot_is_restorable_after_seal_key_rotation() {
         let root = cluster.client()?;
         let rekey = root.start_rekey(StartRekeyRequest::default()).await?;
         for share in cluster.keys()?.quorum() {
-            root.update_rekey(RekeyTarget::Root, &rekey.nonce, share)
-                .await?;
+            root.update_rekey(RekeyTarget::Root, &rekey.nonce, share).await?;
         }
         restart_with(&mut cluster, static_seal(2, Some(1))).await?;
         wait_until("the root key is rewrapped", WAIT_TIMEOUT, async || {
-            ensure!(
-                first_node_log(&mut cluster)?.contains("rewrapped the root key"),
-                "not yet"
-            );
+            ensure!(first_node_log(&mut cluster)?.contains("rewrapped the root key"), "not yet");
             Ok(())
         })
         .await?;

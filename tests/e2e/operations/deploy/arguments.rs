@@ -9,14 +9,8 @@ use super::files::Pod;
 use crate::TestResult;
 
 /// The variables that the server reads, without their prefix.
-pub const SERVER_VARIABLES: [&str; 6] = [
-    "RAFT_NODE_ID",
-    "RAFT_PATH",
-    "API_ADDR",
-    "CLUSTER_ADDR",
-    "LOG_LEVEL",
-    "LOG_FORMAT",
-];
+pub const SERVER_VARIABLES: [&str; 6] =
+    ["RAFT_NODE_ID", "RAFT_PATH", "API_ADDR", "CLUSTER_ADDR", "LOG_LEVEL", "LOG_FORMAT"];
 /// Parses a pod's arguments and returns the path given to `-config`.
 pub fn config_path(pod: &Pod) -> TestResult<PathBuf> {
     let args: Vec<&str> = pod.arguments.iter().map(String::as_str).collect();
@@ -59,9 +53,8 @@ pub fn check_environment(pod: &Pod, findings: &mut Findings) {
         }
         help.push_str(&server);
     }
-    let known: BTreeSet<&str> = help
-        .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .collect();
+    let known: BTreeSet<&str> =
+        help.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').collect();
     for (name, _) in &pod.environment {
         let is_tenure_variable = name.starts_with("TENURE_") || name.starts_with("VAULT_");
         findings.expect(!is_tenure_variable || known.contains(name.as_str()), || {
@@ -90,15 +83,12 @@ pub fn check_readme_commands(manual: &str, findings: &mut Findings) {
             continue;
         }
         let rest = args[args_start..].iter().copied();
-        let command: Vec<&str> = rest
-            .take_while(|word| !["|", "<", ">", "#", "&&", ";"].contains(word))
-            .collect();
+        let command: Vec<&str> =
+            rest.take_while(|word| !["|", "<", ">", "#", "&&", ";"].contains(word)).collect();
         count += 1;
         if let Err(error) = parse_command_line(&command) {
             findings.0.push(format!("deploy/README.md: {error}"));
         }
     }
-    findings.expect(count > 5, || {
-        format!("deploy/README.md has {count} commands")
-    });
+    findings.expect(count > 5, || format!("deploy/README.md has {count} commands"));
 }

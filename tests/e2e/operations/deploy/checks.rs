@@ -79,9 +79,7 @@ fn load_config(manifests: &Manifests, pod: &Pod) -> TestResult<Config> {
     let file = dir.path().join(path.file_name().unwrap_or_default());
     fs::write(&file, manifests.config_text(&path)?)?;
     let names = SERVER_VARIABLES.map(|name| format!("TENURE_{name}"));
-    let variables = names
-        .each_ref()
-        .map(|name| (name.as_str(), pod.variable(name)));
+    let variables = names.each_ref().map(|name| (name.as_str(), pod.variable(name)));
     let environment = Environment::from_pairs(variables, Some(&pod.name));
     Ok(Config::load(&[file], &environment)?)
 }
@@ -102,25 +100,16 @@ fn check_addresses(
         ("grpc".to_owned(), port(client_address)),
         ("peers".to_owned(), port(Some(config.cluster_listen))),
         ("health".to_owned(), port(listener.edge.health_address)),
-        (
-            "metrics".to_owned(),
-            port(config.telemetry.prometheus_address),
-        ),
+        ("metrics".to_owned(), port(config.telemetry.prometheus_address)),
     ]);
     let mut ports = BTreeSet::new();
     for port in array_at(manifests.container(), "/ports") {
-        let name_and_port = (
-            string_at(port, "/name")?,
-            number_at(port, "/containerPort")?,
-        );
+        let name_and_port = (string_at(port, "/name")?, number_at(port, "/containerPort")?);
         ports.insert((name_and_port.0.to_owned(), name_and_port.1));
     }
     findings.expect_equal("container ports vs. configuration", &ports, &expected);
-    let listen_addresses = [
-        client_address,
-        Some(config.cluster_listen),
-        listener.edge.health_address,
-    ];
+    let listen_addresses =
+        [client_address, Some(config.cluster_listen), listener.edge.health_address];
     for address in listen_addresses.into_iter().flatten() {
         findings.expect(address.ip().is_unspecified(), || {
             format!("{address}: unreachable from other pods")
@@ -133,19 +122,13 @@ fn check_addresses(
     let peers = config.cluster_listen.port();
     let peer = format!("{name}.{service}:{peers}");
     findings.expect_equal("cluster_addr", &config.cluster_addr.to_string(), &peer);
-    let api = format!(
-        "https://{name}.{service}.{NAMESPACE}.svc:{}",
-        port(client_address)
-    );
+    let api = format!("https://{name}.{service}.{NAMESPACE}.svc:{}", port(client_address));
     findings.expect_equal("api_addr", &config.api_addr.to_string(), &api);
     let joins = config.storage.retry_join.iter();
     let joins: BTreeSet<String> = joins.map(|join| join.peer_addr.to_string()).collect();
     let mut expected_joins = BTreeSet::new();
     for ordinal in 0..manifests.replicas()? {
-        expected_joins.insert(format!(
-            "{}.{service}:{peers}",
-            manifests.pod(ordinal)?.name
-        ));
+        expected_joins.insert(format!("{}.{service}:{peers}", manifests.pod(ordinal)?.name));
     }
     findings.expect_equal("retry_join, all pods", &joins, &expected_joins);
     let warnings = config.warnings.iter();
@@ -163,12 +146,9 @@ fn check_paths(
 ) -> TestResult {
     let (volume, relative_path) = manifests.find_volume(&config.storage.path)?;
     let claims = array_at(&manifests.stateful_set, "/spec/volumeClaimTemplates");
-    let claimed = claims
-        .iter()
-        .any(|claim| claim["metadata"]["name"] == volume.as_str());
-    findings.expect(claimed, || {
-        format!("data is in {volume}, which is not a persistent volume claim")
-    });
+    let claimed = claims.iter().any(|claim| claim["metadata"]["name"] == volume.as_str());
+    findings
+        .expect(claimed, || format!("data is in {volume}, which is not a persistent volume claim"));
     findings.expect(relative_path.components().count() == 1, || {
         format!("data is not in a directory directly below its volume: {relative_path:?}")
     });
@@ -192,15 +172,10 @@ fn check_paths(
     for mount in array_at(manifests.container(), "/volumeMounts") {
         let is_data_volume = mount["name"] == volume.as_str();
         let is_read_only = mount["readOnly"] == true;
-        findings.expect(is_data_volume != is_read_only, || {
-            format!("readOnly is wrong: {mount}")
-        });
+        findings.expect(is_data_volume != is_read_only, || format!("readOnly is wrong: {mount}"));
     }
     let client_address = config.listeners[0].edge.address.tcp();
-    let url = format!(
-        "https://127.0.0.1:{}",
-        client_address.map_or(0, |a| a.port())
-    );
+    let url = format!("https://127.0.0.1:{}", client_address.map_or(0, |a| a.port()));
     findings.expect_equal("TENURE_ADDR", pod.variable("TENURE_ADDR"), &url);
     Ok(())
 }
@@ -211,15 +186,9 @@ fn check_grace_period(
     config: &Config,
     findings: &mut Findings,
 ) -> TestResult {
-    let drains = config
-        .listeners
-        .iter()
-        .map(|listener| listener.edge.limits.drain_max);
-    let timeouts = [
-        limits::LEADERSHIP_TRANSFER_MS_MAX,
-        limits::RUNTIME_SHUTDOWN_MS_MAX,
-        LOG_FLUSH_MS_MAX,
-    ];
+    let drains = config.listeners.iter().map(|listener| listener.edge.limits.drain_max);
+    let timeouts =
+        [limits::LEADERSHIP_TRANSFER_MS_MAX, limits::RUNTIME_SHUTDOWN_MS_MAX, LOG_FLUSH_MS_MAX];
     let drain = drains.max().unwrap_or_default();
     let min_grace_seconds =
         timeouts.iter().sum::<u64>().div_ceil(1000) + drain.as_secs() + CLOSING_SECONDS;
@@ -251,17 +220,11 @@ fn check_services(
     let mut selectors = vec![selected];
     let affinity = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
     let anti_affinity_terms = array_at(manifests.template(), affinity);
-    let by_machine = anti_affinity_terms
-        .iter()
-        .any(|term| term["topologyKey"] == "kubernetes.io/hostname");
-    findings.expect(by_machine, || {
-        "podAntiAffinity: two pods may run on one machine".to_owned()
-    });
+    let by_machine =
+        anti_affinity_terms.iter().any(|term| term["topologyKey"] == "kubernetes.io/hostname");
+    findings.expect(by_machine, || "podAntiAffinity: two pods may run on one machine".to_owned());
     let spreads = anti_affinity_terms.iter();
-    let spreads = spreads.chain(array_at(
-        manifests.template(),
-        "/spec/topologySpreadConstraints",
-    ));
+    let spreads = spreads.chain(array_at(manifests.template(), "/spec/topologySpreadConstraints"));
     selectors.extend(spreads.map(|term| &term["labelSelector"]["matchLabels"]));
     let budgets = manifests.resources_of_kind("PodDisruptionBudget");
     selectors.extend(budgets.map(|one| &one["spec"]["selector"]["matchLabels"]));
@@ -285,26 +248,15 @@ fn check_services(
     for selector in selectors {
         findings.expect_equal("selector, labels of the pods", selector, &labels);
     }
-    let headless = manifests.resource(
-        "Service",
-        string_at(&manifests.stateful_set, "/spec/serviceName")?,
-    )?;
-    findings.expect_equal(
-        "clusterIP",
-        &headless["spec"]["clusterIP"],
-        &Value::from("None"),
-    );
+    let headless =
+        manifests.resource("Service", string_at(&manifests.stateful_set, "/spec/serviceName")?)?;
+    findings.expect_equal("clusterIP", &headless["spec"]["clusterIP"], &Value::from("None"));
     let publishes_not_ready = &headless["spec"]["publishNotReadyAddresses"];
-    findings.expect_equal(
-        "publishNotReadyAddresses",
-        publishes_not_ready,
-        &Value::from(true),
-    );
+    findings.expect_equal("publishNotReadyAddresses", publishes_not_ready, &Value::from(true));
     let client_service = manifests.resource("Service", "tenure")?;
-    findings.expect(
-        client_service["spec"]["publishNotReadyAddresses"] != true,
-        || "clients are sent to sealed pods".to_owned(),
-    );
+    findings.expect(client_service["spec"]["publishNotReadyAddresses"] != true, || {
+        "clients are sent to sealed pods".to_owned()
+    });
     Ok(())
 }
 
@@ -316,11 +268,7 @@ fn check_probes(manifests: &Manifests, findings: &mut Findings) -> TestResult {
     let health = health.next().map(|port| &port["containerPort"]);
     for (probe, service) in PROBES {
         let probe_spec = &manifests.container()[probe];
-        findings.expect_equal(
-            &format!("{probe}: port"),
-            &probe_spec["grpc"].get("port"),
-            &health,
-        );
+        findings.expect_equal(&format!("{probe}: port"), &probe_spec["grpc"].get("port"), &health);
         let actual_service = string_at(probe_spec, "/grpc/service")?;
         findings.expect_equal(&format!("{probe}: service"), actual_service, service);
         let timeout_ms = number_at(probe_spec, "/timeoutSeconds")? * 1_000;

@@ -104,10 +104,7 @@ impl Manifests {
         let documents = files.documents()?;
         let mut sets = documents.iter().filter(|one| one["kind"] == "StatefulSet");
         match (sets.next().cloned(), sets.next()) {
-            (Some(set), None) => Ok(Self {
-                documents,
-                stateful_set: set,
-            }),
+            (Some(set), None) => Ok(Self { documents, stateful_set: set }),
             _ => Err(failure!("expected exactly one StatefulSet")),
         }
     }
@@ -119,9 +116,7 @@ impl Manifests {
 
     /// Returns the resource with this kind and name.
     pub fn resource(&self, kind: &str, name: &str) -> TestResult<&Value> {
-        let found = self
-            .resources_of_kind(kind)
-            .find(|one| one["metadata"]["name"] == name);
+        let found = self.resources_of_kind(kind).find(|one| one["metadata"]["name"] == name);
         found.ok_or_else(|| failure!("there is no {kind} {name}"))
     }
 
@@ -142,10 +137,7 @@ impl Manifests {
 
     /// Builds the pod with this ordinal, as the controller and the kubelet would.
     pub fn pod(&self, ordinal: u64) -> TestResult<Pod> {
-        let name = format!(
-            "{}-{ordinal}",
-            string_at(&self.stateful_set, "/metadata/name")?
-        );
+        let name = format!("{}-{ordinal}", string_at(&self.stateful_set, "/metadata/name")?);
         let mut environment: Vec<(String, String)> = Vec::new();
         for variable in array_at(self.container(), "/env") {
             let key = string_at(variable, "/name")?.to_owned();
@@ -154,20 +146,17 @@ impl Manifests {
                 Some("metadata.namespace") => NAMESPACE.to_owned(),
                 Some(other) => bail!("{key}: {other} is not known here"),
                 // `$(NAME)` expands to an earlier variable.
-                None => environment.iter().fold(
-                    string_at(variable, "/value")?.to_owned(),
-                    |value, (k, v)| value.replace(&format!("$({k})"), v),
-                ),
+                None => environment
+                    .iter()
+                    .fold(string_at(variable, "/value")?.to_owned(), |value, (k, v)| {
+                        value.replace(&format!("$({k})"), v)
+                    }),
             };
             environment.push((key, value));
         }
         let args = array_at(self.container(), "/args").iter();
         let arguments = args.filter_map(Value::as_str).map(str::to_owned).collect();
-        Ok(Pod {
-            name,
-            arguments,
-            environment,
-        })
+        Ok(Pod { name, arguments, environment })
     }
 
     /// Returns the volume names by mount path.

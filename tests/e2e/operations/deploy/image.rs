@@ -23,9 +23,7 @@ pub const LIBRARIES: &[&str] = &[
 
 /// Parses the instructions, joining continued lines.
 fn parse_instructions(dockerfile: &str) -> Vec<(String, String)> {
-    let lines = dockerfile
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'));
+    let lines = dockerfile.lines().filter(|line| !line.trim_start().starts_with('#'));
     let joined = lines.collect::<Vec<_>>().join("\n").replace("\\\n", " ");
     joined
         .lines()
@@ -36,9 +34,7 @@ fn parse_instructions(dockerfile: &str) -> Vec<(String, String)> {
 
 pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> TestResult {
     let dockerfile_instructions = parse_instructions(files.get("deploy/Dockerfile")?);
-    let final_stage_start = dockerfile_instructions
-        .iter()
-        .rposition(|(word, _)| word == "FROM");
+    let final_stage_start = dockerfile_instructions.iter().rposition(|(word, _)| word == "FROM");
     let (build_stage, final_stage) =
         dockerfile_instructions.split_at(final_stage_start.ok_or("the Dockerfile has no FROM")?);
     let arguments_of = |part: &[(String, String)], expected: &str| -> Vec<String> {
@@ -79,13 +75,10 @@ pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> T
     };
     let copied = arguments_of(final_stage, "COPY");
     let copied = copied.iter().filter(|line| line.ends_with(entry.as_str()));
-    findings.expect(copied.count() == 1, || {
-        format!("no COPY puts the entry point {entry} there")
-    });
+    findings.expect(copied.count() == 1, || format!("no COPY puts the entry point {entry} there"));
     // `kubectl exec … -- tenure` needs the binary on the image's `PATH`.
-    findings.expect(entry == "/usr/local/bin/tenure", || {
-        format!("{entry} is not on PATH as tenure")
-    });
+    findings
+        .expect(entry == "/usr/local/bin/tenure", || format!("{entry} is not on PATH as tenure"));
     findings.expect(manifests.container().get("command").is_none(), || {
         "the manifest replaces the image's entry point".to_owned()
     });
@@ -112,19 +105,17 @@ fn check_base_images(
         bail!("the Dockerfile must have two stages");
     };
     let is_expected = build_stage.contains("-trixie") && final_stage.contains("-debian13:");
-    findings.expect(is_expected, || {
-        format!("{build_stage} and {final_stage} are not both Debian 13")
-    });
+    findings
+        .expect(is_expected, || format!("{build_stage} and {final_stage} are not both Debian 13"));
     let manifest = fs::read_to_string(repository().join("Cargo.toml"))?;
     let expected = manifest
         .lines()
         .find_map(|line| line.strip_prefix("rust-version = \""))
         .map(|rest| rest.trim_end_matches('"'));
     let expected = expected.ok_or("Cargo.toml names no rust-version")?;
-    findings.expect(
-        build_stage.starts_with(&format!("rust:{expected}-")),
-        || format!("{build_stage} is not Rust {expected}"),
-    );
+    findings.expect(build_stage.starts_with(&format!("rust:{expected}-")), || {
+        format!("{build_stage} is not Rust {expected}")
+    });
     Ok(())
 }
 
@@ -146,9 +137,7 @@ fn check_packages(
             expected.extend(rest.split_whitespace().next());
         }
     }
-    let installed = run_instructions
-        .iter()
-        .find_map(|run| run.split_once("apt-get install"));
+    let installed = run_instructions.iter().find_map(|run| run.split_once("apt-get install"));
     let (_, installed) = installed.ok_or("the Dockerfile installs nothing")?;
     let (installed, _) = installed.split_once("&&").unwrap_or((installed, ""));
     let installed = installed.split_whitespace();
@@ -161,22 +150,12 @@ fn check_packages(
 fn check_build_context(files: &Files, findings: &mut Findings) -> TestResult {
     let ignored: Vec<&str> = files.get(".dockerignore")?.lines().collect();
     let manifest = fs::read_to_string(repository().join("Cargo.toml"))?;
-    let members = manifest
-        .lines()
-        .find_map(|line| line.strip_prefix("members = "));
+    let members = manifest.lines().find_map(|line| line.strip_prefix("members = "));
     let members: Vec<String> = serde_json::from_str(members.ok_or("Cargo.toml has no members")?)?;
-    let others = [
-        "Cargo.toml",
-        "Cargo.lock",
-        ".ci",
-        ".ci/apt-install",
-        ".ci/cargo",
-        ".ci/setup",
-    ];
+    let others = ["Cargo.toml", "Cargo.lock", ".ci", ".ci/apt-install", ".ci/cargo", ".ci/setup"];
     for needed in members.iter().map(String::as_str).chain(others) {
-        findings.expect(!ignored.contains(&needed), || {
-            format!(".dockerignore leaves out {needed}")
-        });
+        findings
+            .expect(!ignored.contains(&needed), || format!(".dockerignore leaves out {needed}"));
         findings.expect(repository().join(needed).exists(), || {
             format!("the build needs {needed}, which isn't there")
         });

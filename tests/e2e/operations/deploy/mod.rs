@@ -31,28 +31,19 @@ fn injected_mistakes_are_detected() {
     for (file, from, to, expected) in MISTAKES {
         let with_mistake = files.with_replacement(file, from, to).unwrap();
         let findings = check(&with_mistake).join("\n");
-        assert!(
-            findings.contains(expected),
-            "{file}: {from:?} → {to:?}: {findings:?}"
-        );
+        assert!(findings.contains(expected), "{file}: {from:?} → {to:?}: {findings:?}");
     }
 }
 
 /// The binary needs only shared libraries that the image provides.
 #[test]
 fn image_has_the_required_shared_libraries() {
-    let listed = tenure_tests::command("ldd")
-        .arg(tenure_binary().unwrap())
-        .output();
+    let listed = tenure_tests::command("ldd").arg(tenure_binary().unwrap()).output();
     let listed = String::from_utf8(listed.unwrap().stdout).unwrap();
-    let names = listed
-        .lines()
-        .filter_map(|line| line.split_whitespace().next());
+    let names = listed.lines().filter_map(|line| line.split_whitespace().next());
     // The kernel provides the vDSO.
     let files = names.map(|name| name.rsplit('/').next().unwrap_or(name));
-    let needed: Vec<&str> = files
-        .filter(|name| !name.starts_with("linux-vdso"))
-        .collect();
+    let needed: Vec<&str> = files.filter(|name| !name.starts_with("linux-vdso")).collect();
     assert!(needed.contains(&"libc.so.6"), "{listed}");
     for library in needed {
         assert!(image::LIBRARIES.contains(&library), "{library}");

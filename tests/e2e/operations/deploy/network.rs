@@ -18,28 +18,18 @@ pub fn check(manifests: &Manifests, findings: &mut Findings) -> TestResult {
     findings.expect_equal("policyTypes", &spec["policyTypes"], &json!(["Ingress"]));
     let pod_labels = &manifests.stateful_set["spec"]["selector"]["matchLabels"];
     let pod_selector = json!({ "matchLabels": pod_labels });
-    findings.expect_equal(
-        "NetworkPolicy: selector",
-        &spec["podSelector"],
-        &pod_selector,
-    );
+    findings.expect_equal("NetworkPolicy: selector", &spec["podSelector"], &pod_selector);
     let mut allowed = BTreeSet::new();
     for rule in array_at(policy, "/spec/ingress") {
         let from = match rule.get("from") {
             // A missing or empty `from` list allows every source.
             None => vec!["anybody".to_owned()],
             Some(from) if from.as_array().is_some_and(Vec::is_empty) => vec!["anybody".to_owned()],
-            Some(_) => array_at(rule, "/from")
-                .iter()
-                .map(Value::to_string)
-                .collect(),
+            Some(_) => array_at(rule, "/from").iter().map(Value::to_string).collect(),
         };
         // A rule without ports applies to all ports.
         if array_at(rule, "/ports").is_empty() {
-            allowed.extend(
-                from.iter()
-                    .map(|from| ("every port".to_owned(), from.clone())),
-            );
+            allowed.extend(from.iter().map(|from| ("every port".to_owned(), from.clone())));
         }
         for port in array_at(rule, "/ports") {
             findings.expect(port.get("endPort").is_none(), || format!("endPort: {port}"));
@@ -55,10 +45,6 @@ pub fn check(manifests: &Manifests, findings: &mut Findings) -> TestResult {
         ("metrics", monitoring.to_string()),
     ];
     let expected = expected.map(|(port, from)| (port.to_owned(), from));
-    findings.expect_equal(
-        "NetworkPolicy: ports and sources",
-        &allowed,
-        &BTreeSet::from(expected),
-    );
+    findings.expect_equal("NetworkPolicy: ports and sources", &allowed, &BTreeSet::from(expected));
     Ok(())
 }

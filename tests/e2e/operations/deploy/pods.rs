@@ -64,9 +64,8 @@ impl Pods {
     /// Populates the volumes and starts all pods at once, as `podManagementPolicy: Parallel` does.
     pub fn start(scenario: &Scenario, files: &Files) -> TestResult<Self> {
         let manifests = Manifests::parse(files)?;
-        let pods: TestResult<Vec<Pod>> = (0..manifests.replicas()?)
-            .map(|i| manifests.pod(i))
-            .collect();
+        let pods: TestResult<Vec<Pod>> =
+            (0..manifests.replicas()?).map(|i| manifests.pod(i)).collect();
         let security = &manifests.template()["spec"]["securityContext"];
         let id = |key: &str| TestResult::Ok(number_at(security, key)? as u32);
         let user = match rustix::process::geteuid().is_root() {
@@ -199,17 +198,9 @@ impl Pods {
 
     /// Sends SIGTERM and waits as long as Kubernetes would.
     pub fn stop(&mut self, index: usize) -> TestResult<ExitStatus> {
-        let grace = number_at(
-            self.manifests.template(),
-            "/spec/terminationGracePeriodSeconds",
-        )?;
-        let pause = number_at(
-            self.manifests.container(),
-            "/lifecycle/preStop/sleep/seconds",
-        )?;
-        let process = self.processes[index]
-            .as_mut()
-            .ok_or("the pod is not running")?;
+        let grace = number_at(self.manifests.template(), "/spec/terminationGracePeriodSeconds")?;
+        let pause = number_at(self.manifests.container(), "/lifecycle/preStop/sleep/seconds")?;
+        let process = self.processes[index].as_mut().ok_or("the pod is not running")?;
         process.terminate();
         Ok(process.wait_exit(Duration::from_secs(grace - pause))?)
     }
@@ -250,21 +241,17 @@ impl Pods {
             for port in &ports {
                 let socket_address =
                     SocketAddr::new(pod_ip(index), number_at(port, "/containerPort")? as u16);
-                wait_until(
-                    &format!("{socket_address} listens"),
-                    WAIT_TIMEOUT,
-                    async || {
-                        if let Some(process) = self.processes[index].as_mut()
-                            && let Some(exit) = process.exited()
-                        {
-                            return Ok(Err(failure!(
-                                "the pod exited: {exit}\n{}",
-                                process.log_tail(20)
-                            )));
-                        }
-                        TcpStream::connect(socket_address).map(|_| Ok(()))
-                    },
-                )
+                wait_until(&format!("{socket_address} listens"), WAIT_TIMEOUT, async || {
+                    if let Some(process) = self.processes[index].as_mut()
+                        && let Some(exit) = process.exited()
+                    {
+                        return Ok(Err(failure!(
+                            "the pod exited: {exit}\n{}",
+                            process.log_tail(20)
+                        )));
+                    }
+                    TcpStream::connect(socket_address).map(|_| Ok(()))
+                })
                 .await??;
                 if port["name"] == "metrics" {
                     let metrics = fetch_metrics(socket_address)?;
@@ -280,22 +267,16 @@ impl Pods {
         for (probe, _) in PROBES {
             let grpc_probe = &self.manifests.container()[probe]["grpc"];
             let service = string_at(grpc_probe, "/service")?;
-            let url = format!(
-                "http://{}:{}",
-                pod_ip(index),
-                number_at(grpc_probe, "/port")?
-            );
+            let url = format!("http://{}:{}", pod_ip(index), number_at(grpc_probe, "/port")?);
             let client = Client::builder().address(url).build()?;
             let expected = match probe == "readinessProbe" && !ready {
                 true => Health::NotServing,
                 false => Health::Serving,
             };
             let label = format!("{}: {probe} gets {expected:?}", self.pods[index].name);
-            wait_until(&label, WAIT_TIMEOUT, async || {
-                match client.health(service).await {
-                    Ok(health) if health == expected => Ok(()),
-                    other => Err(failure!("{other:?}")),
-                }
+            wait_until(&label, WAIT_TIMEOUT, async || match client.health(service).await {
+                Ok(health) if health == expected => Ok(()),
+                other => Err(failure!("{other:?}")),
             })
             .await?;
         }
@@ -309,10 +290,7 @@ impl Pods {
         let created: Value = serde_json::from_str(&output)?;
         let shares = array_at(&created, "/unseal_keys_b64").iter();
         Ok(Keys {
-            shares: shares
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
+            shares: shares.filter_map(Value::as_str).map(str::to_owned).collect(),
             root: string_at(&created, "/root_token")?.to_owned(),
         })
     }
@@ -320,20 +298,15 @@ impl Pods {
     /// Submits shares until the pod is unsealed.
     pub async fn unseal(&self, index: usize, keys: &Keys) -> TestResult {
         // A new node must first find the cluster through `retry_join`.
-        wait_until(
-            &format!("pod {index} is unsealed"),
-            WAIT_TIMEOUT,
-            async || {
-                for share in &keys.shares[..3] {
-                    let (code, output) =
-                        self.run_cli(index, &["operator", "unseal", "-"], share)?;
-                    ensure!(code == Some(0), "{output}");
-                }
-                let (code, output) = self.run_cli(index, &["status"], "")?;
+        wait_until(&format!("pod {index} is unsealed"), WAIT_TIMEOUT, async || {
+            for share in &keys.shares[..3] {
+                let (code, output) = self.run_cli(index, &["operator", "unseal", "-"], share)?;
                 ensure!(code == Some(0), "{output}");
-                Ok(())
-            },
-        )
+            }
+            let (code, output) = self.run_cli(index, &["status"], "")?;
+            ensure!(code == Some(0), "{output}");
+            Ok(())
+        })
         .await?;
         Ok(())
     }
@@ -349,13 +322,8 @@ impl Pods {
     pub fn active(&self, keys: &Keys) -> TestResult<usize> {
         let peers = self.peers(keys)?;
         let mut servers = array_at(&peers, "/data/config/servers").iter();
-        let active = servers
-            .find(|peer| peer["active"] == true)
-            .ok_or("none is active")?;
-        let found = self
-            .pods
-            .iter()
-            .position(|pod| active["node_id"] == *pod.name);
+        let active = servers.find(|peer| peer["active"] == true).ok_or("none is active")?;
+        let found = self.pods.iter().position(|pod| active["node_id"] == *pod.name);
         found.ok_or_else(|| failure!("{active} is not a pod"))
     }
 

@@ -22,52 +22,25 @@ pub fn check(manifests: &Manifests, findings: &mut Findings) -> TestResult {
 
 /// Checks the settings that must not be left at their defaults.
 fn check_required_settings(manifests: &Manifests, findings: &mut Findings) -> TestResult {
-    let (set, pod) = (
-        &manifests.stateful_set["spec"],
-        &manifests.template()["spec"],
-    );
+    let (set, pod) = (&manifests.stateful_set["spec"], &manifests.template()["spec"]);
     let container = manifests.container();
     for (label, value, expected) in [
-        (
-            "podManagementPolicy",
-            &set["podManagementPolicy"],
-            "Parallel",
-        ),
+        ("podManagementPolicy", &set["podManagementPolicy"], "Parallel"),
         ("updateStrategy", &set["updateStrategy"]["type"], "OnDelete"),
-        (
-            "seccompProfile",
-            &pod["securityContext"]["seccompProfile"]["type"],
-            "RuntimeDefault",
-        ),
-        (
-            "capabilities",
-            &container["securityContext"]["capabilities"]["drop"][0],
-            "ALL",
-        ),
+        ("seccompProfile", &pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault"),
+        ("capabilities", &container["securityContext"]["capabilities"]["drop"][0], "ALL"),
     ] {
         findings.expect_equal(label, value, &Value::from(expected));
     }
     for (label, value, expected) in [
-        (
-            "runAsNonRoot",
-            &pod["securityContext"]["runAsNonRoot"],
-            true,
-        ),
-        (
-            "readOnlyRootFilesystem",
-            &container["securityContext"]["readOnlyRootFilesystem"],
-            true,
-        ),
+        ("runAsNonRoot", &pod["securityContext"]["runAsNonRoot"], true),
+        ("readOnlyRootFilesystem", &container["securityContext"]["readOnlyRootFilesystem"], true),
         (
             "allowPrivilegeEscalation",
             &container["securityContext"]["allowPrivilegeEscalation"],
             false,
         ),
-        (
-            "automountServiceAccountToken",
-            &pod["automountServiceAccountToken"],
-            true,
-        ),
+        ("automountServiceAccountToken", &pod["automountServiceAccountToken"], true),
         ("enableServiceLinks", &pod["enableServiceLinks"], false),
     ] {
         findings.expect_equal(label, value, &Value::from(expected));
@@ -81,33 +54,19 @@ fn check_required_settings(manifests: &Manifests, findings: &mut Findings) -> Te
     );
     check_rbac(manifests, string_at(pod, "/serviceAccountName")?, findings);
     let memory = |part: &str| &container["resources"][part]["memory"];
-    findings.expect_equal(
-        "memory: request, limit",
-        memory("requests"),
-        memory("limits"),
-    );
+    findings.expect_equal("memory: request, limit", memory("requests"), memory("limits"));
     check_memory_limit(container, findings)?;
     let budgets: Vec<&Value> = manifests.resources_of_kind("PodDisruptionBudget").collect();
-    findings.expect(budgets.len() == 1, || {
-        "expected exactly one PodDisruptionBudget".into()
-    });
+    findings.expect(budgets.len() == 1, || "expected exactly one PodDisruptionBudget".into());
     for budget in budgets {
-        findings.expect_equal(
-            "maxUnavailable",
-            &budget["spec"]["maxUnavailable"],
-            &Value::from(1),
-        );
+        findings.expect_equal("maxUnavailable", &budget["spec"]["maxUnavailable"], &Value::from(1));
         let eviction_policy = &budget["spec"]["unhealthyPodEvictionPolicy"];
         findings.expect(eviction_policy != "AlwaysAllow", || {
             "unhealthyPodEvictionPolicy: a sealed pod votes, and would be evicted".to_owned()
         });
     }
-    let has_one_container = pod["containers"]
-        .as_array()
-        .is_some_and(|all| all.len() == 1);
-    findings.expect(has_one_container, || {
-        "a pod must have exactly one container".to_owned()
-    });
+    let has_one_container = pod["containers"].as_array().is_some_and(|all| all.len() == 1);
+    findings.expect(has_one_container, || "a pod must have exactly one container".to_owned());
     Ok(())
 }
 
@@ -118,17 +77,11 @@ fn check_rbac(manifests: &Manifests, account: &str, findings: &mut Findings) {
         .flat_map(|kind| manifests.resources_of_kind(kind))
         .map(|binding| {
             let (role, subjects) = (&binding["roleRef"], array_at(binding, "/subjects"));
-            let subjects = subjects
-                .iter()
-                .map(|subject| [&subject["kind"], &subject["name"]]);
+            let subjects = subjects.iter().map(|subject| [&subject["kind"], &subject["name"]]);
             json!([role["kind"], role["name"], subjects.collect::<Vec<_>>()])
         })
         .collect();
-    let expected = json!([
-        "ClusterRole",
-        "system:auth-delegator",
-        [["ServiceAccount", account]]
-    ]);
+    let expected = json!(["ClusterRole", "system:auth-delegator", [["ServiceAccount", account]]]);
     findings.expect_equal("RBAC bindings", &bindings, &vec![expected]);
 }
 
@@ -142,16 +95,12 @@ fn check_privileges(manifests: &Manifests, findings: &mut Findings) {
         ("hostPID", &pod["hostPID"]),
         ("hostIPC", &pod["hostIPC"]),
     ] {
-        findings.expect(value.is_null() || value == false, || {
-            format!("{label} is {value}")
-        });
+        findings.expect(value.is_null() || value == false, || format!("{label} is {value}"));
     }
     let added = &security["capabilities"]["add"];
     findings.expect(added.is_null(), || format!("capabilities.add: {added}"));
     for volume in array_at(pod, "/volumes") {
-        findings.expect(volume.get("hostPath").is_none(), || {
-            format!("hostPath: {volume}")
-        });
+        findings.expect(volume.get("hostPath").is_none(), || format!("hostPath: {volume}"));
     }
     for variable in array_at(container, "/env") {
         let name = variable["name"].as_str().unwrap_or_default();
@@ -169,9 +118,7 @@ fn parse_quantity(size: &str) -> TestResult<u64> {
         .iter()
         .find_map(|(unit, power)| Some((size.strip_suffix(unit)?, power)))
         .unwrap_or((size, &0));
-    let number: u64 = number
-        .parse()
-        .map_err(|_| format!("{size} is not a valid size"))?;
+    let number: u64 = number.parse().map_err(|_| format!("{size} is not a valid size"))?;
     Ok(number << power)
 }
 

@@ -33,11 +33,7 @@ pub async fn wait_for_exact_counts(cluster: &ServerCluster, index: usize) -> Tes
 }
 
 pub(super) fn lease(path: &str, ttl: i64) -> GrantLeaseRequest {
-    GrantLeaseRequest {
-        path: path.to_owned(),
-        ttl: seconds(ttl),
-        ..GrantLeaseRequest::default()
-    }
+    GrantLeaseRequest { path: path.to_owned(), ttl: seconds(ttl), ..GrantLeaseRequest::default() }
 }
 
 async fn wait_for_counts(cluster: &ServerCluster, tokens: u64, leases: u64) -> TestResult {
@@ -55,10 +51,7 @@ fn counts_follow_writes_restarts_and_restores() {
         let (parent, _) = create_token(&root, token_request("parent")).await?;
         let as_parent = root.with_token(parent.clone())?;
         create_token(&as_parent, token_request("child")).await?;
-        let short_lived = CreateTokenRequest {
-            ttl: seconds(1),
-            ..token_request("short-lived")
-        };
+        let short_lived = CreateTokenRequest { ttl: seconds(1), ..token_request("short-lived") };
         create_token(&root, short_lived).await?;
         root.grant_lease(lease("short", 1)).await?;
         for _ in 0..30 {

@@ -71,11 +71,7 @@ fn accept_header_selects_the_metrics_format() {
         for (query, accept, is_text) in [
             ("", prometheus, true),
             ("", &protobuf_first, true),
-            (
-                "",
-                "application/json; schema=\"prometheus/telemetry\"",
-                true,
-            ),
+            ("", "application/json; schema=\"prometheus/telemetry\"", true),
             ("", &json_first, false),
             ("", "*/*", false),
             ("", "application/json, text/plain, */*", false),

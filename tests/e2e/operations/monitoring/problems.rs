@@ -23,10 +23,8 @@ fn expiring_certificate_is_reported_after_a_reload() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let node = cluster.node_mut(0)?;
-        let series = format!(
-            "tenure_tls_certificate_expiry_timestamp_seconds{{address=\"{}\"}}",
-            node.api
-        );
+        let series =
+            format!("tenure_tls_certificate_expiry_timestamp_seconds{{address=\"{}\"}}", node.api);
         let default_expiry = CertificateParams::default().not_after.unix_timestamp();
         wait_for_metric(node, &series, default_expiry.try_into().ok()).await?;
 

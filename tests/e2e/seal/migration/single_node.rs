@@ -22,10 +22,7 @@ fn from_key_shares_through_two_providers_and_back() {
         let server = TransitServer::start(scenario).await?;
         server.issue_token(true).await?;
         let (key_file, transit) = (static_seal(1, None), server.stanza("unseal")?);
-        let options = ServerOptions {
-            tls: false,
-            ..ServerOptions::new(1)?
-        };
+        let options = ServerOptions { tls: false, ..ServerOptions::new(1)? };
         let mut cluster = start(scenario, options).await?;
         let shamir_snapshot = save(&cluster.client()?).await?;
 
@@ -70,10 +67,7 @@ fn migrate_with_cli(cluster: &ServerCluster) -> TestResult {
         let table = String::from_utf8_lossy(&output.stdout);
         let shows_progress =
             table.contains("Seal Migration in Progress") && table.contains(&format!("{number}/3"));
-        ensure!(
-            output.status.success() && (shows_progress || number == 3),
-            "{output:?}"
-        );
+        ensure!(output.status.success() && (shows_progress || number == 3), "{output:?}");
     }
     Ok(())
 }
@@ -86,9 +80,7 @@ async fn migrate_over_http(cluster: &ServerCluster) -> TestResult {
     for share in cluster.keys()?.quorum() {
         for (migrate, code) in [(false, 400), (true, 200)] {
             let body = json!({"key": hex::encode(share), "migrate": migrate}).to_string();
-            http.request("PUT", "sys/unseal", &body)
-                .await?
-                .must_be(code)?;
+            http.request("PUT", "sys/unseal", &body).await?.must_be(code)?;
         }
     }
     Ok(())

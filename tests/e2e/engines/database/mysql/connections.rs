@@ -27,20 +27,13 @@ async fn sessions_are_closed_cleanly(db: &mut Fixture) -> TestResult {
     db.revoke(&user).await?.must_be(204)?;
     db.post("reset/admin", json!({})).await?;
     let open = "SELECT ID FROM information_schema.PROCESSLIST WHERE USER IN ('admin', 'limited')";
-    wait_until("the sessions are closed", DB_TIMEOUT, async || {
-        db.expect_query(open, "")
-    })
-    .await?;
-    db.expect_query(
-        "SHOW GLOBAL STATUS LIKE 'Aborted_clients'",
-        "Aborted_clients\t0",
-    )
+    wait_until("the sessions are closed", DB_TIMEOUT, async || db.expect_query(open, "")).await?;
+    db.expect_query("SHOW GLOBAL STATUS LIKE 'Aborted_clients'", "Aborted_clients\t0")
 }
 
 async fn connection_strings_are_understood(db: &mut Fixture) -> TestResult {
     let password = "p@ss/w:rd#%41";
-    db.database
-        .sql(&format!("CREATE USER odd IDENTIFIED BY '{password}'"))?;
+    db.database.sql(&format!("CREATE USER odd IDENTIFIED BY '{password}'"))?;
     let (address, socket) = (db.database.address, db.database.socket());
     for url in [
         url(&db.database, "tls=false&charset=utf8mb4&parseTime=true"),
@@ -52,10 +45,7 @@ async fn connection_strings_are_understood(db: &mut Fixture) -> TestResult {
         let read = db.get("config/odd").await?.must_be(200)?;
         ensure!(!read.body.contains("w:rd"), "{}", read.body);
     }
-    expect_error(
-        db.connect("new", json!({"password": "wrong"})).await?,
-        "Access denied",
-    )?;
+    expect_error(db.connect("new", json!({"password": "wrong"})).await?, "Access denied")?;
     for (parameters, expected) in [
         ("", "tls=false"),
         ("tls=preferred", "does not support TLS"),
@@ -69,8 +59,7 @@ async fn connection_strings_are_understood(db: &mut Fixture) -> TestResult {
 }
 
 async fn variants_have_their_name_lengths(db: &mut Fixture) -> TestResult {
-    db.write_role("a-long-role-name", "variant", (CREATE_USER, ""))
-        .await?;
+    db.write_role("a-long-role-name", "variant", (CREATE_USER, "")).await?;
     for (variant, length) in [("", 32), ("-aurora", 16), ("-rds", 16), ("-legacy", 16)] {
         let fields = json!({"plugin_name": format!("mysql{variant}-database-plugin")});
         db.connect("variant", fields).await?.must_be(204)?;
@@ -90,11 +79,8 @@ async fn sessions_always_use_autocommit(db: &mut Fixture) -> TestResult {
 }
 
 async fn a_new_admin_must_be_able_to_revoke(db: &mut Fixture) -> TestResult {
-    db.database
-        .sql("CREATE USER powerless IDENTIFIED BY 'admin-pw'")?;
-    let changed = db
-        .connect("variant", json!({"username": "powerless"}))
-        .await?;
+    db.database.sql("CREATE USER powerless IDENTIFIED BY 'admin-pw'")?;
+    let changed = db.connect("variant", json!({"username": "powerless"})).await?;
     expect_error(changed, "CREATE USER")?;
     let fields = json!({"username": "limited", "password": "limited-pw"});
     db.connect("variant", fields).await?.must_be(204).map(drop)
@@ -131,11 +117,7 @@ async fn tls_is_verified(db: &mut Fixture, scenario: &Scenario) -> TestResult {
         ("tls_ca", json!("text"), "tls_ca"),
         ("tls_server_name", json!(""), "invalid peer certificate"),
         ("tls_certificate_key", json!(""), "Access denied"),
-        (
-            "tls_certificate_key",
-            json!(ca.pem()),
-            "tls_certificate_key",
-        ),
+        ("tls_certificate_key", json!(ca.pem()), "tls_certificate_key"),
         (
             "tls_certificate_key",
             json!(crate::engines::database::VERSION_1_CLIENT),

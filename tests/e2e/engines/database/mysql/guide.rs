@@ -15,10 +15,8 @@ fn blocks(page: &str, language: &str) -> String {
 #[test]
 fn mysql_guide_works() {
     run(async |scenario| {
-        let (mut database, cluster) = (
-            Mysql::start(&scenario.logs())?,
-            single_node(scenario).await?,
-        );
+        let (mut database, cluster) =
+            (Mysql::start(&scenario.logs())?, single_node(scenario).await?);
         let address = database.address;
         database.enable_tls(&cluster.ca, address.ip())?;
         let privilege = match database.is_mariadb() {
@@ -26,41 +24,27 @@ fn mysql_guide_works() {
             false => "CONNECTION_ADMIN ON",
         };
         let host = address.to_string();
-        let replacements = [
-            ("db.example.com:3306", host.as_str()),
-            ("CONNECTION ADMIN ON", privilege),
-        ];
+        let replacements =
+            [("db.example.com:3306", host.as_str()), ("CONNECTION ADMIN ON", privilege)];
         let page = tenure_tests::redirect(GUIDE, &replacements)?;
         database.sql(&blocks(&page, "sql"))?;
         let ca_file = scenario.dir().join("mysql-ca.pem");
         std::fs::write(&ca_file, cluster.ca.pem())?;
 
         let program = tenure_binary()?;
-        let programs = program
-            .parent()
-            .ok_or("the binary has no parent directory")?;
+        let programs = program.parent().ok_or("the binary has no parent directory")?;
         let mut shell = tenure_tests::command("bash");
         shell.args(["-euo", "pipefail", "-c", &blocks(&page, "bash")]);
-        shell
-            .current_dir(scenario.dir())
-            .env("TENURE_CACERT", ca_file);
+        shell.current_dir(scenario.dir()).env("TENURE_CACERT", ca_file);
         shell.env("PATH", format!("{}:/usr/bin:/bin", programs.display()));
         shell.env("TENURE_ADDR", cluster.node(0)?.url());
-        let output = shell
-            .env("TENURE_TOKEN", cluster.root().expose())
-            .output()?;
+        let output = shell.env("TENURE_TOKEN", cluster.root().expose()).output()?;
         let printed = String::from_utf8_lossy(&output.stdout);
-        ensure!(
-            output.status.success() && printed.contains("v-root-orders-"),
-            "{output:?}"
-        );
+        ensure!(output.status.success() && printed.contains("v-root-orders-"), "{output:?}");
 
         ensure!(database.users()?.is_empty(), "the user was not dropped");
         for user in ["tenure", "report"] {
-            ensure!(
-                !database.can_log_in(user, "change-me"),
-                "{user} was not rotated"
-            );
+            ensure!(!database.can_log_in(user, "change-me"), "{user} was not rotated");
         }
         Ok(())
     });

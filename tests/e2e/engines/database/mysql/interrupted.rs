@@ -139,20 +139,12 @@ fn a_stalled_creation_is_killed() {
         let (_cluster, database, mut http) =
             with_stable_server::<Mysql>(scenario, ("1h", "1h")).await?;
         database.set_stalled("", true)?;
-        http.request("GET", "db/creds/slow", "")
-            .await?
-            .must_be(503)?;
+        http.request("GET", "db/creds/slow", "").await?.must_be(503)?;
         wait_for_no_leases(&mut http).await?;
         let running = "SELECT COUNT(*) FROM information_schema.PROCESSLIST \
             WHERE USER = 'admin' AND COMMAND = 'Query' AND INFO LIKE '%SLEEP%'";
-        ensure!(
-            database.sql(running)? == "0",
-            "the statement is still running"
-        );
-        ensure!(
-            database.users()?.is_empty(),
-            "the user has outlived its lease"
-        );
+        ensure!(database.sql(running)? == "0", "the statement is still running");
+        ensure!(database.users()?.is_empty(), "the user has outlived its lease");
         Ok(())
     });
 }
@@ -163,10 +155,7 @@ fn users_are_revoked_after_a_database_outage() {
         let mut db = Fixture::start(scenario).await?;
         let user = db.issue("app").await?;
         db.database.stop()?;
-        db.http
-            .request("GET", "db/creds/app", "")
-            .await?
-            .must_be(503)?;
+        db.http.request("GET", "db/creds/app", "").await?.must_be(503)?;
         expect_error(db.revoke(&user).await?, "have not been removed")?;
         db.database.resume()?;
         wait_for_no_leases(&mut db.http).await?;

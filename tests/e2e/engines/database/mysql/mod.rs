@@ -53,9 +53,7 @@ impl Fixture {
             logs: scenario.logs(),
             cluster,
         };
-        let mounted = db
-            .http
-            .request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
+        let mounted = db.http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
         mounted.await?.must_be(204)?;
         db.connect("admin", json!({})).await?.must_be(204)?;
         let limited = json!({"username": "limited", "password": "limited-pw"});
@@ -142,10 +140,7 @@ impl Fixture {
 
     fn expect_query(&self, query: &str, expected: &str) -> TestResult {
         let found = self.database.sql(query)?;
-        ensure!(
-            found == expected,
-            "{query}: got {found:?}, expected {expected:?}"
-        );
+        ensure!(found == expected, "{query}: got {found:?}, expected {expected:?}");
         Ok(())
     }
 

@@ -35,13 +35,10 @@ async fn expect_rotated(db: &mut Fixture, user: &str) -> TestResult<String> {
 }
 
 async fn static_roles_find_their_account(db: &mut Fixture) -> TestResult {
-    db.database
-        .sql("CREATE USER report@'127.%' IDENTIFIED BY 'first'")?;
+    db.database.sql("CREATE USER report@'127.%' IDENTIFIED BY 'first'")?;
     write_static_role(db, "report", "").await?.must_be(204)?;
     let old_password = expect_rotated(db, "report").await?;
-    db.post("rotate-role/report", json!({}))
-        .await?
-        .must_be(204)?;
+    db.post("rotate-role/report", json!({})).await?.must_be(204)?;
     expect_rotated(db, "report").await?;
     db.expect_login("report", &old_password, false)?;
 
@@ -60,13 +57,9 @@ async fn static_roles_find_their_account(db: &mut Fixture) -> TestResult {
 }
 
 async fn a_password_survives_a_later_failed_statement(db: &mut Fixture) -> TestResult {
-    db.database
-        .sql("CREATE USER partly IDENTIFIED BY 'first'")?;
+    db.database.sql("CREATE USER partly IDENTIFIED BY 'first'")?;
     let statements = "ALTER USER '{{name}}' IDENTIFIED BY '{{password}}'; DELETE FROM shop.missing";
-    expect_error(
-        write_static_role(db, "partly", statements).await?,
-        "has changed the password",
-    )?;
+    expect_error(write_static_role(db, "partly", statements).await?, "has changed the password")?;
     expect_rotated(db, "partly").await.map(drop)
 }
 
@@ -85,9 +78,7 @@ async fn any_password_stays_text(db: &mut Fixture) -> TestResult {
     let rules = [r"\\", "'", "\\\"", "`", ";"]
         .map(|charset| format!("rule \"charset\" {{ charset = \"{charset}\" min-chars = 2 }}\n"));
     let policy = json!({"policy": format!("length = 20\n{}", rules.concat())}).to_string();
-    let written = db
-        .http
-        .request("POST", "sys/policies/password/quotes", &policy);
+    let written = db.http.request("POST", "sys/policies/password/quotes", &policy);
     written.await?.must_be(204)?;
     db.write_role("quoted", "quotes", (CREATE_USER, "")).await?;
     for mode in ["", "ANSI_QUOTES,NO_BACKSLASH_ESCAPES"] {
@@ -111,9 +102,7 @@ async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> TestResul
     }
     db.post("reset/limited", json!({})).await?.must_be(204)?;
     let user = db.issue_with("limited", (CREATE_USER, "")).await?;
-    db.post("rotate-root/limited", json!({}))
-        .await?
-        .must_be(204)?;
+    db.post("rotate-root/limited", json!({})).await?.must_be(204)?;
     db.expect_login("limited", "limited-pw", false)?;
     let account = db.database.sql("SHOW CREATE USER limited@'127.%'")?;
     let has_both_methods = account.contains("OR unix_socket");

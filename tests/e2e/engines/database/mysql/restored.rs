@@ -8,8 +8,7 @@ use crate::operations::backup::{restore, save};
 fn only_users_without_a_lease_are_dropped() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
-        db.write_role("limited", "limited", (CREATE_USER, ""))
-            .await?;
+        db.write_role("limited", "limited", (CREATE_USER, "")).await?;
         let (leased, leased_by_limited) = (db.issue("app").await?, db.issue("limited").await?);
         let root = db.cluster.client()?;
         let snapshot = save(&root).await?;
@@ -56,10 +55,7 @@ fn only_users_without_a_lease_are_dropped() {
 async fn wait_for_problem(db: &mut Fixture, is_expected: bool) -> TestResult {
     wait_until("the problem has changed", 2 * DB_TIMEOUT, async || {
         let health = db.http.request("GET", "sys/health", "").await?.body;
-        ensure!(
-            health.contains("unleased_database_users") == is_expected,
-            "{health}"
-        );
+        ensure!(health.contains("unleased_database_users") == is_expected, "{health}");
         Ok(())
     })
     .await?;

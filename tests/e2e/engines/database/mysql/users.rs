@@ -51,15 +51,9 @@ async fn revocation_finds_every_host(db: &mut Fixture, connection: &str) -> Test
 async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -> TestResult {
     let create = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
     for (statement, expected) in [
-        (
-            "GRANT SELECT ON shop.missing TO '{{name}}'@'10.%'",
-            "statement 2",
-        ),
+        ("GRANT SELECT ON shop.missing TO '{{name}}'@'10.%'", "statement 2"),
         ("CREATE USER admin", "statement 2"),
-        (
-            "ALTER USER '{{name}}'@'10.%' IDENTIFIED {{password}}",
-            "near ***",
-        ),
+        ("ALTER USER '{{name}}'@'10.%' IDENTIFIED {{password}}", "near ***"),
         (
             "SET @statement = 'ALTER USER a IDENTIFIED \"{{password}}\"'; PREPARE s FROM @statement",
             "near ***",
@@ -68,10 +62,7 @@ async fn failed_creation_leaves_no_account(db: &mut Fixture, connection: &str) -
     ] {
         let creation = format!("{create}; {statement}");
         // These revocation statements would keep the account.
-        let statements = (
-            creation.as_str(),
-            "ALTER USER '{{name}}'@'10.%' ACCOUNT LOCK",
-        );
+        let statements = (creation.as_str(), "ALTER USER '{{name}}'@'10.%' ACCOUNT LOCK");
         db.write_role("failing", connection, statements).await?;
         expect_error(db.get("creds/failing").await?, expected)?;
         db.expect_query("SELECT User FROM mysql.user WHERE User LIKE 'v-%'", "")?;
@@ -93,8 +84,7 @@ async fn revocation_statements_are_completed(db: &mut Fixture, connection: &str)
         let user = db.issue_with(connection, (CREATE_USER, revocation)).await?;
         let _session = db.open_session(&user.name, &user.password).await?;
         db.revoke_leaving(&user, remaining_hosts).await?;
-        db.database
-            .sql(&format!("DROP USER IF EXISTS '{}'", user.name))?;
+        db.database.sql(&format!("DROP USER IF EXISTS '{}'", user.name))?;
     }
     Ok(())
 }
@@ -121,15 +111,11 @@ async fn a_failed_statement_is_retried_after_the_user_is_gone(db: &mut Fixture) 
 /// MySQL, unlike MariaDB, needs a privilege to drop the definer of a view.
 async fn a_definer_is_dropped_or_the_remedy_is_named(db: &mut Fixture) -> TestResult {
     let user = db.issue_with("limited", (CREATE_USER, "")).await?;
-    let view = format!(
-        "CREATE DEFINER = '{}' VIEW shop.report AS SELECT 1",
-        user.name
-    );
+    let view = format!("CREATE DEFINER = '{}' VIEW shop.report AS SELECT 1", user.name);
     db.database.sql(&view)?;
     if !db.database.is_mariadb() {
         expect_error(db.revoke(&user).await?, "ALLOW_NONEXISTENT_DEFINER")?;
-        db.database
-            .sql("GRANT ALLOW_NONEXISTENT_DEFINER ON *.* TO limited")?;
+        db.database.sql("GRANT ALLOW_NONEXISTENT_DEFINER ON *.* TO limited")?;
     }
     db.revoke_leaving(&user, "").await
 }
@@ -138,18 +124,12 @@ async fn a_taken_name_is_rejected(db: &mut Fixture, connection: &str) -> TestRes
     // The template passes validation, but gives the role `taken` a fixed name.
     let template = r#"{{if eq .RoleName "taken"}}taken{{else}}v-{{random 20}}{{end}}"#;
     let fields = json!({"username_template": template});
-    db.post(&format!("config/{connection}"), fields)
-        .await?
-        .must_be(204)?;
-    db.database
-        .sql("CREATE USER IF NOT EXISTS taken IDENTIFIED BY 'mine'")?;
+    db.post(&format!("config/{connection}"), fields).await?.must_be(204)?;
+    db.database.sql("CREATE USER IF NOT EXISTS taken IDENTIFIED BY 'mine'")?;
     let creation = "CREATE USER IF NOT EXISTS '{{name}}' IDENTIFIED BY '{{password}}'";
     db.write_role("taken", connection, (creation, "")).await?;
     expect_error(db.get("creds/taken").await?, "already exists")?;
-    db.http
-        .request("LIST", "sys/leases/lookup/db", "")
-        .await?
-        .must_be(404)?;
+    db.http.request("LIST", "sys/leases/lookup/db", "").await?.must_be(404)?;
     db.expect_login("taken", "mine", true)
 }
 
@@ -165,15 +145,13 @@ async fn an_unrecognized_account_fails_the_creation(db: &mut Fixture) -> TestRes
 
 async fn other_accounts_are_never_dropped(db: &mut Fixture) -> TestResult {
     let user = db.issue("app").await?;
-    db.database
-        .sql(&format!("CREATE USER '{}'@'10.%'", user.name))?;
+    db.database.sql(&format!("CREATE USER '{}'@'10.%'", user.name))?;
     db.revoke_leaving(&user, "10.%").await?;
 
     // A renamed account still has the leased password, so the revocation must not succeed.
     let user = db.issue("app").await?;
     let name = &user.name;
-    db.database
-        .sql(&format!("RENAME USER '{name}' TO '{name}'@'127.%'"))?;
+    db.database.sql(&format!("RENAME USER '{name}' TO '{name}'@'127.%'"))?;
     expect_error(db.revoke(&user).await?, "which Tenure did not create")?;
     db.database.sql(&format!("DROP USER '{name}'@'127.%'"))?;
     db.revoke_leaving(&user, "").await
@@ -197,9 +175,6 @@ async fn renewal_runs_its_statements(db: &mut Fixture) -> TestResult {
     let fields = json!({"renew_statements": renewal});
     db.post("roles/app", fields).await?.must_be(204)?;
     let lease = json!({"lease_id": db.issue("app").await?.lease}).to_string();
-    db.http
-        .request("POST", "sys/leases/renew", &lease)
-        .await?
-        .must_be(200)?;
+    db.http.request("POST", "sys/leases/renew", &lease).await?.must_be(200)?;
     db.expect_query("SELECT id FROM shop.orders", "24")
 }
